@@ -8,7 +8,7 @@ NODE_PATH=$(dirname "$(lib/build.sh node)")/node_modules
 INTEROP_SDK=$(dirname "$(lib/build.sh rust)")/conditions
 export NODE_PATH INTEROP_SDK
 
-raft=(no_channel maintenance expired) bft=(closed_connection)
+raft=(no_channel maintenance expired cancelled positions) bft=(closed_connection saved_revoked)
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
 works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
 works "the table on BFT" "$python" -B lib/conditions/table.py bft "${bft[@]}"

@@ -1,14 +1,13 @@
 'use strict';
 // A channel client that fails over between orderers.
 
-const { randomBytes } = require('node:crypto');
 const { inspect, types } = require('node:util');
 const { Chain, retry } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
-const { Message } = require('./messages.js');
-const { Submitter } = require('./submission.js');
+const { isSaved, readChannelHeader, restore } = require('./saved.js');
+const { Call, Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -51,50 +50,65 @@ class Client {
   }
 
   /**
-   * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+   * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
    * @param {string | Uint8Array} data
    * @returns {SignedTransaction}
    */
   sign(data) {
-    if (!isData(data)) throw wrongType('data', 'a string or a Uint8Array', data);
-    const [bytes, nonce, { type }, { signer }] = [Buffer.from(data), randomBytes(24), this.#submitter, this.#chain];
-    const [txId, envelope] = [signer.txId(nonce), signer.envelope(type, bytes, nonce)];
-    return { txId, data: bytes, nonce, type, envelope, pendingUntil: 0, doubt: '', isOrdered: false, holders: [] };
+    return this.#submitter.sign(toBytes(data));
+  }
+
+  /**
+   * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+   * @param {string | Uint8Array} data
+   * @returns {Promise<SignedTransaction>}
+   */
+  async prepare(data) {
+    const bytes = toBytes(data);
+    await retry(() => this.#submitter.refreshHeight(), this.#patience);
+    return this.#submitter.sign(bytes);
   }
 
   /**
    * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+   *
+   * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
+   * the transaction may still be ordered, and otherwise with AbortError.
    * @param {string | Uint8Array | SignedTransaction} data
+   * @param {{ signal?: AbortSignal }} [options]
    */
-  async submit(data) {
-    return (await this.submitWithReceipt(data)).txId;
+  async submit(data, options = {}) {
+    return (await this.submitWithReceipt(data, options)).txId;
   }
 
   /**
    * Like `submit`, but also returns the block and the index of the transaction.
    * @param {string | Uint8Array | SignedTransaction} data
+   * @param {{ signal?: AbortSignal }} [options]
    */
-  async submitWithReceipt(data) {
-    const transaction = isData(data) ? this.sign(data) : data;
-    if (!types.isUint8Array(transaction?.envelope) || !Array.isArray(transaction.holders)) {
-      throw wrongType('data', 'a string, a Uint8Array or the result of sign()', data);
-    }
-    const channel = new Message(Buffer.from(transaction.envelope))
-      .message(1)
-      .embedded(1)
-      .message(1)
-      .bytes(4)
-      .toString();
+  async submitWithReceipt(data, options = {}) {
+    // `Array.map` passes an index.
+    if (typeof options !== 'number') checkOptions(options, { signal: 'object' });
+    const transaction = isData(data) ? this.sign(data) : restore(data);
+    if (!transaction) throw wrongType('data', 'a string, a Uint8Array or a signed transaction', data);
+    const channel = readChannelHeader(transaction.envelope).bytes(4).toString();
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }
+    const call = new Call(transaction, options.signal);
+    return call.unlessAborted(() => this.#submit(call, !isData(data)));
+  }
+
+  /** @param {Call} call @param {boolean} isPresigned */
+  async #submit(call, isPresigned) {
     const { discovery, signer } = this.#chain;
     try {
-      return await this.#submitter.submit(transaction, this.#patience);
+      return await this.#submitter.submit(call, this.#patience);
     } catch (error) {
       // Another certificate gives another ID, so a presigned transaction is never signed again.
-      if (!(error instanceof RefusedError && isData(data) && (await discovery.hasRenewed(signer)))) throw error;
-      return this.#submitter.submit(this.sign(data), this.#patience);
+      if (!(error instanceof RefusedError) || isPresigned || !(await discovery.hasRenewed(signer))) throw error;
+      Object.assign(call, { transaction: this.sign(call.transaction.data), isRuledOut: false });
+      return this.#submitter.submit(call, this.#patience);
     }
   }
 
@@ -143,6 +157,14 @@ function firstBlock(start) {
   if (typeof start !== 'number') throw wrongType('start', 'a block number or a Cursor', start);
   if (Number.isSafeInteger(start) && start >= 0) return start;
   throw new RangeError(`start must be a block number from 0, not ${start}; height() returns the next one`);
+}
+
+/** @param {string | Uint8Array} data */
+function toBytes(data) {
+  if (!isData(data)) throw wrongType('data', 'a string or a Uint8Array', data);
+  const bytes = Buffer.from(data);
+  if (isSaved(bytes)) throw new RangeError('data is a saved transaction; load it with loadTransaction()');
+  return bytes;
 }
 
 /** @param {unknown} data @returns {data is string | Uint8Array} */

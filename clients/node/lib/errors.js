@@ -36,19 +36,24 @@ class ClosedError extends ClientError {
   }
 }
 
+/** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
+class AbortError extends ClientError {}
+
 /** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
 class UnknownOutcomeError extends ClientError {
-  /** @param {string} txId @param {string} reason */
-  constructor(txId, reason) {
+  /** @param {string} txId @param {string} reason @param {ErrorOptions} [options] */
+  constructor(txId, reason, options) {
     super(
       `it is not known whether transaction ${txId} is or will be in a block: ${reason}; ` +
-        'submit the same signed transaction again, or look for its id among the transactions',
+        'submit the same signed or saved transaction again, because submitting its data again can repeat it',
+      options,
     );
     this.txId = txId;
   }
 }
 
 module.exports = {
+  AbortError,
   ClientError,
   ClosedError,
   FileError,

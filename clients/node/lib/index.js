@@ -4,6 +4,7 @@
 const { Client } = require('./client.js');
 const { Cursor } = require('./cursor.js');
 const {
+  AbortError,
   ClientError,
   ClosedError,
   FileError,
@@ -13,6 +14,7 @@ const {
   UntrustedError,
 } = require('./errors.js');
 const { InvalidProofError, verifyProof } = require('./proof.js');
+const { loadTransaction, saveTransaction } = require('./saved.js');
 
 /** @typedef {import('./transaction.js').Receipt} Receipt */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -20,6 +22,7 @@ const { InvalidProofError, verifyProof } = require('./proof.js');
 /** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {
+  AbortError,
   Client,
   ClientError,
   ClosedError,
@@ -30,5 +33,7 @@ module.exports = {
   UnavailableError,
   UnknownOutcomeError,
   UntrustedError,
+  loadTransaction,
+  saveTransaction,
   verifyProof,
 };

@@ -1,10 +1,10 @@
 'use strict';
 // Builds and signs envelopes.
 
-const { X509Certificate, createPrivateKey, sign } = require('node:crypto');
+const { X509Certificate, createPrivateKey, sign, verify } = require('node:crypto');
 const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
-const { encode, sha256 } = require('./messages.js');
+const { Message, encode, sha256 } = require('./messages.js');
 
 /** The group orders of the ECDSA curves that orderers accept. */
 const CURVE_ORDERS = new Map([
@@ -89,6 +89,16 @@ class Signer {
    */
   txId(nonce) {
     return transactionId(nonce, this.#identity.creator);
+  }
+
+  /**
+   * Whether the envelope's signature is this signer's.
+   * @param {Buffer} envelope
+   */
+  hasSigned(envelope) {
+    const { key, order } = this.#identity;
+    const message = new Message(envelope);
+    return verify(order ? 'sha256' : null, message.bytes(1), key, message.bytes(2));
   }
 
   /**

@@ -93,6 +93,12 @@ class Answer {
     return this.disposition === Disposition.RETRY && this.status !== Status.SERVICE_UNAVAILABLE;
   }
 
+  /** Pending copies are validated again under each new config, but not when a certificate expires. */
+  get isRefusedByConfig() {
+    const isConfigRule = this.status === Status.FORBIDDEN || this.reason.includes(Text.ENVELOPE_TOO_LARGE);
+    return this.disposition === Disposition.INVALID && isConfigRule;
+  }
+
   /** Describes a refusal, and the next step. */
   explain() {
     const advice = Object.entries(ADVICE).flatMap(([text, step]) => (this.reason.includes(text) ? [step] : []));

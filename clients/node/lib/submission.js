@@ -1,17 +1,21 @@
 'use strict';
 // Orders a transaction exactly once.
 //
-// An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. Older
-// orderers take only plain copies. A plain copy that may be ordered is never resent, but searched for in the blocks.
+// An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. If the
+// orderers have forgotten that height, a search of the blocks raises it. Older orderers take only plain copies. A plain
+// copy that may be ordered is never resent, but searched for in the blocks.
 
-const { PAUSE, retry } = require('./chain.js');
+const { randomBytes } = require('node:crypto');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { PAUSE } = require('./chain.js');
 const { faultyMax } = require('./config.js');
-const { ClientError, RefusedError, UnavailableError, UnknownOutcomeError } = require('./errors.js');
+const { AbortError, ClientError, RefusedError, UnavailableError, UnknownOutcomeError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
 const { SLOW } = require('./orderer.js');
+const { SETTLE, absentBelow, createTransaction, isShared } = require('./saved.js');
+const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
-const { transactions } = require('./transaction.js');
 
 /** @typedef {import('./orderer.js').Orderer} Orderer */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -19,8 +23,6 @@ const { transactions } = require('./transaction.js');
 
 // All times are in milliseconds.
 
-/** How long blocks are searched, in addition to the batch timeout. Orderers retry for 60 seconds. */
-const SETTLE = 65_000;
 /** Lifetime of the knowledge of the consensus type, and that orderers take only plain copies. */
 const CONFIG_TTL = 10_000;
 /** Lifetime of a known height. An older one is safe, but more likely to be stale. */
@@ -30,10 +32,58 @@ const RESEND = 3_000;
 /** An orderer that has responded this recently gets an idempotent copy without a ping. */
 const JUST_NOW = 50;
 const { INVALID, ORDERED, RETRY, STALE, UNKNOWN, UNSUPPORTED } = Disposition;
+const NO_GUARANTEE =
+  'the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel';
+
+/** One call that submits a transaction. */
+class Call {
+  deadline = Infinity;
+  /** Whether a quorum has refused the last copies under a config that also excludes pending ones. */
+  isRefusedByConfig = false;
+  /** Whether the blocks up to that config lack the transaction too. */
+  isRuledOut = false;
+  #signal;
+
+  /** @param {SignedTransaction} transaction @param {AbortSignal} [signal] */
+  constructor(transaction, signal) {
+    this.transaction = transaction;
+    this.#signal = signal;
+  }
+
+  /**
+   * Returns the result of `work`, or rejects as soon as the signal is aborted.
+   * @template Result
+   * @param {() => Promise<Result>} work
+   * @returns {Promise<Result>}
+   */
+  async unlessAborted(work) {
+    const signal = this.#signal;
+    this.check();
+    return new Promise((resolve, reject) => {
+      const abort = () => reject(this.#abortError());
+      signal?.addEventListener('abort', abort, { once: true });
+      work()
+        .then(resolve, reject)
+        .finally(() => signal?.removeEventListener('abort', abort));
+    });
+  }
+
+  /** Ends the work for an aborted call. */
+  check() {
+    if (this.#signal?.aborted) throw this.#abortError();
+  }
+
+  #abortError() {
+    const { txId } = this.transaction;
+    const options = { cause: this.#signal?.reason };
+    if (mayBeOrdered(this.transaction)) return new UnknownOutcomeError(txId, 'the submission was aborted', options);
+    return new AbortError(`the submission was aborted; transaction ${txId} will not be ordered`, options);
+  }
+}
 
 /** Submits transactions, and shares its knowledge of the orderers between them. */
 class Submitter {
-  type = HeaderType.MESSAGE;
+  #needsEndorserType = false;
   #chain;
   /** @type {Orderer | undefined} */
   #preferred;
@@ -48,34 +98,78 @@ class Submitter {
   }
 
   /**
+   * Signs a new transaction. Any height that the channel has already reached is true for it.
+   * @param {Uint8Array} data
+   */
+  sign(data) {
+    const isBft = this.#needsEndorserType || this.#chain.trust.isBft;
+    const type = isBft ? HeaderType.ENDORSER_TRANSACTION : HeaderType.MESSAGE;
+    return createTransaction(this.#chain.signer.envelope(type, data, randomBytes(24)), this.#height, false);
+  }
+
+  /** Learns a recent height and the header type for the next transactions. */
+  async refreshHeight() {
+    if (performance.now() < this.#heightUntil) return;
+    const faulty = await this.#faulty();
+    if (this.#chain.orderers.length <= 2 * faulty) throw new UnavailableError(NO_GUARANTEE);
+    try {
+      this.#remember(await reachedHeight(this.#chain, faulty));
+    } catch (error) {
+      if (!(error instanceof RefusedError)) throw error;
+      // A query needs an envelope. The real one must not leave the process before the application has saved it.
+      const probe = new Call(this.sign(Buffer.alloc(0)));
+      const answers = await this.#round(probe, 'query', faulty);
+      if (!this.#learnHeight(answers, faulty)) throw new UnavailableError(probe.transaction.doubt);
+    }
+  }
+
+  /**
    * Returns the position of the transaction, after sending it if necessary.
-   * @param {SignedTransaction} transaction
+   * @param {Call} call
    * @param {number} patience
    */
-  async submit(transaction, patience) {
+  async submit(call, patience) {
+    const { transaction } = call;
+    call.deadline = performance.now() + patience;
     try {
-      transaction.receipt = await retry(async () => transaction.receipt ?? this.#attempt(transaction), patience);
+      transaction.receipt = await this.#retry(call);
     } catch (error) {
-      const mayBeOrdered = transaction.holders.length || transaction.hasEarlierCopy;
-      if (error instanceof UnknownOutcomeError || !(error instanceof ClientError) || !mayBeOrdered) throw error;
+      const isUnknown = mayBeOrdered(transaction) && !call.isRuledOut;
+      if (error instanceof UnknownOutcomeError || !(error instanceof ClientError) || !isUnknown) throw error;
       throw new UnknownOutcomeError(transaction.txId, error.message);
     }
     transaction.isOrdered = true;
     return transaction.receipt;
   }
 
-  /** @param {SignedTransaction} transaction */
-  async #attempt(transaction) {
-    if (transaction.holders.length && transaction.pendingUntil) return this.#search(transaction);
+  /** @param {Call} call */
+  async #retry(call) {
+    for (; ; await sleep(PAUSE)) {
+      try {
+        return call.transaction.receipt ?? (await this.#attempt(call));
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || performance.now() >= call.deadline) throw error;
+      }
+    }
+  }
+
+  /** @param {Call} call */
+  async #attempt(call) {
+    call.check();
+    const { transaction } = call;
+    if (transaction.holders.length && transaction.pendingUntil) return this.#search(call);
     const faulty = await this.#faulty();
     if (this.#chain.trust.isBft) this.#retype(transaction);
     const hasWitnesses = this.#chain.orderers.length > 2 * faulty;
-    if (hasWitnesses && (transaction.holders.length || performance.now() >= this.#plainUntil)) {
-      const receipt = await this.#sendIdempotent(transaction, faulty);
+    if (hasWitnesses && (isInDoubt(transaction) || performance.now() >= this.#plainUntil)) {
+      const receipt = await this.#sendIdempotent(call, faulty);
       if (receipt) return receipt;
     }
-    if (!transaction.holders.length) await this.#sendPlain(transaction);
-    return this.#search(transaction);
+    if (!isInDoubt(transaction)) await this.#sendPlain(call);
+    if (transaction.holders.length) return this.#search(call);
+    const receipt = await find(this.#chain, call, (await this.#chain.newest()).newest.number + 1);
+    if (receipt) return receipt;
+    throw new UnknownOutcomeError(transaction.txId, NO_GUARANTEE);
   }
 
   /** Returns how many orderers may send false responses. */
@@ -102,65 +196,120 @@ class Submitter {
   #retype(transaction) {
     const { signer } = this.#chain;
     if (transaction.type !== HeaderType.MESSAGE || signer.txId(transaction.nonce) !== transaction.txId) return false;
-    this.type = transaction.type = HeaderType.ENDORSER_TRANSACTION;
-    transaction.envelope = signer.envelope(this.type, transaction.data, transaction.nonce);
+    // Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
+    if (!signer.hasSigned(transaction.envelope)) return false;
+    this.#needsEndorserType = true;
+    transaction.type = HeaderType.ENDORSER_TRANSACTION;
+    transaction.envelope = signer.envelope(transaction.type, transaction.data, transaction.nonce);
     return true;
   }
 
   /**
    * Returns undefined if the orderers cannot rule out a duplicate.
-   * @param {SignedTransaction} transaction
+   * @param {Call} call
    * @param {number} faulty
    */
-  async #sendIdempotent(transaction, faulty) {
-    const hasHeight = transaction.holders.length || performance.now() < this.#heightUntil;
-    let answers = hasHeight ? [] : await this.#round(transaction, 'query', faulty);
-    if ((hasHeight || this.#learnHeight(answers, faulty)) && !position(answers, faulty)) {
-      if (!transaction.holders.length) transaction.firstBlock = this.#height;
-      answers = await this.#round(transaction, 'idempotent', faulty);
+  async #sendIdempotent(call, faulty) {
+    const { transaction } = call;
+    let answers;
+    try {
+      answers = await this.#sendWithHeight(call, faulty);
+    } catch (error) {
+      if (!(error instanceof RefusedError && isInDoubt(transaction))) throw error;
+      return this.#resolveRefusal(call, error, faulty);
     }
     const ordered = position(answers, faulty);
     if (ordered) {
-      [this.#height, this.#heightUntil] = [Math.max(this.#height, ordered.block + 1), performance.now() + HEIGHT_TTL];
+      // The position of a shared transaction may be days old.
+      if (!isShared(transaction)) this.#remember(Math.max(this.#height, ordered.block + 1));
       return { txId: transaction.txId, block: ordered.block, index: ordered.index };
     }
-    this.#learnHeight(answers, faulty);
+    const isForgotten = this.#learnHeight(answers, faulty);
     const unsupported = having(answers, UNSUPPORTED).length;
     if (unsupported && faulty && transaction.holders.length) {
       // An older BFT leader could order a second copy.
       transaction.pendingUntil = Date.now() + SETTLE;
+    } else if (isForgotten && isInDoubt(transaction) && !(faulty && unsupported > faulty)) {
+      return this.#catchUp(call);
     } else if (unsupported > faulty) {
       this.#plainUntil = performance.now() + CONFIG_TTL;
-    } else if (!(transaction.holders.length && having(answers, STALE).length)) {
+    } else {
       throw new UnavailableError(transaction.doubt);
     }
     return undefined;
   }
 
+  /**
+   * Sends copies, after a query if one is needed. Returns the last responses.
+   * @param {Call} call
+   * @param {number} faulty
+   */
+  async #sendWithHeight(call, faulty) {
+    const { transaction } = call;
+    const hasHeight = isInDoubt(transaction) || performance.now() < this.#heightUntil;
+    // A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
+    if (!hasHeight || (faulty && isShared(transaction) && !transaction.holders.length)) {
+      const answers = await this.#round(call, 'query', faulty);
+      if (!this.#learnHeight(answers, faulty) || position(answers, faulty)) return answers;
+    }
+    stateHeight(transaction, this.#height);
+    return this.#round(call, 'idempotent', faulty);
+  }
+
+  /**
+   * Returns the position of an earlier copy. The refusal is definite only if no such copy can exist.
+   * @param {Call} call
+   * @param {RefusedError} refusal
+   * @param {number} faulty
+   */
+  async #resolveRefusal(call, refusal, faulty) {
+    const { txId } = call.transaction;
+    const reason = `an earlier copy may exist, and this one was ${refusal.message}`;
+    try {
+      const end = await (call.isRefusedByConfig ? coveringHeight : reachedHeight)(this.#chain, faulty);
+      const receipt = await find(this.#chain, call, end);
+      if (receipt) return receipt;
+    } catch (error) {
+      if (!(error instanceof RefusedError)) throw error;
+      throw new UnknownOutcomeError(txId, `${reason}; the blocks cannot be searched: ${error.message}`);
+    }
+    if (!call.isRefusedByConfig) throw new UnknownOutcomeError(txId, reason, { cause: refusal });
+    call.isRuledOut = true;
+    throw refusal;
+  }
+
   /** @param {Answer[]} answers @param {number} faulty */
   #learnHeight(answers, faulty) {
     const reached = having(answers, STALE).sort((a, b) => b.height - a.height)[faulty];
-    if (reached) [this.#height, this.#heightUntil] = [reached.height, performance.now() + HEIGHT_TTL];
+    if (reached) this.#remember(reached.height);
     return Boolean(reached);
   }
 
-  /** @param {SignedTransaction} transaction */
-  async #sendPlain(transaction) {
+  /** @param {number} height */
+  #remember(height) {
+    this.#height = height;
+    this.#heightUntil = performance.now() + HEIGHT_TTL;
+  }
+
+  /** @param {Call} call */
+  async #sendPlain(call) {
+    const { transaction } = call;
     const { newest } = await this.#chain.newest(PAUSE);
-    transaction.firstBlock ??= newest.number + 1;
-    await this.#round(transaction, 'plain', this.#chain.trust.witnesses - 1);
+    if (transaction.firstBlock === undefined) stateHeight(transaction, newest.number + 1);
+    await this.#round(call, 'plain', this.#chain.trust.witnesses - 1);
     if (!transaction.holders.length) throw new UnavailableError(transaction.doubt);
   }
 
   /**
    * Rejects with RefusedError if the responses amount to a refusal.
-   * @param {SignedTransaction} transaction
+   * @param {Call} call
    * @param {Mode} mode
    * @param {number} faulty
    */
-  async #round(transaction, mode, faulty) {
+  async #round(call, mode, faulty) {
+    const { transaction } = call;
     const orderers = descending(this.#chain.orderers, (orderer) => Number(orderer === this.#preferred));
-    const results = await new Round(transaction, mode, faulty, this.#chain.trust.isBft).run(orderers);
+    const results = await new Round(call, mode, faulty, this.#chain.trust.isBft).run(orderers);
     const answers = [...results.values()];
     this.#preferred = [...results.keys()].at(-1);
     transaction.doubt = descending(answers, (one) => (one.lacksChannel ? 0 : one.disposition))[0]?.reason ?? '';
@@ -170,7 +319,11 @@ class Submitter {
       throw new UnavailableError(transaction.doubt);
     }
     const [common] = descending(invalid, ({ reason }) => invalid.filter((other) => other.reason === reason).length);
-    if (!common || invalid.length <= faulty || answers.some(({ status }) => status === Status.SUCCESS)) return answers;
+    // One BFT member must not prevent the search for a shared transaction.
+    const accepted = answers.filter(({ status }) => status === Status.SUCCESS).length;
+    if (!common || invalid.length <= faulty || accepted > (isShared(transaction) ? faulty : 0)) return answers;
+    const refusedByConfig = answers.filter((answer) => answer.isRefusedByConfig).length;
+    call.isRefusedByConfig = refusedByConfig >= overlappingQuorum(orderers.length, faulty);
     // A silent member cannot get the votes for a copy that a quorum finds invalid.
     const isOutvoted = faulty && invalid.length >= Math.max(2 * faulty + 1, orderers.length - faulty);
     const isHeld = [...results].some(
@@ -182,17 +335,28 @@ class Submitter {
   }
 
   /**
-   * Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height.
-   * @param {SignedTransaction} transaction
+   * Searches the blocks that the orderers have forgotten. That time does not count towards the timeout.
+   * @param {Call} call
    */
-  async #search(transaction) {
-    const [waited, { newest }] = [Date.now() - transaction.pendingUntil, await this.#chain.newest()];
-    for (let number = transaction.firstBlock ?? 0; number <= newest.number; number += 1) {
-      for (const { txId, place } of transactions(this.#chain.signer.channel, await this.#chain.block(number))) {
-        if (txId === transaction.txId) return { txId, block: number, index: place.index };
-      }
-      transaction.firstBlock = number + 1;
+  async #catchUp(call) {
+    const started = performance.now();
+    const height = absentBelow(call.transaction);
+    try {
+      return await this.#search(call);
+    } finally {
+      if (absentBelow(call.transaction) > height) call.deadline += performance.now() - started;
     }
+  }
+
+  /**
+   * Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height.
+   * @param {Call} call
+   */
+  async #search(call) {
+    const { transaction } = call;
+    const [waited, { newest }] = [Date.now() - transaction.pendingUntil, await this.#chain.newest()];
+    const receipt = await find(this.#chain, call, newest.number + 1);
+    if (receipt) return receipt;
     if (transaction.pendingUntil && waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
       throw new UnknownOutcomeError(transaction.txId, transaction.doubt);
     }
@@ -204,9 +368,10 @@ class Submitter {
 class Round {
   #isOver = false;
 
-  /** @param {SignedTransaction} transaction @param {Mode} mode @param {number} faulty @param {boolean} isBft */
-  constructor(transaction, mode, faulty, isBft) {
-    this.transaction = transaction;
+  /** @param {Call} call @param {Mode} mode @param {number} faulty @param {boolean} isBft */
+  constructor(call, mode, faulty, isBft) {
+    this.call = call;
+    this.transaction = call.transaction;
     this.mode = mode;
     this.faulty = faulty;
     this.isBft = isBft;
@@ -230,7 +395,7 @@ class Round {
   /** @param {Answer[]} answers */
   #isEnough(answers) {
     if (this.faulty) return answers.length - having(answers, RETRY).length > 2 * this.faulty;
-    if (this.mode === 'idempotent' && this.transaction.holders.length) return false;
+    if (this.mode === 'idempotent' && isInDoubt(this.transaction)) return false;
     return having(answers, INVALID, this.mode === 'plain' ? UNKNOWN : UNSUPPORTED).length > 0;
   }
 
@@ -258,19 +423,40 @@ class Round {
    * @param {string} address
    */
   #recordCopy(address) {
+    this.call.check();
     const [transaction, isPlain] = [this.transaction, this.mode === 'plain'];
-    const { envelope, firstBlock = 0, holders } = transaction;
+    const { envelope, holders } = transaction;
+    const height = absentBelow(transaction);
     const isHeld = this.isBft ? holders.includes(address) : holders.length;
-    if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil))) {
+    if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil)) || (isPlain && isShared(transaction))) {
       throw new UnavailableError('another copy may be ordered');
     }
     transaction.hasEarlierCopy ||= this.isBft || this.faulty > 0;
     if (this.mode === 'query') return encode({ 15: envelope });
     holders.push(address);
     transaction.pendingUntil = isPlain ? Date.now() + SETTLE : 0;
-    if (isPlain) return this.isBft ? withHeight(envelope, firstBlock) : envelope;
-    return encode({ 14: firstBlock, 15: envelope });
+    if (isPlain) return this.isBft ? withHeight(envelope, height) : envelope;
+    return encode({ 14: height, 15: envelope });
   }
+}
+
+/** Whether a correct orderer may have ordered a copy, or may still do so. @param {SignedTransaction} transaction */
+function isInDoubt(transaction) {
+  return isShared(transaction) || transaction.holders.length > 0;
+}
+
+/** Also counts the copies that a faulty orderer may have kept. @param {SignedTransaction} transaction */
+function mayBeOrdered(transaction) {
+  return isInDoubt(transaction) || transaction.isOrdered || Boolean(transaction.hasEarlierCopy);
+}
+
+/**
+ * Only a search of the blocks raises the height of a transaction in doubt.
+ * @param {SignedTransaction} transaction
+ * @param {number} reached
+ */
+function stateHeight(transaction, reached) {
+  if (!isInDoubt(transaction)) transaction.firstBlock = reached;
 }
 
 /** @param {Answer[]} answers @param {...number} dispositions */
@@ -299,4 +485,4 @@ function descending(items, key) {
   return [...items].sort((a, b) => key(b) - key(a));
 }
 
-module.exports = { Submitter };
+module.exports = { Call, Submitter };

@@ -25,6 +25,7 @@ const { transactionId } = require('./signer.js');
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
+ * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
  */
 
 /**

@@ -13,21 +13,36 @@ export class Client {
     /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
-     * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+     * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
      * @param {string | Uint8Array} data
      * @returns {SignedTransaction}
      */
     sign(data: string | Uint8Array): SignedTransaction;
     /**
-     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
-     * @param {string | Uint8Array | SignedTransaction} data
+     * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+     * @param {string | Uint8Array} data
+     * @returns {Promise<SignedTransaction>}
      */
-    submit(data: string | Uint8Array | SignedTransaction): Promise<string>;
+    prepare(data: string | Uint8Array): Promise<SignedTransaction>;
+    /**
+     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+     *
+     * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
+     * the transaction may still be ordered, and otherwise with AbortError.
+     * @param {string | Uint8Array | SignedTransaction} data
+     * @param {{ signal?: AbortSignal }} [options]
+     */
+    submit(data: string | Uint8Array | SignedTransaction, options?: {
+        signal?: AbortSignal;
+    }): Promise<string>;
     /**
      * Like `submit`, but also returns the block and the index of the transaction.
      * @param {string | Uint8Array | SignedTransaction} data
+     * @param {{ signal?: AbortSignal }} [options]
      */
-    submitWithReceipt(data: string | Uint8Array | SignedTransaction): Promise<import("./transaction.js").Receipt>;
+    submitWithReceipt(data: string | Uint8Array | SignedTransaction, options?: {
+        signal?: AbortSignal;
+    }): Promise<import("./transaction.js").Receipt>;
     /**
      * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
      *

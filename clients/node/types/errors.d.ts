@@ -1,3 +1,6 @@
+/** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
+export class AbortError extends ClientError {
+}
 /** Base class of all errors in this package. */
 export class ClientError extends Error {
     /** @param {string} message @param {ErrorOptions} [options] */
@@ -24,8 +27,8 @@ export class UnavailableError extends ClientError {
 }
 /** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
 export class UnknownOutcomeError extends ClientError {
-    /** @param {string} txId @param {string} reason */
-    constructor(txId: string, reason: string);
+    /** @param {string} txId @param {string} reason @param {ErrorOptions} [options] */
+    constructor(txId: string, reason: string, options?: ErrorOptions);
     txId: string;
 }
 /** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */

@@ -23,6 +23,11 @@ export class Signer {
      */
     txId(nonce: Buffer): string;
     /**
+     * Whether the envelope's signature is this signer's.
+     * @param {Buffer} envelope
+     */
+    hasSigned(envelope: Buffer): boolean;
+    /**
      * A signed `common.Envelope`.
      * @param {number} type
      * @param {Uint8Array} data

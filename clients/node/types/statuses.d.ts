@@ -17,6 +17,8 @@ export class Answer {
     status: number;
     /** Whether the orderer is not a member of the channel. */
     get lacksChannel(): boolean;
+    /** Pending copies are validated again under each new config, but not when a certificate expires. */
+    get isRefusedByConfig(): boolean;
     /** Describes a refusal, and the next step. */
     explain(): string;
 }

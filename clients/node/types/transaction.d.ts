@@ -37,6 +37,10 @@ export type SignedTransaction = {
      */
     holders: string[];
     receipt?: Receipt | undefined;
+    /**
+     * The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
+     */
+    saved?: string | undefined;
 };
 /**
  * A transaction in a block.
@@ -82,6 +86,7 @@ export type Transaction = {
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
+ * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
  */
 /**
  * A transaction in a block.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,7 +21,11 @@ Result = TypeVar("Result")
 
 
 class AsyncClient:
-    """Has the methods of `Client`. A cancelled submission may still be ordered, and is safe to repeat if presigned."""
+    """Has the methods of `Client`.
+
+    A cancelled submission stops sending. Its CancelledError, which is the `__cause__` of a TimeoutError from asyncio,
+    has the attributes `tx_id` and `may_be_ordered`.
+    """
 
     def __init__(self, connection_file: str | Path, *, patience: float = 180.0) -> None:
         self._file, self._patience = ConnectionFile.read(Path(connection_file)), patience
@@ -43,6 +48,10 @@ class AsyncClient:
         """Signs a transaction without sending it."""
         return self._client.sign(data)
 
+    async def prepare(self, data: bytes | str) -> SignedTransaction:
+        """Signs a transaction with the channel's height, so that it can be saved."""
+        return await self._run(lambda: self._client.prepare(data))
+
     async def height(self) -> int:
         """Returns the number of blocks in the channel."""
         return await self._run(self._client.height)
@@ -53,7 +62,8 @@ class AsyncClient:
 
     async def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
         """Like `submit`, but also returns the block and the index of the transaction."""
-        return await self._run(lambda: self._client.submit_with_receipt(data))
+        with self._client._new_call(data) as call:
+            return await self._run(lambda: self._client._submit(call, data))
 
     async def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> AsyncGenerator[Transaction, None]:
         """Yields transactions as `Client.follow` does."""
@@ -72,7 +82,13 @@ class AsyncClient:
 
     async def _run(self, call: Callable[[], Result]) -> Result:
         await self._slots.acquire()
-        result = asyncio.wrap_future(spawn(call))
+        loop = asyncio.get_running_loop()
+
+        def release(_: object) -> None:
+            with suppress(RuntimeError):  # the loop may have been closed
+                loop.call_soon_threadsafe(self._slots.release)
+
+        result = spawn(call)
         # The thread keeps its slot after a cancellation.
-        result.add_done_callback(lambda _: self._slots.release())
-        return await asyncio.shield(result)
+        result.add_done_callback(release)
+        return await asyncio.wrap_future(result)

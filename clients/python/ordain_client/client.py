@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import operator
-import secrets
 from collections import OrderedDict
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,8 +13,8 @@ from .chain import FOR_EVER, Chain, retry
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
 from .errors import RefusedError, UntrustedError
-from .messages import Message
-from .submission import Submitter
+from .saved import is_saved, read_channel_header
+from .submission import Call, Submitter
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
@@ -24,6 +23,15 @@ REPEATS_WINDOW = 200_000
 """How many transaction IDs `drop_repeats` remembers."""
 
 AnyClient = TypeVar("AnyClient", bound="Client")
+
+
+def _to_bytes(data: bytes | str) -> bytes:
+    if not isinstance(data, bytes | bytearray | memoryview | str):
+        raise TypeError(f"data must be bytes or str, not {type(data).__name__}; serialize it first")
+    content = data.encode() if isinstance(data, str) else bytes(data)
+    if is_saved(content):
+        raise ValueError("data is a saved transaction; load it with SignedTransaction.from_bytes")
+    return content
 
 
 class Client:
@@ -60,31 +68,45 @@ class Client:
         return retry(self._chain.newest, self._patience)[1].number + 1
 
     def sign(self, data: bytes | str) -> SignedTransaction:
-        """Signs a transaction without sending it. Save its ID to find it if your program exits before the response."""
-        if not isinstance(data, bytes | bytearray | memoryview | str):
-            raise TypeError(f"data must be bytes or str, not {type(data).__name__}; serialize it first")
-        data = data.encode() if isinstance(data, str) else bytes(data)
-        nonce, kind, signer = secrets.token_bytes(24), self._submitter.kind, self._chain.signer
-        return SignedTransaction(signer.tx_id(nonce), data, nonce, kind, signer.envelope(kind, data, nonce))
+        """Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks."""
+        return self._submitter.sign(_to_bytes(data))
+
+    def prepare(self, data: bytes | str) -> SignedTransaction:
+        """Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash."""
+        data = _to_bytes(data)
+        retry(self._submitter.refresh_height, self._patience)
+        return self._submitter.sign(data)
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
-        """Submits a transaction and returns its ID once it is in a block. It is ordered only once."""
+        """Submits a transaction and returns its ID once it is in a block. It is ordered only once.
+
+        Concurrent calls are ordered in any order. An interrupt stops the sending, and gets the attributes `tx_id` and
+        `may_be_ordered`.
+        """
         return self.submit_with_receipt(data).tx_id
 
     def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
         """Like `submit`, but also returns the block and the index of the transaction."""
+        with self._new_call(data) as call:
+            return self._submit(call, data)
+
+    def _new_call(self, data: bytes | str | SignedTransaction) -> Call:
         signer = self._chain.signer
         transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
-        channel = Message(transaction.envelope).message(1).embedded(1).message(1).text(4)
+        channel = read_channel_header(transaction.envelope).text(4)
         if channel != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
+        return Call(transaction, signer)
+
+    def _submit(self, call: Call, data: bytes | str | SignedTransaction) -> Receipt:
         try:
-            return self._submitter.submit(transaction, self._patience)
+            return self._submitter.submit(call, self._patience)
         except RefusedError:
             # Another certificate gives another ID, so a presigned transaction is never signed again.
-            if isinstance(data, SignedTransaction) or not self._chain.discovery.has_renewed(signer):
+            if isinstance(data, SignedTransaction) or not self._chain.discovery.has_renewed(call.signer):
                 raise
-        return self._submitter.submit(self.sign(data), self._patience)
+        call.transaction, call.is_ruled_out = self.sign(call.transaction.data), False
+        return self._submitter.submit(call, self._patience)
 
     def follow(self, start: int | Cursor = 0, *, drop_repeats: bool = False) -> Iterator[Transaction]:
         """Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.

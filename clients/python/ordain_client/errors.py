@@ -34,12 +34,12 @@ class ClosedError(ClientError):
 
 
 class UnknownOutcomeError(ClientError):
-    """The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe."""
+    """The transaction may have been ordered, or may still be. Resubmitting it as a SignedTransaction is safe."""
 
     def __init__(self, tx_id: str, reason: str) -> None:
         super().__init__(
             f"it is not known whether transaction {tx_id} is or will be in a block: {reason}; "
-            "submit the same signed transaction again, or look for its id among the transactions"
+            "submit the same signed or saved transaction again, because submitting its data again can repeat it"
         )
         self.tx_id = tx_id
         self._reason = reason

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509 import load_pem_x509_certificate
 
-from .messages import HeaderType, encode
+from .messages import HeaderType, Message, encode
 
 CURVE_ORDERS = {
     "secp224r1": 2**224 - 0xE95D1F470FC1EC22D6BAA3A3D5C3,
@@ -44,6 +44,17 @@ class Identity:
         r, s = utils.decode_dss_signature(self.key.sign(message, ec.ECDSA(hashes.SHA256())))
         # Orderers accept only the lower of the two valid S values.
         return utils.encode_dss_signature(r, min(s, CURVE_ORDERS[self.key.curve.name] - s))
+
+    def has_signed(self, message: bytes, signature: bytes) -> bool:
+        """Whether `signature` is this identity's."""
+        try:
+            if isinstance(self.key, ed25519.Ed25519PrivateKey):
+                self.key.public_key().verify(signature, message)
+            else:
+                self.key.public_key().verify(signature, message, ec.ECDSA(hashes.SHA256()))
+        except InvalidSignature:
+            return False
+        return True
 
 
 def read_identity(msp_id: str, folder: Path) -> Identity:
@@ -87,6 +98,11 @@ class Signer:
     def tx_id(self, nonce: bytes) -> str:
         """The id of the transaction with this nonce."""
         return transaction_id(nonce, self._identity.creator)
+
+    def has_signed(self, envelope: bytes) -> bool:
+        """Whether the envelope's signature is this signer's."""
+        message = Message(envelope)
+        return self._identity.has_signed(message.bytes(1), message.bytes(2))
 
     def envelope(self, kind: HeaderType, data: bytes, nonce: bytes) -> bytes:
         """A signed `common.Envelope`."""

@@ -78,6 +78,12 @@ class Answer:
         """Whether the orderer is not a member of the channel."""
         return self.disposition is Disposition.RETRY and self.status != Status.SERVICE_UNAVAILABLE
 
+    @property
+    def is_refused_by_config(self) -> bool:
+        """Pending copies are validated again under each new config, but not when a certificate expires."""
+        is_config_rule = self.status == Status.FORBIDDEN or ENVELOPE_TOO_LARGE in self.reason
+        return self.disposition is Disposition.INVALID and is_config_rule
+
     def explain(self) -> str:
         """Describes a refusal, and the next step."""
         advice = [advice for text, advice in ADVICE.items() if text in self.reason]

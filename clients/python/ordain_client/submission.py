@@ -1,30 +1,32 @@
 """Orders a transaction exactly once.
 
-An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. Older orderers
-take only plain copies. A plain copy that may be ordered is never resent, but searched for in the blocks.
+An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. If the orderers
+have forgotten that height, a search of the blocks raises it. Older orderers take only plain copies. A plain copy that
+may be ordered is never resent, but searched for in the blocks.
 """
 
 from __future__ import annotations
 
 import math
-import threading
+import secrets
 import time
 import warnings
 from collections import Counter
 from collections.abc import Iterable
 from enum import Enum
 
-from .chain import PAUSE, Chain, retry
+from .chain import PAUSE, Chain
 from .config import faulty_max
-from .errors import ClientError, RefusedError, UnavailableError, UnknownOutcomeError
+from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UnknownOutcomeError
 from .gather import gather
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
 from .orderer import SLOW, Orderer
+from .saved import COPIES, SETTLE
+from .search import covering_height, find, overlapping_quorum, reached_height
+from .signer import Signer
 from .statuses import ONLY_TRANSACTIONS, Answer, Disposition
-from .transaction import Receipt, SignedTransaction, transactions
+from .transaction import Receipt, SignedTransaction
 
-SETTLE = 65.0
-"""Seconds for which blocks are searched, in addition to the batch timeout. Orderers retry for 60 seconds."""
 CONFIG_TTL = 10.0
 """Lifetime of the knowledge of the consensus type, and that orderers take only plain copies."""
 HEIGHT_TTL = 1.0
@@ -34,47 +36,120 @@ RESEND = 3.0
 JUST_NOW = 0.05
 """An orderer that has responded this recently gets an idempotent copy without a ping."""
 
+NO_GUARANTEE = "the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel"
+
 Mode = Enum("Mode", ["QUERY", "IDEMPOTENT", "PLAIN"])
-COPIES = threading.Lock()
-"""Guards the record of copies in all signed transactions."""
+
+
+class Call:
+    """One call that submits a transaction. As a context manager, it stops the sending when the call ends."""
+
+    def __init__(self, transaction: SignedTransaction, signer: Signer) -> None:
+        self.transaction = transaction
+        self.signer = signer
+        """The client's signer at the start of the call."""
+        self.deadline = math.inf
+        self.is_refused_by_config = False
+        """Whether a quorum has refused the last copies under a config that also excludes pending ones."""
+        self.is_ruled_out = False
+        """Whether the blocks up to that config lack the transaction too."""
+        self._is_over = False
+
+    def __enter__(self) -> Call:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        """Adds the outcome to a cancellation or an interrupt. Its type must not change, because asyncio compares it."""
+        with COPIES:
+            self._is_over = True
+            tx_id, may_be_ordered = self.transaction.tx_id, self.transaction.may_be_ordered
+        if error and not isinstance(error, ClientError):
+            note = f"transaction {tx_id} {'may still be ordered' if may_be_ordered else 'will not be ordered'}"
+            notes = [*getattr(error, "__notes__", ()), note]
+            vars(error).update(tx_id=tx_id, may_be_ordered=may_be_ordered, __notes__=notes)
+
+    def check(self) -> None:
+        """Ends a thread that still works for the call."""
+        if self._is_over:
+            raise ClosedError("the submission was cancelled")
 
 
 class Submitter:
     """Submits transactions, and shares its knowledge of the orderers between them."""
 
     def __init__(self, chain: Chain) -> None:
-        self.kind = HeaderType.MESSAGE
+        self._needs_endorser_type = False
         self._chain = chain
         self._preferred = chain.orderers[0]
         self._height = 0
         self._height_until = self._plain_until = -math.inf
 
-    def submit(self, transaction: SignedTransaction, patience: float) -> Receipt:
-        """Returns the position of the transaction, after sending it if necessary."""
+    def sign(self, data: bytes) -> SignedTransaction:
+        """Signs a new transaction. Any height that the channel has already reached is true for it."""
+        is_bft = self._needs_endorser_type or self._chain.trust.is_bft
+        kind = HeaderType.ENDORSER_TRANSACTION if is_bft else HeaderType.MESSAGE
+        nonce, signer, height = secrets.token_bytes(24), self._chain.signer, self._height
+        envelope = signer.envelope(kind, data, nonce)
+        return SignedTransaction(signer.tx_id(nonce), data, nonce, kind, envelope)._own(height)
+
+    def refresh_height(self) -> None:
+        """Learns a recent height and the header type for the next transactions."""
+        if time.monotonic() < self._height_until:
+            return
+        faulty = self._faulty()
+        if len(self._chain.orderers) <= 2 * faulty:
+            raise UnavailableError(NO_GUARANTEE)
         try:
-            transaction.receipt = retry(lambda: transaction.receipt or self._attempt(transaction), patience)
+            self._remember(reached_height(self._chain, faulty))
+        except RefusedError:
+            # A query needs an envelope. The real one must not leave the process before the application has saved it.
+            probe = Call(self.sign(b""), self._chain.signer)
+            if not self._learn_height(self._round(probe, Mode.QUERY, faulty), faulty):
+                raise UnavailableError(probe.transaction.doubt) from None
+
+    def submit(self, call: Call, patience: float) -> Receipt:
+        """Returns the position of the transaction, after sending it if necessary."""
+        transaction = call.transaction
+        call.deadline = time.monotonic() + patience
+        try:
+            transaction.receipt = self._retry(call)
         except UnknownOutcomeError:
             raise
         except ClientError as error:
-            if transaction.holders or transaction.has_earlier_copy:
+            if transaction.may_be_ordered and not call.is_ruled_out:
                 raise UnknownOutcomeError(transaction.tx_id, str(error)) from error
             raise
         transaction.is_ordered = True
         return transaction.receipt
 
-    def _attempt(self, transaction: SignedTransaction) -> Receipt:
+    def _retry(self, call: Call) -> Receipt:
+        while True:
+            try:
+                return call.transaction.receipt or self._attempt(call)
+            except UnavailableError:
+                if time.monotonic() >= call.deadline:
+                    raise
+                time.sleep(PAUSE)
+
+    def _attempt(self, call: Call) -> Receipt:
+        call.check()
+        transaction = call.transaction
         if transaction.holders and transaction.pending_until:
-            return self._search(transaction)
+            return self._search(call)
         faulty = self._faulty()
         if self._chain.trust.is_bft:
             self._retype(transaction)
         has_witnesses = len(self._chain.orderers) > 2 * faulty
-        is_idempotent = has_witnesses and (transaction.holders or time.monotonic() >= self._plain_until)
-        if is_idempotent and (receipt := self._send_idempotent(transaction, faulty)):
+        is_idempotent = has_witnesses and (_is_in_doubt(transaction) or time.monotonic() >= self._plain_until)
+        if is_idempotent and (receipt := self._send_idempotent(call, faulty)):
             return receipt
-        if not transaction.holders:
-            self._send_plain(transaction)
-        return self._search(transaction)
+        if not _is_in_doubt(transaction):
+            self._send_plain(call)
+        if transaction.holders:
+            return self._search(call)
+        if receipt := find(self._chain, transaction, self._chain.newest()[1].number + 1, call.check):
+            return receipt
+        raise UnknownOutcomeError(transaction.tx_id, NO_GUARANTEE)
 
     def _faulty(self) -> int:
         """Returns how many orderers may send false responses."""
@@ -93,53 +168,91 @@ class Submitter:
         signer = self._chain.signer
         if transaction.kind is not HeaderType.MESSAGE or signer.tx_id(transaction.nonce) != transaction.tx_id:
             return False
-        self.kind = transaction.kind = HeaderType.ENDORSER_TRANSACTION
-        transaction.envelope = signer.envelope(self.kind, transaction.data, transaction.nonce)
+        # Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
+        if not signer.has_signed(transaction.envelope):
+            return False
+        self._needs_endorser_type, transaction.kind = True, HeaderType.ENDORSER_TRANSACTION
+        transaction.envelope = signer.envelope(transaction.kind, transaction.data, transaction.nonce)
         return True
 
-    def _send_idempotent(self, transaction: SignedTransaction, faulty: int) -> Receipt | None:
+    def _send_idempotent(self, call: Call, faulty: int) -> Receipt | None:
         """Returns None if the orderers cannot rule out a duplicate."""
-        answers: list[Answer] = []
-        has_height = bool(transaction.holders) or time.monotonic() < self._height_until
-        if not has_height:
-            answers = self._round(transaction, Mode.QUERY, faulty)
-            has_height = self._learn_height(answers, faulty)
-        if has_height and not _position(answers, faulty):
-            with COPIES:
-                if not transaction.holders:
-                    transaction.first_block = self._height
-            answers = self._round(transaction, Mode.IDEMPOTENT, faulty)
+        transaction = call.transaction
+        try:
+            answers = self._send_with_height(call, faulty)
+        except RefusedError as refusal:
+            if not _is_in_doubt(transaction):
+                raise
+            return self._resolve_refusal(call, refusal, faulty)
         if position := _position(answers, faulty):
-            self._height, self._height_until = max(self._height, position[0] + 1), time.monotonic() + HEIGHT_TTL
+            # The position of a shared transaction may be days old.
+            if not transaction.is_shared:
+                self._remember(max(self._height, position[0] + 1))
             return Receipt(transaction.tx_id, *position)
-        self._learn_height(answers, faulty)
+        is_forgotten = self._learn_height(answers, faulty)
         unsupported = len(_having(answers, Disposition.UNSUPPORTED))
         if unsupported and faulty and transaction.holders:
             # An older BFT leader could order a second copy.
             transaction.pending_until = time.monotonic() + SETTLE
+        elif is_forgotten and _is_in_doubt(transaction) and not (faulty and unsupported > faulty):
+            return self._catch_up(call)
         elif unsupported > faulty:
             self._plain_until = time.monotonic() + CONFIG_TTL
-        elif not (transaction.holders and _having(answers, Disposition.STALE)):
+        else:
             raise UnavailableError(transaction.doubt)
         return None
+
+    def _send_with_height(self, call: Call, faulty: int) -> list[Answer]:
+        """Sends copies, after a query if one is needed. Returns the last responses."""
+        transaction = call.transaction
+        has_height = _is_in_doubt(transaction) or time.monotonic() < self._height_until
+        # A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
+        if not has_height or (faulty and transaction.is_shared and not transaction.holders):
+            answers = self._round(call, Mode.QUERY, faulty)
+            has_height = self._learn_height(answers, faulty)
+            if not has_height or _position(answers, faulty):
+                return answers
+        _state_height(transaction, self._height)
+        return self._round(call, Mode.IDEMPOTENT, faulty)
+
+    def _resolve_refusal(self, call: Call, refusal: RefusedError, faulty: int) -> Receipt:
+        """Returns the position of an earlier copy. The refusal is definite only if no such copy can exist."""
+        transaction = call.transaction
+        reason = f"an earlier copy may exist, and this one was {refusal}"
+        try:
+            end = (covering_height if call.is_refused_by_config else reached_height)(self._chain, faulty)
+            receipt = find(self._chain, transaction, end, call.check)
+        except RefusedError as error:
+            raise UnknownOutcomeError(transaction.tx_id, f"{reason}; the blocks cannot be searched: {error}") from error
+        if receipt:
+            return receipt
+        if not call.is_refused_by_config:
+            raise UnknownOutcomeError(transaction.tx_id, reason) from refusal
+        call.is_ruled_out = True
+        raise refusal
 
     def _learn_height(self, answers: list[Answer], faulty: int) -> bool:
         heights = sorted((answer.height for answer in _having(answers, Disposition.STALE)), reverse=True)
         if len(heights) > faulty:
-            self._height, self._height_until = heights[faulty], time.monotonic() + HEIGHT_TTL
+            self._remember(heights[faulty])
         return len(heights) > faulty
 
-    def _send_plain(self, transaction: SignedTransaction) -> None:
+    def _remember(self, height: int) -> None:
+        self._height, self._height_until = height, time.monotonic() + HEIGHT_TTL
+
+    def _send_plain(self, call: Call) -> None:
+        transaction = call.transaction
         if transaction.first_block is None:
-            transaction.first_block = self._chain.newest(PAUSE)[1].number + 1
-        self._round(transaction, Mode.PLAIN, self._chain.trust.witnesses - 1)
+            _state_height(transaction, self._chain.newest(PAUSE)[1].number + 1)
+        self._round(call, Mode.PLAIN, self._chain.trust.witnesses - 1)
         if not transaction.holders:
             raise UnavailableError(transaction.doubt)
 
-    def _round(self, transaction: SignedTransaction, mode: Mode, faulty: int) -> list[Answer]:
+    def _round(self, call: Call, mode: Mode, faulty: int) -> list[Answer]:
         """Raises RefusedError if the responses amount to a refusal."""
+        transaction = call.transaction
         orderers = sorted(self._chain.orderers, key=lambda orderer: orderer is not self._preferred)
-        results = Round(transaction, mode, faulty, self._chain.trust.is_bft).run(orderers)
+        results = Round(call, mode, faulty, self._chain.trust.is_bft).run(orderers)
         answers = list(results.values())
         self._preferred = list(results)[-1]
         transaction.doubt = max(answers, key=lambda answer: (not answer.lacks_channel, answer.disposition)).reason
@@ -148,8 +261,12 @@ class Submitter:
             raise UnavailableError(transaction.doubt)
         if sum(answer.lacks_channel for answer in answers) == len(orderers):
             invalid = answers
-        if len(invalid) <= faulty or any(answer.status == Status.SUCCESS for answer in answers):
+        # One BFT member must not prevent the search for a shared transaction.
+        accepted = sum(answer.status == Status.SUCCESS for answer in answers)
+        if len(invalid) <= faulty or accepted > (faulty if transaction.is_shared else 0):
             return answers
+        refused_by_config = sum(answer.is_refused_by_config for answer in answers)
+        call.is_refused_by_config = refused_by_config >= overlapping_quorum(len(orderers), faulty)
         with COPIES:
             # A silent member cannot get the votes for a copy that a quorum finds invalid.
             is_outvoted = faulty and len(invalid) >= max(2 * faulty + 1, len(orderers) - faulty)
@@ -161,14 +278,21 @@ class Submitter:
         common = max(invalid, key=invalid.count)
         raise RefusedError(common.explain(), status=common.status)
 
-    def _search(self, transaction: SignedTransaction) -> Receipt:
+    def _catch_up(self, call: Call) -> Receipt:
+        """Searches the blocks that the orderers have forgotten. That time does not count towards the timeout."""
+        started, height = time.monotonic(), call.transaction.absent_below
+        try:
+            return self._search(call)
+        finally:
+            if call.transaction.absent_below > height:
+                call.deadline += time.monotonic() - started
+
+    def _search(self, call: Call) -> Receipt:
         """Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height."""
+        transaction = call.transaction
         waited, newest = time.monotonic() - transaction.pending_until, self._chain.newest()[1]
-        for number in range(transaction.first_block or 0, newest.number + 1):
-            for found in transactions(self._chain.signer.channel, self._chain.block(number)):
-                if found.tx_id == transaction.tx_id:
-                    return Receipt(found.tx_id, number, found.place.index)
-            transaction.first_block = number + 1
+        if receipt := find(self._chain, transaction, newest.number + 1, call.check):
+            return receipt
         if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
             raise UnknownOutcomeError(transaction.tx_id, transaction.doubt)
         raise UnavailableError(transaction.doubt)
@@ -177,8 +301,9 @@ class Submitter:
 class Round:
     """Sends at most one copy to each orderer: in turn if none may be faulty, and otherwise to all at once."""
 
-    def __init__(self, transaction: SignedTransaction, mode: Mode, faulty: int, is_bft: bool) -> None:
-        self._transaction, self._mode, self._faulty, self._is_bft = transaction, mode, faulty, is_bft
+    def __init__(self, call: Call, mode: Mode, faulty: int, is_bft: bool) -> None:
+        self._call, self._transaction = call, call.transaction
+        self._mode, self._faulty, self._is_bft = mode, faulty, is_bft
         self._is_over = False
 
     def run(self, orderers: list[Orderer]) -> dict[Orderer, Answer]:
@@ -193,7 +318,7 @@ class Round:
     def _is_enough(self, answers: list[Answer]) -> bool:
         if self._faulty:
             return len(answers) - len(_having(answers, Disposition.RETRY)) > 2 * self._faulty
-        if self._mode is Mode.IDEMPOTENT and self._transaction.holders:
+        if self._mode is Mode.IDEMPOTENT and _is_in_doubt(self._transaction):
             return False
         final = Disposition.UNKNOWN if self._mode is Mode.PLAIN else Disposition.UNSUPPORTED
         return bool(_having(answers, Disposition.INVALID, final))
@@ -219,19 +344,36 @@ class Round:
 
     def _record_copy(self, address: str) -> bytes:
         """Returns the request. The copy is recorded first, because an interrupted caller may submit again."""
+        self._call.check()
         transaction, is_plain = self._transaction, self._mode is Mode.PLAIN
         is_held = address in transaction.holders if self._is_bft else bool(transaction.holders)
-        if self._is_over or (is_held and (is_plain or transaction.pending_until)):
+        if (
+            self._is_over
+            or (is_held and (is_plain or transaction.pending_until))
+            or (is_plain and transaction.is_shared)
+        ):
             raise UnavailableError("another copy may be ordered")
         transaction.has_earlier_copy |= self._is_bft or self._faulty > 0
         if self._mode is Mode.QUERY:
             return encode({15: transaction.envelope})
         transaction.holders.append(address)
         transaction.pending_until = time.monotonic() + SETTLE if is_plain else 0.0
-        height = transaction.first_block or 0
+        height = transaction.absent_below
         if is_plain:
             return (height_prefix(height) if self._is_bft else b"") + transaction.envelope
         return encode({14: height, 15: transaction.envelope})
+
+
+def _is_in_doubt(transaction: SignedTransaction) -> bool:
+    """Whether a correct orderer may have ordered a copy, or may still do so."""
+    return transaction.is_shared or bool(transaction.holders)
+
+
+def _state_height(transaction: SignedTransaction, reached: int) -> None:
+    """Only a search of the blocks raises the height of a transaction in doubt."""
+    with COPIES:
+        if not _is_in_doubt(transaction):
+            transaction.first_block = reached
 
 
 def _having(answers: Iterable[Answer], *dispositions: Disposition) -> list[Answer]:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
+from time import monotonic
 
 from cryptography.x509 import load_pem_x509_certificate
 
 from .cursor import Place
 from .messages import Block, HeaderType, Message
+from .saved import COPIES, SETTLE, Content, Saved, read_channel_header
 from .signer import transaction_id
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
@@ -26,7 +29,10 @@ class Receipt:
 
 @dataclass
 class SignedTransaction:
-    """A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once."""
+    """A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
+
+    It can be saved with `to_bytes`, pickled or copied. From then on, the original and each copy are in doubt.
+    """
 
     tx_id: str
     data: bytes = field(repr=False)
@@ -45,6 +51,64 @@ class SignedTransaction:
     holders: list[str] = field(default_factory=list, repr=False)
     """The address of the orderer for each copy that may be ordered."""
     receipt: Receipt | None = None
+
+    def __post_init__(self) -> None:
+        self._owner: int | None = None
+        """The process that has the only object for this transaction."""
+        self._height_at_signing = 1
+
+    def _own(self, height: int) -> SignedTransaction:
+        """Marks a new transaction, which is in no block below `height`."""
+        self._owner, self._height_at_signing = os.getpid(), max(height, 1)
+        return self
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether another object or process may submit the transaction too."""
+        return self._owner != os.getpid()
+
+    @property
+    def may_be_ordered(self) -> bool:
+        """Whether the transaction is in a block, or a copy that may be ordered can exist."""
+        return self.is_ordered or self.is_shared or self.has_earlier_copy or bool(self.holders)
+
+    @property
+    def absent_below(self) -> int:
+        """A height below which no block contains the transaction."""
+        return self.first_block or self._height_at_signing
+
+    def to_bytes(self) -> bytes:
+        """Returns the bytes to store before the first submission. Anyone who has them can submit the transaction."""
+        with COPIES:
+            self._owner = None
+            return Saved(self.envelope, self.absent_below, bool(self.holders and self.pending_until)).encode()
+
+    @classmethod
+    def from_bytes(cls, saved: bytes) -> SignedTransaction:
+        """Loads a result of `to_bytes`, or of its equivalent in Rust or Node.js. Raises ValueError if it is corrupt."""
+        if not isinstance(saved, bytes | bytearray | memoryview):
+            raise TypeError(f"saved must be the bytes of a saved transaction, not {type(saved).__name__}")
+        decoded = Saved.decode(bytes(saved))
+        content, kind = Content.read(decoded.envelope), HeaderType(read_channel_header(decoded.envelope).uint32(1))
+        tx_id = transaction_id(content.nonce, content.creator)
+        loaded = cls(tx_id, content.data, content.nonce, kind, decoded.envelope, decoded.height)
+        if decoded.has_plain_copy:
+            loaded.holders.append("")
+            loaded.pending_until = monotonic() + SETTLE
+        return loaded
+
+    def __getstate__(self) -> dict[str, object]:
+        with COPIES:
+            self._owner = None
+            return vars(self) | {"holders": list(self.holders)}
+
+    def __setstate__(self, state: dict[str, object]) -> None:
+        # The pickles of 0.3.0 and earlier lack some attributes.
+        self.__post_init__()
+        self.holders = []
+        vars(self).update(state)
+        if self.pending_until:
+            self.pending_until = monotonic() + SETTLE
 
 
 @dataclass(frozen=True)

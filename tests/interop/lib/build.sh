@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 language=$1
 if [[ $language == rust ]]; then
     # Cargo tracks changes itself. With these flags it builds the crates as it does for the tests.
-    cargo build --quiet --locked --workspace --example hello --example conditions --manifest-path ../../Cargo.toml
+    cargo build --quiet --locked --workspace --example hello --example outbox --example conditions --manifest-path ../../Cargo.toml
     echo "$(cd "${CARGO_TARGET_DIR:-../../target}" && pwd)/debug/examples/hello"
     exit
 fi

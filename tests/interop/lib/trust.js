@@ -11,6 +11,7 @@ const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clie
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
+const { loadTransaction, saveTransaction } = require('../../../clients/node/lib/saved.js');
 const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
 const { Trust } = require('../../../clients/node/lib/trust.js');
 
@@ -272,6 +273,98 @@ test('a silent orderer is asked only once', async () => {
   const { client, copies } = members([undefined, ordered(5)]);
   for (let count = 0; count < 3; count += 1) await client.submit('x');
   assert.equal(copies.map(({ member }) => member).join(), '0,1,1,1');
+});
+
+const DUPLICATORS = [
+  (transaction) => loadTransaction(saveTransaction(transaction)),
+  (transaction) => JSON.parse(JSON.stringify(transaction)),
+  (transaction) => structuredClone(transaction),
+  (transaction) => ({ ...transaction }),
+];
+
+test('the shared vector is loaded and saved unchanged', async () => {
+  const vector = readFileSync(join(__dirname, '../../vectors/saved/transaction.bin'));
+  const loaded = loadTransaction(vector);
+  assert.equal(loaded.data.toString(), 'invoice 17');
+  assert.deepEqual(saveTransaction(loaded), vector);
+  const { client, copies } = members([ordered(5)]);
+  await client.submit(loaded);
+  assert.equal(copies[0].height, 2 ** 32 + 2);
+  for (const index of vector.keys()) {
+    assert.throws(() => loadTransaction(vector.subarray(0, index)), /corrupt/);
+    assert.throws(() => loadTransaction(vector.map((byte, at) => byte ^ Number(at === index))), /corrupt/);
+  }
+  await assert.rejects(client.submit(vector), /loadTransaction/);
+});
+
+test('the original and its copy keep the height of signing', async () => {
+  for (const duplicate of DUPLICATORS) {
+    const { client, copies } = members([ordered(5)]);
+    const original = client.sign('x');
+    const twin = duplicate(original);
+    for (const transaction of ['raises the known height', original, twin]) await client.submit(transaction);
+    assert.equal(copies.map(({ height }) => height).join(), '1,1,1');
+  }
+});
+
+test('the JSON of an earlier release is in doubt', async () => {
+  const { client, copies } = members([ordered(5)]);
+  const earlier = { ...JSON.parse(JSON.stringify(client.sign('x'))), saved: undefined };
+  for (const transaction of ['raises the known height', earlier]) await client.submit(transaction);
+  assert.equal(copies[1].height, 1);
+});
+
+test('a saved transaction never becomes a plain copy', async () => {
+  for (const duplicate of DUPLICATORS) {
+    const { client, copies } = members([LOST], true);
+    const original = client.sign('x');
+    for (const one of [duplicate(original), original]) await assert.rejects(client.submit(one), /lack idempotent/);
+    assert.deepEqual(copies, []);
+  }
+});
+
+test('a saved plain copy is not resent after an upgrade', async () => {
+  const old = members([LOST], true).client;
+  const original = old.sign('x');
+  await assert.rejects(old.submit(original), UnknownOutcomeError);
+  const { client, copies } = members([ordered(5)]);
+  await assert.rejects(client.submit(DUPLICATORS[0](original)), UnknownOutcomeError);
+  assert.deepEqual(copies, []);
+});
+
+test('the refusal of a saved transaction needs a quorum and the config', async () => {
+  const expired = new Answer(Disposition.INVALID, Text.IDENTITY_EXPIRED, 400);
+  for (const [answers, expected] of [
+    [[FORBIDDEN, FORBIDDEN, PAUSED], RefusedError],
+    [[ordered(9), FORBIDDEN, FORBIDDEN, FORBIDDEN], RefusedError],
+    [[FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError],
+    [[FORBIDDEN, FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError],
+    [[expired, expired, expired], UnknownOutcomeError],
+    [[PAUSED, PAUSED, PAUSED], UnknownOutcomeError],
+  ]) {
+    const { client } = members(answers);
+    await assert.rejects(client.submit({ ...client.sign('x') }), expected);
+  }
+});
+
+test('only a genuine envelope is signed again for BFT', async () => {
+  const [genuine, forged] = [clientWith().sign('genuine'), clientWith().sign('genuine')];
+  forged.envelope.write('forgery', forged.envelope.indexOf('genuine'));
+  const loaded = [genuine, forged].map(DUPLICATORS[0]);
+  for (const transaction of loaded) await members(Array(4).fill(ordered(5))).client.submit(transaction);
+  assert.equal(loaded.map(({ type }) => type).join(), '3,0');
+});
+
+test('an aborted submission sends no copy, and reports whether it has sent one', async () => {
+  const { client, copies } = members([ordered(5)]);
+  const early = new AbortController();
+  Orderer.prototype.ping = async () => early.abort();
+  await assert.rejects(client.submit('x', { signal: early.signal }), { name: 'AbortError' });
+  await client.submit('y');
+  assert.equal(copies.length, 1);
+  const late = new AbortController();
+  Orderer.prototype.submit = async (request) => (new Message(request).number(14) ? (late.abort(), LOST) : stale(1));
+  await assert.rejects(client.submit('z', { signal: late.signal }), UnknownOutcomeError);
 });
 
 test('follow returns signer and time, and drops repeats', async (context) => {

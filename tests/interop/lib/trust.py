@@ -1,11 +1,13 @@
 """trust.py : tests the package's block verification and refusals with four members, of which the first is faulty."""
 
+import asyncio
+import copy
 import hashlib
 import json
 import pickle
 import threading
 import unittest
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -13,9 +15,11 @@ from tempfile import NamedTemporaryFile
 from unittest.mock import patch
 
 from ordain_client import (
+    AsyncClient,
     Client,
     FileError,
     RefusedError,
+    SignedTransaction,
     UnavailableError,
     UnknownOutcomeError,
     UntrustedError,
@@ -262,6 +266,13 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
         yield client, copies
 
 
+DUPLICATORS: list[Callable[[SignedTransaction], SignedTransaction]] = [
+    lambda transaction: SignedTransaction.from_bytes(transaction.to_bytes()),
+    lambda transaction: pickle.loads(pickle.dumps(transaction)),
+    copy.deepcopy,
+]
+
+
 class SubmissionTest(unittest.TestCase):
     def test_refusal_needs_two_of_four(self) -> None:
         for is_old in (False, True):
@@ -311,6 +322,99 @@ class SubmissionTest(unittest.TestCase):
             self.assertEqual([member for member, _ in copies], [0, 1, 1, 1])
 
 
+class SavedTest(unittest.TestCase):
+    def test_shared_vector_is_loaded_and_saved_unchanged(self) -> None:
+        vector = (ROOT / "tests/vectors/saved/transaction.bin").read_bytes()
+        loaded = SignedTransaction.from_bytes(vector)
+        self.assertEqual((loaded.data, loaded.first_block, loaded.to_bytes()), (b"invoice 17", 2**32 + 2, vector))
+        for index in range(len(vector)):
+            for corrupt in (vector[:index], vector[:index] + bytes([vector[index] ^ 1]) + vector[index + 1 :]):
+                self.assertRaisesRegex(ValueError, "corrupt", SignedTransaction.from_bytes, corrupt)
+        with client_with() as client:
+            self.assertRaisesRegex(ValueError, "from_bytes", client.submit, vector)
+
+    def test_original_and_copy_keep_the_height_of_signing(self) -> None:
+        for duplicate in DUPLICATORS:
+            with members(ordered(5)) as (client, copies):
+                original = client.sign("x")
+                twin = duplicate(original)
+                for transaction in ("raises the known height", original, twin):
+                    client.submit(transaction)
+                self.assertEqual(copies[1:], [(0, 1), (0, 1)])
+
+    def test_saved_transaction_never_becomes_a_plain_copy(self) -> None:
+        for duplicate in DUPLICATORS:
+            with members(LOST, is_old=True) as (client, copies):
+                original = client.sign("x")
+                for transaction in (duplicate(original), original):
+                    self.assertRaisesRegex(UnknownOutcomeError, "lack idempotent", client.submit, transaction)
+                self.assertEqual(copies, [])
+
+    def test_saved_plain_copy_is_not_resent_after_an_upgrade(self) -> None:
+        with members(LOST, is_old=True) as (client, _):
+            original = client.sign("x")
+            self.assertRaises(UnknownOutcomeError, client.submit, original)
+        for duplicate in DUPLICATORS:
+            with members(ordered(5)) as (client, copies):
+                self.assertRaises(UnknownOutcomeError, client.submit, duplicate(original))
+                self.assertEqual(copies, [])
+
+    def test_refusal_of_a_saved_transaction_needs_a_quorum_and_the_config(self) -> None:
+        expired = Answer(Disposition.INVALID, statuses.IDENTITY_EXPIRED, 400)
+        for answers, expected in [
+            ([FORBIDDEN, FORBIDDEN, PAUSED], RefusedError),
+            ([ordered(9), FORBIDDEN, FORBIDDEN, FORBIDDEN], RefusedError),
+            ([FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError),
+            ([FORBIDDEN, FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError),
+            ([expired] * 3, UnknownOutcomeError),
+            ([PAUSED] * 3, UnknownOutcomeError),
+        ]:
+            with self.subTest(answers), members(*answers) as (client, _):
+                self.assertRaises(expected, client.submit, copy.copy(client.sign("x")))
+
+    def test_only_a_genuine_envelope_is_signed_again_for_bft(self) -> None:
+        with client_with() as client:
+            genuine = client.sign("genuine")
+        forged = replace(genuine, envelope=genuine.envelope.replace(b"genuine", b"forgery"))
+        for transaction, kind in ((genuine, 3), (forged, 0)):
+            with members(*[ordered(5)] * 4) as (client, _):
+                client.submit(loaded := SignedTransaction.from_bytes(transaction.to_bytes()))
+                self.assertEqual((loaded.kind, loaded.tx_id), (kind, genuine.tx_id))
+
+    def test_interrupt_reports_whether_a_copy_was_sent(self) -> None:
+        for answer, may_be_ordered in ((PAUSED, False), (LOST, True)):
+            with members(answer) as (client, _), patch("time.sleep", side_effect=KeyboardInterrupt):
+                with self.assertRaises(KeyboardInterrupt) as caught:
+                    client.submit("x")
+                self.assertIs(vars(caught.exception)["may_be_ordered"], may_be_ordered)
+
+    def test_cancelled_task_sends_no_copy(self) -> None:
+        is_waiting, may_continue = threading.Event(), threading.Event()
+
+        def ping(*_: object) -> None:
+            is_waiting.set()
+            may_continue.wait()
+
+        async def submit(client: AsyncClient) -> None:
+            with self.assertRaises(asyncio.CancelledError) as caught:
+                await client.submit("x")
+            self.assertIs(vars(caught.exception)["may_be_ordered"], False)
+
+        async def cancel(client: AsyncClient) -> None:
+            task = asyncio.create_task(submit(client))
+            await asyncio.to_thread(is_waiting.wait)
+            task.cancel()
+            await task
+            may_continue.set()
+            await client._slots.acquire()  # the thread has ended
+
+        with members(ordered(5)) as (client, copies), patch.object(Orderer, "ping", ping):
+            wrapper = AsyncClient.__new__(AsyncClient)
+            wrapper._client, wrapper._slots = client, asyncio.Semaphore(1)
+            asyncio.run(cancel(wrapper))
+            self.assertEqual(copies, [])
+
+
 class InterfaceTest(unittest.TestCase):
     def test_follow_returns_signer_and_time_and_drops_repeats(self) -> None:
         with client_with() as client:
@@ -357,8 +461,8 @@ class InterfaceTest(unittest.TestCase):
 
     def test_errors_survive_pickling(self) -> None:
         for error in (UnknownOutcomeError("abc", "no response"), RefusedError("no", status=403)):
-            copy = pickle.loads(pickle.dumps(error))
-            self.assertEqual((str(copy), vars(copy)), (str(error), vars(error)))
+            loaded = pickle.loads(pickle.dumps(error))
+            self.assertEqual((str(loaded), vars(loaded)), (str(error), vars(error)))
 
     def test_status_texts_are_those_of_the_nodes(self) -> None:
         source = (ROOT / "protos/src/status.rs").read_text()

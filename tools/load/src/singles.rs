@@ -64,7 +64,7 @@ impl SingleShotLoad {
         };
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
         if let Some(client) = &self.client {
-            let is_ordered = client.submit_signed(tally.envelope(index)).await?;
+            let is_ordered = client.submit_signed(tally.envelope(index)).await?.is_some();
             return is_ordered
                 .then(|| tally.acknowledged(index))
                 .ok_or(LegError::NotIdempotent);

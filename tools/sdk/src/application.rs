@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use protos::envelope::Opened;
+use protos::idempotent::Position;
 use protos::{BlockNumber, SealedBlock, TxId};
 use tokio::sync::watch;
 
@@ -16,7 +16,8 @@ use crate::connection_file::ConnectionFileError;
 use crate::consensus::Consensus;
 use crate::discovery::Discovery;
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
-use crate::submit::{Submissions, confirmed};
+use crate::submit::watch::Watch;
+use crate::submit::{Prepared, Submissions, confirmed};
 use crate::tls::expiry::ExpiringCertificate;
 use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Target, Transactions};
 
@@ -153,7 +154,8 @@ impl Client {
     /// The orderers deduplicate, so the client resends after any failure. Fabric and Ordain 0.2.0 do not: the client then
     /// sends one copy and searches the blocks for it. Returns [`Error::Unknown`] if the outcome is not known in time.
     ///
-    /// Concurrent calls share a stream. Dropping the future does not cancel the transaction, which may still be committed.
+    /// Concurrent calls share a stream, and are ordered in any order. Dropping the future stops the sending, but a copy
+    /// that was sent may still be committed. Use [`prepare`](Self::prepare) to retry after that, or after a crash.
     pub async fn submit(&self, data: impl Into<Bytes>) -> Result<Receipt, Error> {
         let (data, submissions) = (data.into(), self.discovered().await);
         match submissions.submit(data.clone()).await {
@@ -164,23 +166,38 @@ impl Client {
         }
     }
 
-    /// Like [`submit`](Self::submit) for a signed envelope, without the fallback: returns false if the orderers lack
-    /// idempotent submission. Not part of the API: exported for the load generator.
+    /// Signs a transaction that can be [saved](Prepared::to_bytes), and reads the channel's height for it. The
+    /// transaction itself is not sent.
+    pub async fn prepare(&self, data: impl Into<Bytes>) -> Result<Prepared, Error> {
+        let data = data.into();
+        Box::pin(self.discovered().await.prepare(data)).await
+    }
+
+    /// Submits a prepared transaction, and returns its only position. Safe to repeat at any time, in any process.
+    ///
+    /// Reads the blocks since its preparation if the orderers have forgotten them. [`Error::Refused`] means that no copy is
+    /// in a block or pending. After [`Error::Unknown`], call it again. Fabric and Ordain 0.2.0 order no prepared transaction.
+    pub async fn submit_prepared(&self, prepared: &Prepared) -> Result<Receipt, Error> {
+        Box::pin(self.discovered().await.submit_prepared(prepared)).await
+    }
+
+    /// Like [`submit`](Self::submit), without the fallback: returns `None` if the orderers lack idempotent submission.
+    /// Not part of the API.
     #[doc(hidden)]
-    pub async fn submit_signed(&self, envelope: Bytes) -> Result<bool, Error> {
-        let tx_id = || {
-            let header = Opened::open(envelope.clone())
-                .ok()
-                .and_then(|opened| opened.signature_header().ok())
-                .unwrap_or_default();
-            TxId::compute(&header.nonce, &header.creator)
-        };
-        let position = self
-            .discovered()
-            .await
-            .submit_idempotent(tx_id, |_| Ok(envelope.clone()))
-            .await?;
-        Ok(position.is_some())
+    pub async fn submit_idempotent(&self, data: Bytes) -> Result<Option<Receipt>, Error> {
+        self.discovered().await.submit_idempotent(data).await
+    }
+
+    /// Like `submit_idempotent`, for an envelope of this channel that was never sent. Not part of the API.
+    #[doc(hidden)]
+    pub async fn submit_signed(&self, envelope: Bytes) -> Result<Option<Position>, Error> {
+        self.discovered().await.submit_signed(envelope).await
+    }
+
+    /// Starts to look for envelopes in new blocks. Not part of the API.
+    #[doc(hidden)]
+    pub async fn watch(&self) -> Result<Watch, Error> {
+        Watch::open(self.channel().await).await
     }
 
     /// Submits a transaction, and returns as soon as an orderer has accepted it. The transaction may be lost if that

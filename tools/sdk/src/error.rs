@@ -30,11 +30,11 @@ pub enum Error {
         /// The reason given by the orderer, or the usual reason for the status.
         reason: String,
     },
-    /// A submission may have been committed, or may still be, but was not found in a block in time. Look for `tx_id` among
-    /// the transactions before you submit the same data again.
+    /// A submission may have been committed, or may still be. The client has stopped sending it. Only a
+    /// [`Prepared`](crate::Prepared) transaction is safe to submit again.
     #[error(
-        "the outcome of transaction {tx_id} is unknown: {reason}; check whether it was committed before \
-         resubmitting the same data"
+        "the outcome of transaction {tx_id} is unknown: {reason}; it may still be ordered, so submit it again only if it \
+         is a prepared transaction"
     )]
     Unknown {
         /// The transaction id.
@@ -55,6 +55,13 @@ pub enum Error {
     /// The HSM that holds the key failed to sign. The submission was not committed. Safe to retry.
     #[error(transparent)]
     Sign(#[from] SignError),
+    /// Saved bytes are not a [`Prepared`](crate::Prepared) transaction of this channel, or were passed as new data.
+    /// This call has sent nothing.
+    #[error("cannot use the saved transaction: {reason}")]
+    InvalidPrepared {
+        /// The cause of the error.
+        reason: String,
+    },
     /// The cursor cannot be read or written, or belongs to another chain.
     #[error("cursor {}: {reason}", path.display())]
     Cursor {

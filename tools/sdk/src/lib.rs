@@ -94,7 +94,7 @@ pub use error::Error;
 pub use follow::{Start, Transaction, Transactions};
 pub use options::Options;
 pub use orderer::Orderer;
-pub use submit::Receipt;
+pub use submit::{Prepared, Receipt};
 
 /// Compiles the examples in `docs/applications.md`.
 #[cfg(doctest)]

@@ -12,7 +12,8 @@ pub struct Options {
     /// How long to search the blocks for a submission after its stream broke, before its outcome is reported as unknown.
     /// Applies only to orderers without idempotent submission. The channel's `BatchTimeout` is added to this duration.
     pub settle: Duration,
-    /// Overall timeout for a call. Should be longer than [`settle`](Self::settle).
+    /// Overall timeout for a call. Should be longer than [`settle`](Self::settle). Excludes the time in which a submission
+    /// reads blocks that the orderers have forgotten.
     pub patience: Duration,
     /// Maximum number of in-flight submissions, at least 1. Further submissions wait.
     pub in_flight_max: usize,

@@ -19,6 +19,19 @@ fn page_shows_rust_example_verbatim() {
 }
 
 #[test]
+fn page_shows_outbox_examples_verbatim() {
+    let page = read("docs/applications.md");
+    for (language, path) in [
+        ("python", "clients/python/outbox.py"),
+        ("js", "clients/node/outbox.js"),
+        ("rust,no_run", "examples/rust/outbox.rs"),
+    ] {
+        let shown = format!("```{language}\n{}```\n", read(path));
+        assert!(page.contains(&shown), "copy {path} into docs/applications.md");
+    }
+}
+
+#[test]
 fn page_links_examples_in_other_languages() {
     let page = read("docs/applications.md");
     for path in [

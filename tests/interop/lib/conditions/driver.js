@@ -1,15 +1,34 @@
 'use strict';
-// driver.js submit|follow CONNECTION-FILE : submits each input line, or follows the channel, and prints the IDs.
+// driver.js ROLE CONNECTION-FILE : does the same as driver.py.
 
 const { createInterface } = require('node:readline');
-const { Client } = require('ordain-client');
+const { Client, RefusedError, UnknownOutcomeError, loadTransaction, saveTransaction } = require('ordain-client');
+
+async function resubmit(client, saved) {
+  try {
+    const { block, index } = await client.submitWithReceipt(loadTransaction(saved));
+    return `ordered ${block} ${index}`;
+  } catch (error) {
+    if (error instanceof RefusedError) return `refused: ${error.message}`;
+    if (error instanceof UnknownOutcomeError) return `unknown: ${error.message}`;
+    throw error;
+  }
+}
+
+async function handle(client, role, line) {
+  if (role === 'prepare') return saveTransaction(await client.prepare(line)).toString('hex');
+  if (role === 'resubmit') return resubmit(client, Buffer.from(line, 'hex'));
+  if (line !== 'abandoned') return client.submit(line);
+  const signal = AbortSignal.timeout(1000);
+  return client.submit(line, { signal }).catch((error) => (signal.aborted ? 'cancelled' : Promise.reject(error)));
+}
 
 async function main([role, connectionFile]) {
   const client = new Client(connectionFile);
-  if (role === 'submit') {
-    for await (const line of createInterface(process.stdin)) console.log(await client.submit(line));
-  } else {
+  if (role === 'follow') {
     for await (const { txId } of client.follow()) console.log(txId);
+  } else {
+    for await (const line of createInterface(process.stdin)) console.log(await handle(client, role, line));
   }
 }
 

@@ -18,11 +18,13 @@ ORDAIN, ORDERER = os.environ["INTEROP_ORDAIN"], os.environ["INTEROP_ORDERER"]
 TIMEOUT = 80
 
 
-def wait(condition: Callable[[], object], what: Callable[[], str]) -> None:
-    deadline = time.monotonic() + TIMEOUT
+def wait(
+    condition: Callable[[], object], what: Callable[[], str], *, timeout: float = TIMEOUT, interval: float = 0.1
+) -> None:
+    deadline = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < deadline, f"timed out: {what()}"
-        time.sleep(0.1)
+        time.sleep(interval)
 
 
 def node_ports(consensus: str) -> list[int]:
@@ -71,8 +73,8 @@ class Process:
         assert len(found()) >= count, f"expected {pattern} from {self}"
         return found()
 
-    def status(self) -> int:
-        wait(lambda: self.child.poll() is not None, self.__str__)
+    def status(self, timeout: float = TIMEOUT) -> int:
+        wait(lambda: self.child.poll() is not None, self.__str__, timeout=timeout)
         return self.child.returncode
 
 
@@ -110,7 +112,7 @@ class Proxy:
 class Network:
     """A channel on three Raft nodes or four BFT nodes."""
 
-    def __init__(self, folder: Path, consensus: str, cleanup: ExitStack) -> None:
+    def __init__(self, folder: Path, consensus: str, cleanup: ExitStack, segment_size: str = "4 KB") -> None:
         self.folder, self.cleanup, self.is_bft = folder, cleanup, consensus == "bft"
         self.ports = node_ports(consensus)
         nodes = ",".join(f"127.0.0.1:{port}" for port in self.ports)
@@ -118,7 +120,7 @@ class Network:
         subprocess.run(init, check=True, capture_output=True)
         self.nodes: dict[int, Process] = {}
         self.proxies: list[Proxy] = []
-        self.restart_all(ORDERER_FILELEDGER_SEGMENTSIZE="4 KB")
+        self.restart_all(ORDERER_FILELEDGER_SEGMENTSIZE=segment_size)
         self.succeed("channel join")
         self.until_ordering()
 
@@ -139,6 +141,9 @@ class Network:
         for orderer, proxy in zip(connection["orderers"], self.proxies, strict=True):
             orderer["address"] = f"127.0.0.1:{self.cleanup.enter_context(proxy.listener).getsockname()[1]}"
         file.write_text(json.dumps(connection))
+
+    def admin_addresses(self) -> list[str]:
+        return [node["admin"] for node in json.loads((self.folder / "connection.json").read_text())["orderers"]]
 
     def ordain(self, arguments: str) -> Process:
         return Process(self, [ORDAIN, *arguments.split()])

@@ -11,17 +11,12 @@ import urllib.parse
 import urllib.request
 from collections.abc import Callable
 from contextlib import ExitStack
-from datetime import timedelta
 from pathlib import Path
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+import saved
 from network import Network, Process, Proxy
+from saved import TX_ID, User, drivers
 
-HERE = Path(__file__).resolve().parent
-LIBRARIES = [[os.environ["INTEROP_SDK"]], [sys.executable, str(HERE / "driver.py")], ["node", str(HERE / "driver.js")]]
-TX_ID = "^[0-9a-f]{64}$"
 READS = ["deliver", "block 2", "find {}", "proof {}", "backup -o copy", "bench --read", "config fetch"]
 """Commands that use Deliver. The argument is an early transaction."""
 ADMIN_READS = ["channel list", "channel info", "channel fetch 2 -o two.block"]
@@ -38,13 +33,12 @@ REPORTS = ["status --once", "doctor", "node log-level"]
 
 
 def writers(network: Network) -> list[Process]:
-    libraries = [Process(network, [*library, "submit", "connection.json"]) for library in LIBRARIES]
-    return [*libraries, network.ordain("broadcast --acknowledge committed --timeout 180s")]
+    broadcast = "broadcast --acknowledge committed --timeout 180s"
+    return [*drivers(network, "submit"), network.ordain(f"{broadcast} --in-flight 1"), network.ordain(broadcast)]
 
 
 def readers(network: Network) -> list[Process]:
-    libraries = [Process(network, [*library, "follow", "connection.json"]) for library in LIBRARIES]
-    return [*libraries, network.ordain("deliver --follow")]
+    return [*drivers(network, "follow"), network.ordain("deliver --follow")]
 
 
 class Clients:
@@ -188,17 +182,7 @@ def maintenance(network: Network) -> None:
 
 
 def expired(network: Network) -> None:
-    organisation = network.folder / "crypto/peerOrganizations/org1.example.com"
-    (file,), (key_file,) = organisation.glob("users/User1*/msp/signcerts/*"), organisation.glob("ca/*_sk")
-    old = x509.load_pem_x509_certificate(file.read_bytes())
-    key = serialization.load_pem_private_key(key_file.read_bytes(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey)
-    algorithm = hashes.SHA256() if isinstance(key, ec.EllipticCurvePrivateKey) else None
-    start = old.not_valid_before_utc
-    new = x509.CertificateBuilder(
-        old.issuer, old.subject, old.public_key(), 1, start, start + timedelta(seconds=5), list(old.extensions)
-    )
-    file.write_bytes(new.sign(key, algorithm).public_bytes(serialization.Encoding.PEM))
+    User(network).expire()
     assert_fail(writers(network) + readers(network), "expired")
     assert_commands_fail(network, "expired")
 
@@ -223,7 +207,7 @@ def oversized(network: Network) -> None:
 
 
 NODE_ROWS = [dead, silent, paused, full, pruned, removed, no_channel]
-ROWS = [*NODE_ROWS, closed_connection, lost_connection, maintenance, expired, wrong_clock, oversized]
+ROWS = [*NODE_ROWS, closed_connection, lost_connection, maintenance, expired, wrong_clock, oversized, *saved.ROWS]
 
 
 def main(consensus: str, *names: str) -> int:

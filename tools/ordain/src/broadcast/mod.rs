@@ -1,5 +1,7 @@
 //! `ordain broadcast`
 
+mod one_by_one;
+mod report;
 mod route;
 mod stream;
 
@@ -9,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
+use client::ConnectionFile;
 use client::broadcast::{Acknowledge, BroadcastOptions};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::mpsc;
@@ -16,15 +19,20 @@ use tokio::sync::mpsc;
 use super::Failure;
 use super::connect::ConnectionArgs;
 use super::genesis::duration;
+use report::Report;
 use route::Route;
 use stream::Stream;
+
+const MAY_BE_ORDERED: &str = "the unanswered envelopes may or may not be ordered, now or later, so sending their data again \
+     can repeat it; ordain find shows those that are in a block, and ordain status whether the nodes are healthy";
 
 /// Submit data to a channel.
 ///
 /// Each line of standard input, or each file if files are specified, is sent as one signed envelope. The transaction id
 /// of each acknowledged envelope is printed on a separate line. The command stops at the first rejected envelope and
 /// prints the reason. It continues with the next node if one cannot accept envelopes, and waits for maintenance mode
-/// to end. It never resends an envelope that may have been accepted.
+/// to end. It does not resend an envelope that may have been accepted, except with --in-flight 1 --acknowledge
+/// committed: it then retries after any failure, and the nodes order each envelope once, in the order of the input.
 ///
 /// On a BFT channel, each envelope is sent to all nodes in the connection file, and is acknowledged once a quorum has
 /// accepted it.
@@ -32,7 +40,8 @@ use stream::Stream;
 #[command(after_long_help = "Examples:
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
   ordain broadcast -c connection.json --acknowledge committed report.pdf
-  seq 1000 | ordain broadcast -c connection.json --in-flight 100")]
+  seq 1000 | ordain broadcast -c connection.json --in-flight 100
+  seq 10 | ordain broadcast -c connection.json --in-flight 1 --acknowledge committed --position")]
 pub(super) struct Args {
     /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,
@@ -52,6 +61,10 @@ pub(super) struct Args {
     /// --raw).
     #[arg(long)]
     json: bool,
+    /// Also print each envelope's block number and its index in that block. Implies --acknowledge committed. Needs read
+    /// access, except with --in-flight 1.
+    #[arg(long)]
+    position: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -82,20 +95,47 @@ struct Input {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        let mut acknowledge = self.acknowledge.map(Acknowledge::from);
+        if self.position && *acknowledge.get_or_insert(Acknowledge::Committed) != Acknowledge::Committed {
+            return Err(Failure::usage("--position needs --acknowledge committed"));
+        }
         let options = BroadcastOptions {
-            acknowledge: self.acknowledge.map(Acknowledge::from),
+            acknowledge,
             in_flight_max: self.in_flight.get(),
         };
-        let route = Route::new(self.connection.resolve()?, options, self.timeout).await?;
-        let stream = Stream::open(route, self.json).await?;
+        let report = Report::new(self.json, self.position);
         let (inputs, queue) = mpsc::channel(1);
-        let mut sending = Box::pin(stream.run(queue));
+        let mut sending = Box::pin(send(
+            self.connection.resolve()?,
+            options,
+            self.timeout,
+            report,
+            queue,
+        ));
         // A rejection stops the command even while standard input stays open.
         tokio::select! {
             read = read_inputs(self.files, self.raw, inputs) => read.and(sending.await),
             sent = &mut sending => sent,
         }
     }
+}
+
+async fn send(
+    file: ConnectionFile,
+    options: BroadcastOptions,
+    timeout: Option<Duration>,
+    mut report: Report,
+    mut inputs: mpsc::Receiver<Input>,
+) -> Result<(), Failure> {
+    let mut first = None;
+    if options.in_flight_max == 1 && options.acknowledge == Some(Acknowledge::Committed) {
+        first = Box::pin(one_by_one::run(&file, timeout, &mut inputs, &mut report)).await?;
+        if first.is_none() {
+            return Ok(());
+        }
+    }
+    let route = Route::new(file, options, timeout).await?;
+    Stream::open(route, report).await?.run(first, inputs).await
 }
 
 async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>) -> Result<(), Failure> {

@@ -115,6 +115,15 @@ impl Route {
         Ok(group)
     }
 
+    /// Starts to read the new blocks.
+    pub(super) async fn watch(&self) -> Result<sdk::broadcast::Watch, Failure> {
+        let client = lenient_client(&self.file)?;
+        let opening = Box::pin(client.watch());
+        Ok(Wait::default()
+            .until("the blocks that --position needs", opening)
+            .await??)
+    }
+
     pub(super) fn succeeded(&mut self) {
         (self.rejections, self.maintenance_since) = (0, None);
     }

@@ -1,60 +1,41 @@
 //! Sends envelopes in order, and prints their acknowledgements.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
 use client::broadcast::BroadcastError;
-use serde::Serialize;
+use sdk::broadcast::{Watch, WatchGuard};
 use tokio::sync::mpsc;
 
 use super::Input;
+use super::report::{EnvelopeName, Report};
 use super::route::{Link, Route};
+use crate::Failure;
 use crate::connect::NOTICE_DELAY;
-use crate::{Failure, output};
 
 /// Interval between checks for overdue responses.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An idle stream is replaced after this time, because a proxy or NAT may have dropped it without a reset.
 const IDLE_MAX: Duration = Duration::from_millis(750);
-
-/// The output line for an acknowledged envelope.
-#[derive(Debug, Serialize)]
-struct AckLine {
-    /// Zero-based index of the envelope.
-    index: u64,
-    #[serde(flatten)]
-    name: EnvelopeName,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum EnvelopeName {
-    TxId(String),
-    File(String),
-}
-
-impl fmt::Display for EnvelopeName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::TxId(name) | Self::File(name)) = self;
-        f.write_str(name)
-    }
-}
+/// How long an acknowledged envelope may be missing from the blocks that were read. It allows for a failover.
+const POSITION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An in-flight envelope. It keeps its nonce, and so its ID, when it is signed again.
 struct Pending {
     name: EnvelopeName,
     input: Input,
     nonce: [u8; 24],
+    expected: Option<WatchGuard>,
 }
 
 pub(super) struct Stream {
     route: Route,
     link: Link,
     has_link_ended: bool,
-    json: bool,
+    report: Report,
+    /// Finds the positions, which a plain stream does not report.
+    watch: Option<Watch>,
     pending: VecDeque<Pending>,
-    acknowledged: u64,
     /// Time of the last response, or of the first envelope after a pause.
     active_at: Instant,
     /// Whether the delay of the next response has been reported.
@@ -62,20 +43,33 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) async fn open(mut route: Route, json: bool) -> Result<Self, Failure> {
+    pub(super) async fn open(mut route: Route, report: Report) -> Result<Self, Failure> {
+        let link = route.open().await?;
+        let watch = if report.has_positions {
+            Some(route.watch().await?)
+        } else {
+            None
+        };
         Ok(Self {
-            link: route.open().await?,
+            link,
             route,
             has_link_ended: false,
-            json,
+            report,
+            watch,
             pending: VecDeque::new(),
-            acknowledged: 0,
             active_at: Instant::now(),
             is_reported: false,
         })
     }
 
-    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Failure> {
+    pub(super) async fn run(
+        mut self,
+        first: Option<Input>,
+        mut inputs: mpsc::Receiver<Input>,
+    ) -> Result<(), Failure> {
+        if let Some(input) = first {
+            self.submit(input).await?;
+        }
         let (mut checks, mut end) = (tokio::time::interval(POLL_INTERVAL), None);
         while end.is_none() || !self.pending.is_empty() {
             let has_capacity = self.pending.len() < self.route.options.in_flight_max;
@@ -116,7 +110,13 @@ impl Stream {
         if self.pending.is_empty() {
             self.active_at = Instant::now();
         }
-        self.pending.push_back(Pending { name, input, nonce });
+        let expected = self.watch.as_ref().map(|watch| watch.expect(&envelope));
+        self.pending.push_back(Pending {
+            name,
+            input,
+            nonce,
+            expected,
+        });
         let _ = self.link.sender.send(envelope).await; // the responses report why a stream has ended
         Ok(())
     }
@@ -125,9 +125,9 @@ impl Stream {
         (self.active_at, self.is_reported) = (Instant::now(), false);
         match response {
             _ if self.pending.is_empty() => self.has_link_ended = true,
-            Ok(Some(_)) => self.print_acknowledged()?,
+            Ok(Some(_)) => self.print_acknowledged().await?,
             Ok(None) => {
-                let (acknowledged, unanswered) = (self.acknowledged, self.pending.len() as u64);
+                let (acknowledged, unanswered) = (self.report.acknowledged(), self.pending.len() as u64);
                 return Err(self.failure(BroadcastError::Ended {
                     acknowledged,
                     unanswered,
@@ -144,16 +144,23 @@ impl Stream {
         Ok(())
     }
 
-    fn print_acknowledged(&mut self) -> Result<(), Failure> {
-        let (Some(Pending { name, .. }), index) = (self.pending.pop_front(), self.acknowledged) else {
+    async fn print_acknowledged(&mut self) -> Result<(), Failure> {
+        let Some(Pending { name, expected, .. }) = self.pending.pop_front() else {
             return Ok(());
         };
-        self.acknowledged += 1;
         self.route.succeeded();
-        if self.json {
-            return output::json(&AckLine { index, name });
-        }
-        output::line(name)
+        let Some(mut expected) = expected else {
+            return self.report.acknowledge(name, None);
+        };
+        let Ok(Some(position)) = tokio::time::timeout(POSITION_TIMEOUT, expected.location()).await else {
+            self.print_unacknowledged();
+            return Err(Failure::new(format!(
+                "{name} is committed, but was not found in the new blocks"
+            ))
+            .hint("do not send it again; ordain find shows its position"));
+        };
+        self.active_at = Instant::now();
+        self.report.acknowledge(name, Some(position.into()))
     }
 
     fn failure(&self, mut error: BroadcastError) -> Failure {
@@ -162,7 +169,7 @@ impl Stream {
         }
         // The error counts only the envelopes of the last stream.
         if let BroadcastError::Refused { index, .. } = &mut error {
-            *index = self.acknowledged;
+            *index = self.report.acknowledged();
         }
         error.into()
     }
@@ -183,10 +190,7 @@ impl Stream {
         if let Some(timeout) = self.route.timeout.filter(|timeout| late >= *timeout) {
             self.print_unacknowledged();
             let message = format!("no response from {from} within {timeout:?}; envelopes in flight: {count}");
-            return Err(Failure::new(message).hint(
-                "these envelopes may or may not be ordered: search for their ids with ordain find before \
-                 sending them again; ordain status shows whether the nodes are healthy",
-            ));
+            return Err(Failure::new(message).hint(super::MAY_BE_ORDERED));
         }
         if late >= NOTICE_DELAY && !self.is_reported {
             eprintln!(

@@ -1,4 +1,5 @@
-//! Offers a config update to one node after another. This is safe, because an update cannot be applied twice.
+//! Offers a config update or a creation request to one node after another. This is safe, because neither can be applied
+//! twice.
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use client::broadcast::{self, BroadcastError, BroadcastOptions};
 use client::config_update::newest_config;
 use client::connection::Target;
 use client::connection_file::OrdererAddresses;
+use client::envelope::EnvelopeSigner;
 use client::participation::{AdminClient, AdminError};
 use configtx::{Bundle, bft};
 use protos::status::{Condition, MESSAGE_TOO_LARGE};
@@ -21,6 +23,7 @@ use crate::{Failure, admin_tls};
 /// Time without a response after which the next node is tried.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The result of a round in which no node has accepted the update.
 pub(super) struct Refusal {
     pub(super) failure: Failure,
     /// The node's reason, if a retry may succeed.
@@ -42,17 +45,17 @@ enum Cause {
     Temporary,
     Invalid,
     Unknown,
-    /// The node is unreachable, or lacks the channel.
-    Absent,
+    NoChannel,
+    Unreachable,
 }
 
-struct Rejection {
+struct NodeRefusal {
     cause: Cause,
     reason: String,
     failure: Failure,
 }
 
-impl Rejection {
+impl NodeRefusal {
     fn new(cause: Cause, error: impl Into<Failure>) -> Self {
         let failure: Failure = error.into();
         Self {
@@ -64,17 +67,21 @@ impl Rejection {
 }
 
 pub(super) struct Offer<'a> {
-    session: &'a Session,
+    /// Names the channel, and reads its config.
+    signer: &'a EnvelopeSigner,
     /// Each node, with its admin listener if the update is submitted there.
     nodes: Vec<(Target, Option<AdminClient>)>,
     /// How many nodes must find the update invalid: more than f, or all if fewer are listed.
-    witnesses: usize,
+    refusals_needed: usize,
     may_be_faulty: bool,
     /// The nodes that found the update invalid in the last round.
-    refusers: Vec<usize>,
+    invalid_at: Vec<usize>,
     /// Whether a node may have accepted the update without a response.
     is_pending: bool,
+    /// The most informative refusal of the last round that had no acceptance.
     reason: String,
+    cause: Cause,
+    response_timeout: Duration,
 }
 
 impl<'a> Offer<'a> {
@@ -94,73 +101,110 @@ impl<'a> Offer<'a> {
             consenters = consenters.max(lenient_client(&session.file)?.bft_consenters().await);
         }
         let faulty = consenters.map_or(0, bft::faulty_max);
-        Ok(Self {
-            session,
-            witnesses: nodes.len().min(faulty + 1),
+        Ok(Self::with_nodes(&session.signer, nodes, faulty, RESPONSE_TIMEOUT))
+    }
+
+    /// An offer to the nodes of a system channel, which never uses BFT. `targets` must not be empty.
+    pub(super) fn for_creation(
+        signer: &'a EnvelopeSigner,
+        targets: &[Target],
+        response_timeout: Duration,
+    ) -> Self {
+        let nodes = targets.iter().map(|target| (target.clone(), None)).collect();
+        Self::with_nodes(signer, nodes, 0, response_timeout)
+    }
+
+    fn with_nodes(
+        signer: &'a EnvelopeSigner,
+        nodes: Vec<(Target, Option<AdminClient>)>,
+        faulty: usize,
+        response_timeout: Duration,
+    ) -> Self {
+        Self {
+            signer,
+            refusals_needed: nodes.len().min(faulty + 1),
             nodes,
             may_be_faulty: faulty > 0,
-            refusers: Vec::new(),
+            invalid_at: Vec::new(),
             is_pending: false,
             reason: String::new(),
-        })
+            cause: Cause::Unreachable,
+            response_timeout,
+        }
     }
 
     /// Tries each node once, until one accepts the update or enough find it invalid.
     pub(super) async fn round(&mut self, sealed: Bytes) -> Result<(), Refusal> {
-        let mut rejections = Vec::new();
-        self.refusers.clear();
+        let mut refusals = Vec::new();
+        self.invalid_at.clear();
         for node in 0..self.nodes.len() {
             let response = self.send(node, sealed.clone());
-            let Err(rejection) = Wait::default()
+            let Err(refusal) = Wait::default()
                 .until("a response to the update", response)
                 .await?
             else {
                 return Ok(());
             };
-            self.is_pending |= rejection.cause == Cause::Unknown;
-            self.refusers
-                .extend((rejection.cause == Cause::Invalid).then_some(node));
-            rejections.push(rejection);
-            if self.refusers.len() == self.witnesses {
-                rejections.retain(|rejection| rejection.cause == Cause::Invalid);
+            self.is_pending |= refusal.cause == Cause::Unknown;
+            self.invalid_at
+                .extend((refusal.cause == Cause::Invalid).then_some(node));
+            refusals.push(refusal);
+            if self.invalid_at.len() == self.refusals_needed {
+                refusals.retain(|refusal| refusal.cause == Cause::Invalid);
                 break;
             }
         }
-        let rejection = rejections.into_iter().min_by_key(|rejection| rejection.cause);
-        let Rejection {
+        let refusal = refusals.into_iter().min_by_key(|refusal| refusal.cause);
+        let NodeRefusal {
             cause,
             reason,
             failure,
-        } = rejection.ok_or_else(|| Failure::usage("no node specified"))?;
+        } = refusal.ok_or_else(|| Failure::usage("no node specified"))?;
         self.reason.clone_from(&reason);
+        self.cause = cause;
         let temporary = (cause == Cause::Temporary).then_some(reason);
         Err(Refusal { failure, temporary })
     }
 
-    async fn send(&self, node: usize, sealed: Bytes) -> Result<(), Rejection> {
+    /// Makes the next round start with another node, in case the first one loses what it accepts.
+    pub(super) fn rotate(&mut self) {
+        self.nodes.rotate_left(1);
+    }
+
+    /// Returns the reason for the last round's refusal.
+    pub(super) fn reason(&self) -> &str {
+        &self.reason
+    }
+
+    /// Whether the last round's refusal is permanent, and no node has failed to respond to a copy.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.cause, Cause::Invalid | Cause::NoChannel) && !self.is_pending
+    }
+
+    async fn send(&self, node: usize, sealed: Bytes) -> Result<(), NodeRefusal> {
         let (target, admin) = &self.nodes[node];
         let response = match admin {
             Some(admin) => {
                 timeout(
-                    RESPONSE_TIMEOUT,
-                    by_rest(admin, self.session.signer.channel(), sealed),
+                    self.response_timeout,
+                    by_rest(admin, self.signer.channel(), sealed),
                 )
                 .await
             }
-            None => timeout(RESPONSE_TIMEOUT, by_broadcast(target, sealed)).await,
+            None => timeout(self.response_timeout, by_broadcast(target, sealed)).await,
         };
         let silent = || Failure::new(format!("no response from {}", target.address));
-        response.map_err(|_| Rejection::new(Cause::Unknown, silent()))?
+        response.map_err(|_| NodeRefusal::new(Cause::Unknown, silent()))?
     }
 
-    /// Returns the last rejection, unless the rejections prove that the update for config `sequence` is in no block.
+    /// Returns the last refusal, unless the refusals prove that the update for config `sequence` is in no block.
     pub(super) async fn doubt(self, sequence: ConfigSeq) -> Option<String> {
         if self.reason.is_empty() || !(self.is_pending || self.may_be_faulty) {
             return None;
         }
-        let mut is_proven = !self.is_pending && self.refusers.len() == self.witnesses;
-        // If a faulty member has ordered the update, correct ones reject it as outdated.
-        for &node in &self.refusers {
+        let mut is_proven = !self.is_pending && self.invalid_at.len() == self.refusals_needed;
+        // If a faulty member has ordered the update, correct ones refuse it as outdated.
+        for &node in &self.invalid_at {
             is_proven =
                 is_proven && timeout(RESPONSE_TIMEOUT, self.sequence(node)).await == Ok(Some(sequence));
         }
@@ -170,7 +214,7 @@ impl<'a> Offer<'a> {
     async fn sequence(&self, node: usize) -> Option<ConfigSeq> {
         let connection = self.nodes[node].0.connect().await.ok()?;
         Some(
-            newest_config(&connection, &self.session.signer)
+            newest_config(&connection, self.signer)
                 .await
                 .ok()?
                 .bundle
@@ -211,59 +255,59 @@ async fn nodes(
     Ok(file.targets()?.into_iter().zip(admins).collect())
 }
 
-async fn by_broadcast(target: &Target, sealed: Bytes) -> Result<(), Rejection> {
+async fn by_broadcast(target: &Target, sealed: Bytes) -> Result<(), NodeRefusal> {
     let connection = target
         .connect()
         .await
-        .map_err(|error| Rejection::new(Cause::Absent, error))?;
+        .map_err(|error| NodeRefusal::new(Cause::Unreachable, error))?;
     let Err(error) = broadcast::submit_all(&connection, BroadcastOptions::default(), [sealed]).await else {
         return Ok(());
     };
     let (status, info) = match &error {
         BroadcastError::Refused { status, info, .. } => (*status, info),
         BroadcastError::Broken { source, .. } if source.message().contains(MESSAGE_TOO_LARGE) => {
-            return Err(Rejection::new(Cause::Invalid, error));
+            return Err(NodeRefusal::new(Cause::Invalid, error));
         }
-        _ => return Err(Rejection::new(Cause::Unknown, error)),
+        _ => return Err(NodeRefusal::new(Cause::Unknown, error)),
     };
     let reason = format!("{} {info}", broadcast::status_name(status));
-    Err(Rejection {
+    Err(NodeRefusal {
         cause: cause(info, error.is_passing()),
         failure: Failure::new(format!("the node refused the update: {reason}")).hint(advice(status, info)),
         reason,
     })
 }
 
-async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Result<(), Rejection> {
+async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Result<(), NodeRefusal> {
     admin
         .info(channel)
         .await
-        .map_err(|error| Rejection::new(Cause::Absent, error))?;
+        .map_err(|error| NodeRefusal::new(Cause::Unreachable, error))?;
     admin
         .update(sealed)
         .await
         .map(drop)
         .map_err(|error| match &error {
-            AdminError::Refused { status, reason } => Rejection {
+            AdminError::Refused { status, reason } => NodeRefusal {
                 cause: cause(update_cause(reason, channel), *status == 503),
                 reason: reason.clone(),
                 failure: error.into(),
             },
-            _ => Rejection::new(Cause::Unknown, error),
+            _ => NodeRefusal::new(Cause::Unknown, error),
         })
 }
 
 fn cause(info: &str, is_unavailable: bool) -> Cause {
     match Condition::from_info(info) {
         Condition::OutcomeUnknown | Condition::AlreadySubmitted => Cause::Unknown,
-        Condition::NoChannel => Cause::Absent,
+        Condition::NoChannel => Cause::NoChannel,
         Condition::LivenessUnknown | Condition::Unavailable => Cause::Temporary,
         condition if is_unavailable && condition != Condition::ConfigRefused => Cause::Temporary,
         _ => Cause::Invalid,
     }
 }
 
-/// Returns advice for a rejection with this `common.Status` and reason.
+/// Returns advice for a refusal with this `common.Status` and reason.
 fn advice(status: i32, info: &str) -> &'static str {
     let condition = Condition::from_info(info);
     match status {

@@ -15,7 +15,7 @@ use client::deliver::DeliverService;
 
 use super::Failure;
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
-pub(super) use orderers::{is_pinned, lenient_client, sdk_client, targets, tls_for};
+pub(super) use orderers::{is_pinned, lenient_client, lenient_client_with, sdk_client, targets, tls_for};
 pub(super) use profile::refuse_profile;
 pub(super) use reach::{
     ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,

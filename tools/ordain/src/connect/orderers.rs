@@ -22,7 +22,11 @@ pub(crate) fn is_pinned() -> bool {
 }
 
 pub(crate) fn sdk_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
-    let client = sdk::Client::new(file, sdk::Options::default())?;
+    sdk_client_with(file, sdk::Options::default())
+}
+
+fn sdk_client_with(file: &ConnectionFile, options: sdk::Options) -> Result<sdk::Client, sdk::Error> {
+    let client = sdk::Client::new(file, options)?;
     Ok(if is_pinned() {
         client.listed_orderers_only()
     } else {
@@ -32,11 +36,19 @@ pub(crate) fn sdk_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Erro
 
 /// Creates a client for commands that work even if the genesis block in `file` cannot be read.
 pub(crate) fn lenient_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Error> {
-    sdk_client(file).or_else(|_| {
-        sdk_client(&ConnectionFile {
+    lenient_client_with(file, sdk::Options::default())
+}
+
+pub(crate) fn lenient_client_with(
+    file: &ConnectionFile,
+    options: sdk::Options,
+) -> Result<sdk::Client, sdk::Error> {
+    sdk_client_with(file, options).or_else(|_| {
+        let without_genesis = ConnectionFile {
             genesis: None,
             ..file.clone()
-        })
+        };
+        sdk_client_with(&without_genesis, options)
     })
 }
 

@@ -79,7 +79,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              from a lower-case OU in the certificate",
         ),
         BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
-            failure.hint("the envelope may still be ordered; look it up with ordain find before resending it")
+            failure.hint("the envelope may still be ordered; sending its data again can repeat it, even if ordain find does not show it yet")
         }
         BroadcastError::Refused { info, .. } if info.contains(protos::status::IDENTITY_EXPIRED) => {
             failure.hint("renew the identity's certificate, or select another identity with --msp")

@@ -37,6 +37,7 @@ pub(crate) use protos::status::OUTCOME_UNKNOWN;
 pub use {
     crate::submit::attempt::{Attempt, Conclusion},
     crate::submit::link::{SendOutcome, Verdicts},
+    crate::submit::watch::{Watch, WatchGuard},
     group::Tally,
 };
 

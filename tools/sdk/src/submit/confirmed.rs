@@ -65,7 +65,7 @@ pub(crate) async fn open(
 async fn confirm(
     channel: &Channel,
     accepted: &mut BroadcastAnswers,
-    mut expected: WatchGuard<'_>,
+    mut expected: WatchGuard,
 ) -> BroadcastResponse {
     match accepted.next().await {
         Ok(_) => channel.acknowledged.send_replace(()),

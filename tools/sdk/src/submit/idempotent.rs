@@ -18,9 +18,10 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Semaphore, oneshot};
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::attempt::{Attempt, Conclusion};
+use super::attempt::{Attempt, Conclusion, Purpose};
 use super::copies::{CopyStream, lost};
 use super::link::lock;
+use super::{Prepared, search};
 use crate::broadcast::status_name;
 use crate::channel::{Channel, NodeError};
 use crate::consensus::{CONFIG_TTL, Consensus};
@@ -34,6 +35,31 @@ const HEIGHT_AGE_MAX: Duration = Duration::from_secs(1);
 const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// The smallest BFT cluster that tolerates a faulty member.
 const BFT_CONSENTERS_MIN: usize = 4;
+/// Delay between a search of the blocks and the next copies.
+const SEARCH_DELAY: Duration = Duration::from_millis(100);
+const NO_GUARANTEE: &str =
+    "the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel";
+
+fn no_guarantee() -> Error {
+    Error::Unavailable {
+        reason: NO_GUARANTEE.to_owned(),
+    }
+}
+
+fn refused(response: IdempotentResponse) -> Error {
+    Error::Refused {
+        status: status_name(response.status),
+        reason: response.info,
+    }
+}
+
+fn header_type(is_bft: bool) -> HeaderType {
+    if is_bft {
+        HeaderType::EndorserTransaction
+    } else {
+        HeaderType::Message
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct IdempotentSubmissions {
@@ -93,44 +119,66 @@ impl IdempotentSubmissions {
         }
     }
 
-    /// Returns the position of the envelope from `sign`. Returns `None` if the guarantee is absent and no copy will be
-    /// ordered.
+    /// Returns the position of the envelope from `sign`. `saved` is the height of an envelope that may have been sent
+    /// before. Returns `None` if the guarantee is absent and no copy will be ordered.
     pub(super) async fn submit(
         &self,
+        saved: Option<Height>,
         tx_id: impl FnOnce() -> TxId,
         sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
     ) -> Result<Option<Position>, Error> {
-        let mut attempt = None;
-        // One task may run thousands of submissions, and would poll them all again after each exhausted budget.
-        let concluded = timeout(
-            self.channel.options.patience,
-            unconstrained(self.conclude_or_move(&mut attempt, sign)),
-        )
-        .await;
-        let reason = match concluded {
-            Ok(Ok(Conclusion::Ordered(position))) => return Ok(Some(position)),
-            Ok(Ok(Conclusion::Rejected {
-                response,
-                may_be_ordered,
-            })) => {
-                let (status, reason) = (status_name(response.status), response.info);
-                if !may_be_ordered {
-                    return Err(Error::Refused { status, reason });
+        let mut attempt = saved.map(|height| self.new_attempt(1, height, Purpose::Saved));
+        let mut current = self;
+        let mut time_left = self.channel.options.patience;
+        let mut search_failure = None;
+        let mut reason = loop {
+            let started_at = Instant::now();
+            // One task may run thousands of submissions, and would poll them all again after each exhausted budget.
+            let concluding = unconstrained(Self::conclude_or_move(&mut current, &mut attempt, &sign));
+            let Ok(concluded) = timeout(time_left, concluding).await else {
+                break current.last_error();
+            };
+            time_left = time_left.saturating_sub(started_at.elapsed());
+            let in_doubt = attempt.as_mut().filter(|attempt| attempt.is_in_doubt());
+            let (attempt, refusal) = match (concluded, in_doubt) {
+                (Ok(Conclusion::Ordered(position)), _) => return Ok(Some(position)),
+                (
+                    Ok(Conclusion::Rejected {
+                        response,
+                        may_be_ordered: false,
+                    }),
+                    _,
+                ) => return Err(refused(response)),
+                (concluded, None) => return concluded.map(|_| None),
+                (Err(error), Some(_)) => break error.to_string(),
+                (Ok(Conclusion::Rejected { response, .. }), Some(attempt)) => (attempt, Some(response)),
+                (Ok(_), Some(attempt)) => (attempt, None),
+            };
+            let searched = Box::pin(current.search(attempt, &sign, &mut time_left)).await;
+            search_failure = searched.as_ref().err().map(ToString::to_string);
+            match (searched, refusal) {
+                (Ok(Some(position)), _) => return Ok(Some(position)),
+                (Ok(None), Some(response)) if attempt.is_ruled_out() => return Err(refused(response)),
+                (Ok(None), _) if attempt.is_forgotten() => {}
+                (Err(Error::Unavailable { .. }), _) => {}
+                (Err(_), _) if attempt.search_failed() => {}
+                (_, Some(response)) => {
+                    break format!(
+                        "an earlier copy may exist, and this one was {}",
+                        refused(response)
+                    );
                 }
-                format!("a later attempt failed with {status}: {reason}")
+                (_, None) => break NO_GUARANTEE.to_owned(),
             }
-            Ok(result) if !attempt.as_ref().is_some_and(Attempt::has_live_copy) => {
-                return result.map(|_| None);
+            if time_left <= SEARCH_DELAY {
+                break "timed out searching the blocks".to_owned();
             }
-            Ok(Ok(Conclusion::Unsupported)) => {
-                "the listed orderers can no longer confirm a position".to_owned()
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => lock(&self.recent)
-                .error
-                .clone()
-                .unwrap_or_else(|| "timed out waiting for a response".to_owned()),
+            time_left -= SEARCH_DELAY;
+            sleep(SEARCH_DELAY).await;
         };
+        if let Some(failure) = search_failure {
+            reason = format!("{reason}; the blocks cannot be searched: {failure}");
+        }
         if attempt.is_some_and(|attempt| attempt.may_be_ordered()) {
             return Err(Error::Unknown {
                 tx_id: tx_id(),
@@ -140,24 +188,117 @@ impl IdempotentSubmissions {
         Err(Error::Unavailable { reason })
     }
 
+    fn last_error(&self) -> String {
+        let error = lock(&self.recent).error.clone();
+        error.unwrap_or_else(|| "timed out waiting for a response".to_owned())
+    }
+
+    /// Searches the blocks from the attempt's height on, and raises that height. Time counts only if no block was read,
+    /// because a new call would have to start from the saved height again.
+    async fn search(
+        &self,
+        attempt: &mut Attempt,
+        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        time_left: &mut Duration,
+    ) -> Result<Option<Position>, Error> {
+        let started_at = Instant::now();
+        let mut transaction = Prepared::new(sign(HeaderType::Message)?, attempt.height())?;
+        let end = if attempt.is_ruled_out() {
+            search::covering_height(&self.channel, attempt.faulty()).await
+        } else {
+            search::reached_height(&self.channel, attempt.faulty()).await
+        };
+        let found = match end {
+            Ok(end) => search::find(&self.channel, &mut transaction, end).await,
+            Err(error) => Err(error),
+        };
+        if transaction.height == attempt.height() {
+            *time_left = time_left.saturating_sub(started_at.elapsed());
+        }
+        attempt.searched_to(transaction.height);
+        found
+    }
+
+    /// Returns a height that the channel has reached, and the header type that it needs. `probe` signs an envelope for an
+    /// identity that may not read. The real one must not leave the process before the application has saved it.
+    pub(super) async fn height_and_type(
+        &self,
+        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<(Height, HeaderType), Error> {
+        let work = async {
+            let cluster = self.usable_cluster().await.ok_or_else(no_guarantee)?;
+            let known = lock(&self.recent).fresh_height();
+            let height = match known {
+                Some(height) => height,
+                None => {
+                    self.learn_height(bft::faulty_max(cluster.consenters), probe)
+                        .await?
+                }
+            };
+            let is_bft = cluster.is_bft || lock(&self.recent).is_bft;
+            Ok((height, header_type(is_bft)))
+        };
+        let learned = timeout(self.channel.options.patience, work).await;
+        learned.unwrap_or_else(|_| {
+            Err(Error::Unavailable {
+                reason: self.last_error(),
+            })
+        })
+    }
+
+    async fn learn_height(
+        &self,
+        faulty: usize,
+        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Height, Error> {
+        let mut backoff = TICKS;
+        let height = loop {
+            let channel = self
+                .channel
+                .replacement()
+                .unwrap_or_else(|| Arc::clone(&self.channel));
+            match search::reached_height(&channel, faulty).await {
+                Ok(height) => break height,
+                Err(Error::Unavailable { reason }) => lock(&self.recent).error = Some(reason),
+                Err(_) => break self.query_height(probe).await?,
+            }
+            backoff.wait().await;
+        };
+        lock(&self.recent).height = Some((height, Instant::now()));
+        Ok(height)
+    }
+
+    async fn query_height(
+        &self,
+        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+    ) -> Result<Height, Error> {
+        let mut attempt = Some(self.new_attempt(1, QUERY, Purpose::Height));
+        match self.conclude(&mut attempt, probe).await? {
+            Conclusion::Reached(height) => Ok(height),
+            Conclusion::Ordered(position) => Ok(Height(position.block.0)),
+            Conclusion::Rejected { response, .. } => Err(refused(response)),
+            Conclusion::Unsupported => Err(no_guarantee()),
+        }
+    }
+
     /// Runs the attempt, and moves it to the channel's new orderers if it stalls.
     async fn conclude_or_move(
-        &self,
+        current: &mut &Self,
         attempt: &mut Option<Attempt>,
         sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
     ) -> Result<Conclusion, Error> {
-        let mut current = self;
         loop {
+            let this = *current;
             let stalled = async move {
-                sleep(current.channel.options.connect).await;
-                current.channel.replaced().await
+                sleep(this.channel.options.connect).await;
+                this.channel.replaced().await
             };
             let channel = tokio::select! {
                 biased;
-                concluded = current.conclude(attempt, &sign) => return concluded,
+                concluded = this.conclude(attempt, &sign) => return concluded,
                 channel = stalled => channel,
             };
-            current = current.next.get_or_init(|| Box::new(Self::new(channel)));
+            *current = this.next.get_or_init(|| Box::new(Self::new(channel)));
             if let Some(attempt) = attempt.as_mut() {
                 attempt.replace_orderers(current.orderers.len());
             }
@@ -179,17 +320,20 @@ impl IdempotentSubmissions {
             } else {
                 Some(self.query.lock().await)
             };
+            // A started attempt has no fallback, so it checks for itself whether the orderers were upgraded.
+            if attempt.is_none() && lock(&self.recent).is_unsupported() {
+                return Ok(Conclusion::Unsupported);
+            }
             let Some(cluster) = self.usable_cluster().await else {
                 return Ok(Conclusion::Unsupported);
             };
-            let attempt = attempt.get_or_insert_with(|| self.new_attempt(cluster));
+            let attempt = attempt.get_or_insert_with(|| {
+                let height = lock(&self.recent).fresh_height().unwrap_or(QUERY);
+                self.new_attempt(cluster.consenters, height, Purpose::New)
+            });
             attempt.restart(cluster.consenters);
             let querying = query.filter(|_| attempt.height() == QUERY);
-            let envelope = sign(if cluster.is_bft {
-                HeaderType::EndorserTransaction
-            } else {
-                HeaderType::Message
-            })?;
+            let envelope = sign(header_type(cluster.is_bft))?;
             match self.run(attempt, &envelope, querying).await {
                 Conclusion::Rejected { response, .. }
                     if !cluster.is_bft
@@ -203,26 +347,17 @@ impl IdempotentSubmissions {
         }
     }
 
-    fn new_attempt(&self, cluster: Cluster) -> Attempt {
+    fn new_attempt(&self, consenters: usize, height: Height, purpose: Purpose) -> Attempt {
         let recent = lock(&self.recent);
         let preferred = self.channel.preferred.load(Ordering::Relaxed);
         let first = recent
             .orderer
             .or_else(|| self.orderers.iter().position(|one| one.node == preferred));
-        let height = recent.fresh_height().unwrap_or(QUERY);
-        Attempt::new(
-            self.orderers.len(),
-            cluster.consenters,
-            first.unwrap_or(0),
-            height,
-        )
+        Attempt::new(self.orderers.len(), consenters, first.unwrap_or(0), height).with_purpose(purpose)
     }
 
     /// Returns `None` if only the blocks can confirm a submission.
     async fn usable_cluster(&self) -> Option<Cluster> {
-        if lock(&self.recent).is_unsupported() {
-            return None;
-        }
         let mut known = lock(&self.recent).fresh_cluster();
         if known.is_none() {
             known = Box::pin(self.find_cluster()).await;
@@ -298,7 +433,7 @@ impl IdempotentSubmissions {
                 }
             };
             if let Some(conclusion) = conclusion {
-                lock(&self.recent).record(&conclusion, responder);
+                lock(&self.recent).record(&conclusion, responder, attempt.purpose());
                 return conclusion;
             }
         }
@@ -359,8 +494,12 @@ impl Recent {
         self.is_unsupported() || (self.fresh_cluster().is_some() && self.fresh_height().is_some())
     }
 
-    fn record(&mut self, conclusion: &Conclusion, responder: Option<usize>) {
+    fn record(&mut self, conclusion: &Conclusion, responder: Option<usize>, purpose: Purpose) {
         match conclusion {
+            // The position may be days old.
+            Conclusion::Ordered(_) if purpose == Purpose::Saved => {
+                (self.orderer, self.error) = (responder, None)
+            }
             Conclusion::Ordered(position) => {
                 self.height = self
                     .height
@@ -368,7 +507,7 @@ impl Recent {
                 (self.orderer, self.error) = (responder, None);
             }
             Conclusion::Unsupported => self.unsupported_at = Some(Instant::now()),
-            Conclusion::Rejected { .. } => {}
+            Conclusion::Rejected { .. } | Conclusion::Reached(_) => {}
         }
     }
 }

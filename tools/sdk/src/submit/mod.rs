@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! submit ──> idempotent: copies to any orderer, until the responses name a position
-//!               │ the orderers lack that guarantee
+//!               ├──> search: the blocks that the orderers have forgotten ──> the receipt, or copies with a newer height
+//!               │ no copy can be in a block, and the orderers lack that guarantee
 //!               ├──> Link: one plain copy ──> not accepted: the next orderer
 //!               └──> Watch: all new blocks ──> found: the receipt; otherwise the outcome is unknown
 //! ```
@@ -12,7 +13,9 @@ pub(crate) mod confirmed;
 mod copies;
 mod idempotent;
 pub(crate) mod link;
-mod watch;
+mod prepared;
+mod search;
+pub(crate) mod watch;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +23,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use protos::TxId;
+use protos::envelope::Opened;
 use protos::idempotent::Position;
 use protos::status::{NOT_IDEMPOTENT, ONLY_TRANSACTIONS};
 use protos::wire::common::HeaderType;
@@ -32,6 +36,7 @@ use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
 use idempotent::IdempotentSubmissions;
 use link::{Links, SendOutcome};
+pub use prepared::Prepared;
 use watch::Watch;
 
 /// Delay before sending an unaccepted envelope to the next orderer.
@@ -46,6 +51,16 @@ pub struct Receipt {
     pub block: u64,
     /// Zero-based index of the transaction in its block.
     pub index: usize,
+}
+
+impl Receipt {
+    fn new(tx_id: TxId, position: Position) -> Self {
+        Self {
+            tx_id,
+            block: position.block.0,
+            index: position.index as usize,
+        }
+    }
 }
 
 /// The streams and the block watcher that submissions share.
@@ -68,12 +83,13 @@ struct Draft {
 }
 
 impl Draft {
-    fn new(data: Bytes) -> Self {
-        Self {
+    fn new(data: Bytes) -> Result<Self, Error> {
+        prepared::check_not_saved(&data)?;
+        Ok(Self {
             data,
             nonce: rand::random(),
             now: SystemTime::now(),
-        }
+        })
     }
 
     fn sign(&self, channel: &Channel, kind: HeaderType) -> Result<SignedEnvelope, Error> {
@@ -122,29 +138,80 @@ impl Submissions {
 
     /// Returns once the transaction is in a block.
     pub(crate) async fn submit(&self, data: Bytes) -> Result<Receipt, Error> {
-        let draft = Draft::new(data);
-        let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
-        let sign = |kind| Ok(draft.sign(&self.channel, kind)?.bytes);
-        match self.submit_idempotent(|| tx_id, sign).await? {
-            Some(position) => Ok(Receipt {
-                tx_id,
-                block: position.block.0,
-                index: position.index as usize,
-            }),
+        let draft = Draft::new(data)?;
+        match self.submit_draft(&draft).await? {
+            Some(receipt) => Ok(receipt),
             None => Box::pin(self.submit_plain(&draft)).await,
         }
     }
 
     /// Returns `None` if the orderers lack idempotent submission.
-    pub(crate) async fn submit_idempotent(
-        &self,
-        tx_id: impl FnOnce() -> TxId,
-        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
-    ) -> Result<Option<Position>, Error> {
-        let submissions = self
-            .idempotent
-            .get_or_init(|| IdempotentSubmissions::new(self.channel.clone()));
-        submissions.submit(tx_id, sign).await
+    pub(crate) async fn submit_idempotent(&self, data: Bytes) -> Result<Option<Receipt>, Error> {
+        self.submit_draft(&Draft::new(data)?).await
+    }
+
+    async fn submit_draft(&self, draft: &Draft) -> Result<Option<Receipt>, Error> {
+        let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
+        let sign = |kind| Ok(draft.sign(&self.channel, kind)?.bytes);
+        let position = self.idempotent().submit(None, || tx_id, sign).await?;
+        Ok(position.map(|position| Receipt::new(tx_id, position)))
+    }
+
+    /// Submits an envelope of which no other copy exists. Returns `None` if the orderers lack idempotent submission.
+    pub(crate) async fn submit_signed(&self, envelope: Bytes) -> Result<Option<Position>, Error> {
+        let tx_id = || {
+            let header = Opened::open(envelope.clone())
+                .ok()
+                .and_then(|opened| opened.signature_header().ok())
+                .unwrap_or_default();
+            TxId::compute(&header.nonce, &header.creator)
+        };
+        self.idempotent()
+            .submit(None, tx_id, |_| Ok(envelope.clone()))
+            .await
+    }
+
+    fn idempotent(&self) -> &IdempotentSubmissions {
+        self.idempotent
+            .get_or_init(|| IdempotentSubmissions::new(self.channel.clone()))
+    }
+
+    pub(crate) async fn prepare(&self, data: Bytes) -> Result<Prepared, Error> {
+        let draft = Draft::new(data)?;
+        let empty = Draft::new(Bytes::new())?;
+        let probe = |kind| Ok(empty.sign(&self.channel, kind)?.bytes);
+        let (height, kind) = self.idempotent().height_and_type(probe).await?;
+        Prepared::new(draft.sign(&self.channel, kind)?.bytes, height)
+    }
+
+    pub(crate) async fn submit_prepared(&self, prepared: &Prepared) -> Result<Receipt, Error> {
+        let signer = &self.channel.signer;
+        prepared.check_channel(signer)?;
+        let tx_id = prepared.tx_id();
+        let unknown = |reason| Error::Unknown { tx_id, reason };
+        let position = if prepared.has_plain_copy {
+            let found = self.find_plain_copy(prepared.clone()).await;
+            found.map_err(|error| unknown(error.to_string()))?
+        } else {
+            let sign = |kind| prepared.envelope_for(kind, signer);
+            self.idempotent()
+                .submit(Some(prepared.height), || tx_id, sign)
+                .await?
+        };
+        let pending = || {
+            unknown(format!(
+                "it is in no block yet, and was not resent, because {NOT_IDEMPOTENT}"
+            ))
+        };
+        position
+            .map(|position| Receipt::new(tx_id, position))
+            .ok_or_else(pending)
+    }
+
+    async fn find_plain_copy(&self, mut prepared: Prepared) -> Result<Option<Position>, Error> {
+        let faulty = configtx::bft::faulty_max(self.channel.distinct_nodes().count());
+        let end = search::reached_height(&self.channel, faulty).await?;
+        search::find(&self.channel, &mut prepared, end).await
     }
 
     async fn submit_plain(&self, draft: &Draft) -> Result<Receipt, Error> {
@@ -171,7 +238,7 @@ impl Submissions {
 
     /// Returns once an orderer has accepted the transaction.
     pub(crate) async fn send(&self, data: Bytes) -> Result<TxId, Error> {
-        let draft = Draft::new(data);
+        let draft = Draft::new(data)?;
         let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
         let mut progress = Progress::default();
         let work = async {

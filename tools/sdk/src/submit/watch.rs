@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use prost::Message as _;
+use protos::idempotent::Position;
 use protos::wire::common::Envelope;
 use protos::{SealedBlock, TxId};
 use tokio::sync::oneshot;
@@ -17,28 +18,22 @@ use crate::channel::{Channel, StaleReads};
 
 /// The waiters, keyed by payload, because an orderer can alter the rest of an envelope without invalidating the
 /// signature.
-type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<TxLocation>>>>>;
+type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<Position>>>>>;
 
 /// Returns the payload of an envelope, or the input if it is not a valid envelope.
 fn payload(envelope: &Bytes) -> Bytes {
     Envelope::decode(envelope.clone()).map_or_else(|_| envelope.clone(), |envelope| envelope.payload)
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TxLocation {
-    block: u64,
-    index: usize,
-}
-
 /// Follows the channel, starting at the channel's height when the watch was opened.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub struct Watch {
     waiting: Waiters,
     _task: JoinSet<()>,
 }
 
 impl Watch {
-    pub(super) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
+    pub(crate) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
         let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
         let waiting = Waiters::default();
         let mut task = JoinSet::new();
@@ -47,12 +42,12 @@ impl Watch {
     }
 
     /// Looks for an envelope in all blocks from now on.
-    pub(super) fn expect(&self, envelope: &Bytes) -> WatchGuard<'_> {
+    pub fn expect(&self, envelope: &Bytes) -> WatchGuard {
         let ((sender, found), payload) = (oneshot::channel(), payload(envelope));
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.entry(payload.clone()).or_default().push(sender);
         WatchGuard {
-            watch: self,
+            waiting: Arc::clone(&self.waiting),
             payload,
             found,
         }
@@ -60,22 +55,23 @@ impl Watch {
 }
 
 /// Watches for an envelope until dropped.
-pub(super) struct WatchGuard<'a> {
-    watch: &'a Watch,
+#[derive(Debug)]
+pub struct WatchGuard {
+    waiting: Waiters,
     payload: Bytes,
-    found: oneshot::Receiver<TxLocation>,
+    found: oneshot::Receiver<Position>,
 }
 
-impl WatchGuard<'_> {
+impl WatchGuard {
     /// Waits until the envelope is in a block. Returns `None` if the runtime is shutting down.
-    pub(super) async fn location(&mut self) -> Option<TxLocation> {
+    pub async fn location(&mut self) -> Option<Position> {
         (&mut self.found).await.ok()
     }
 
     /// Waits until the envelope is in a block, and returns its receipt.
     pub(super) async fn found(&mut self, tx_id: TxId) -> Result<Receipt, Error> {
         match self.location().await {
-            Some(TxLocation { block, index }) => Ok(Receipt { tx_id, block, index }),
+            Some(position) => Ok(Receipt::new(tx_id, position)),
             None => Err(Error::Unknown {
                 tx_id,
                 reason: "the runtime is shutting down".to_owned(),
@@ -84,9 +80,9 @@ impl WatchGuard<'_> {
     }
 }
 
-impl Drop for WatchGuard<'_> {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
-        let mut waiting = self.watch.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         self.found.close();
         if let Some(senders) = waiting.get_mut(&self.payload) {
             senders.retain(|sender| !sender.is_closed());
@@ -113,10 +109,9 @@ fn notify_waiters(block: &SealedBlock, waiting: &Waiters) {
         return;
     }
     let entries = block.decode().ok().and_then(|block| block.data);
-    for (index, entry) in entries.unwrap_or_default().data.iter().enumerate() {
+    for (index, entry) in (0..).zip(&entries.unwrap_or_default().data) {
         for sender in waiting.remove(&payload(entry)).unwrap_or_default() {
-            let block = block.number().0;
-            let _ = sender.send(TxLocation { block, index }); // the receiver may have been dropped
+            let _ = sender.send(Position::new(block.number(), index)); // the receiver may have been dropped
         }
     }
 }

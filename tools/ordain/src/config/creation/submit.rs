@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::broadcast::{self, BroadcastError, BroadcastOptions};
 use client::config_update::UpdateEnvelope;
 use client::connection::Target;
 use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
@@ -15,6 +14,7 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::super::offer::Offer;
 use super::first_response;
 use crate::Failure;
 
@@ -42,25 +42,17 @@ pub(crate) async fn submit(
     if nodes.genesis().await.is_some() {
         return Err(exists());
     }
-    let (mut may_be_ordered, mut cause) = (false, "no node responds".to_owned());
-    for target in nodes.targets.iter().cycle().take_while(|_| Instant::now() < end) {
-        let connected = timeout(NODE_TIMEOUT, target.connect()).await;
-        let mut wait = POLL_INTERVAL;
-        if let Ok(Ok(connection)) = connected {
-            let sent = broadcast::submit_all(&connection, BroadcastOptions::default(), [sealed.clone()]);
-            match timeout(NODE_TIMEOUT, sent).await {
-                Ok(Err(error @ BroadcastError::Refused { .. })) if !error.is_passing() && !may_be_ordered => {
-                    return Err(Failure::new(format!("cannot create channel {channel}: {error}"))
-                        .hint("check the consortium and its organisations; collect more signatures with --request and ordain config sign"));
-                }
-                Ok(Err(error)) => {
-                    may_be_ordered |=
-                        error.is_outcome_unknown() || !matches!(error, BroadcastError::Refused { .. });
-                    cause = error.to_string();
-                }
-                Ok(Ok(_)) | Err(_) => (may_be_ordered, wait) = (true, NODE_TIMEOUT),
-            }
+    let mut offer = Offer::for_creation(&nodes.reader, &nodes.targets, NODE_TIMEOUT);
+    let mut was_accepted = false;
+    while Instant::now() < end {
+        let is_accepted = Box::pin(offer.round(sealed.clone())).await.is_ok();
+        was_accepted |= is_accepted;
+        if !was_accepted && offer.is_refused() {
+            return Err(Failure::new(format!("cannot create channel {channel}: {}", offer.reason()))
+                .hint("check the consortium and its organisations; collect more signatures with --request and ordain config sign"));
         }
+        offer.rotate();
+        let wait = if is_accepted { NODE_TIMEOUT } else { POLL_INTERVAL };
         if let Some(genesis) = nodes.wait_for_genesis(wait).await {
             let genesis = genesis?;
             return if is_created_by(&genesis, request)? {
@@ -70,6 +62,9 @@ pub(crate) async fn submit(
             };
         }
     }
+    let cause = Some(offer.reason())
+        .filter(|reason| !reason.is_empty())
+        .unwrap_or("no node serves it");
     Err(Failure::new(format!(
         "channel {channel} is not ready after {time_max:?}: {cause}"
     ))

@@ -4,6 +4,7 @@
 use configtx::bft;
 use protos::Height;
 use protos::idempotent::{Disposition, IdempotentResponse, Position, QUERY};
+use protos::status::Condition;
 use protos::wire::common::Status;
 
 /// Ticks for which other orderers may still offer idempotent submission after one has declined it.
@@ -26,16 +27,35 @@ pub enum Conclusion {
         /// Whether an earlier copy may be in a block.
         may_be_ordered: bool,
     },
-    /// The orderers cannot give the guarantee, and no copy will be ordered.
+    /// The orderers cannot give the guarantee, and no copy of this attempt will be ordered.
     Unsupported,
+    /// The result of an attempt that only asks for the height.
+    Reached(Height),
+}
+
+/// What an [`Attempt`] sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// An envelope of which no other copy exists.
+    New,
+    /// An envelope that another call or process may have sent, or may send at any time.
+    Saved,
+    /// Only queries.
+    Height,
+}
+
+/// The smallest number of orderers of which any two sets share a correct one.
+pub(super) fn overlapping_quorum(orderers: usize, faulty: usize) -> usize {
+    orderers.midpoint(faulty) + 1
 }
 
 /// The state of one idempotent submission.
 #[derive(Debug)]
 pub struct Attempt {
+    purpose: Purpose,
     faulty: usize,
     quorum: usize,
-    /// The height that copies state. It never changes while a copy may be ordered.
+    /// The height that copies state. While a copy may be ordered, only a search of the blocks raises it.
     height: Height,
     orderers: Vec<OrdererState>,
     /// The orderer to try first, if one at a time is enough.
@@ -45,6 +65,11 @@ pub struct Attempt {
     may_hedge: bool,
     /// Whether any orderer has received the envelope.
     is_disclosed: bool,
+    /// Whether the caller can search the blocks, which is faster than waiting for an orderer with a longer history.
+    can_search: bool,
+    /// Whether BFT members are first asked for the position. A lagging member would forward a copy of an ordered envelope,
+    /// possibly to a leader that ignores stated heights.
+    is_asking: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -71,6 +96,16 @@ impl OrdererState {
         )
     }
 
+    /// Whether the channel's config rules out the envelope. Pending copies are validated again under each new config,
+    /// but not when a certificate expires or a node's settings change.
+    fn has_rejected_by_config(&self) -> bool {
+        self.response.as_ref().is_some_and(|response| {
+            response.disposition() == Disposition::Invalid
+                && (response.status() == Status::Forbidden
+                    || Condition::from_info(&response.info) == Condition::TooLarge)
+        })
+    }
+
     /// A `Retry` with a permanent status concerns only this orderer, for example because it lacks the channel.
     fn has_rejected(&self) -> bool {
         self.response
@@ -90,6 +125,7 @@ impl Attempt {
     /// reached, or [`QUERY`].
     pub fn new(orderers: usize, consenters: usize, first: usize, height: Height) -> Self {
         let mut attempt = Self {
+            purpose: Purpose::New,
             faulty: 0,
             quorum: 1,
             height,
@@ -98,14 +134,57 @@ impl Attempt {
             ticks: 0,
             may_hedge: false,
             is_disclosed: false,
+            can_search: false,
+            is_asking: false,
         };
         attempt.restart(consenters);
         attempt
     }
 
+    /// Takes effect with the next [`restart`](Self::restart).
+    pub(super) fn with_purpose(self, purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            can_search: true,
+            ..self
+        }
+    }
+
+    /// Records that no block below `height` contains the envelope. Copies with different true heights cannot both be
+    /// ordered, because an orderer compares a copy with all blocks from its height on.
+    pub(super) fn searched_to(&mut self, height: Height) {
+        self.height = self.height.max(height);
+        self.ticks = 0;
+    }
+
+    /// Records that the blocks cannot be read. Returns whether another orderer may still remember them.
+    pub(super) fn search_failed(&mut self) -> bool {
+        std::mem::take(&mut self.can_search) && self.is_forgotten()
+    }
+
+    pub(super) fn purpose(&self) -> Purpose {
+        self.purpose
+    }
+
+    pub(super) fn faulty(&self) -> usize {
+        self.faulty
+    }
+
+    /// Whether more than f orderers cannot check back to the stated height.
+    pub(super) fn is_forgotten(&self) -> bool {
+        self.stale() > self.faulty
+    }
+
+    /// Whether no copy can be ordered after the blocks that a quorum has now.
+    pub(super) fn is_ruled_out(&self) -> bool {
+        self.count(OrdererState::has_rejected_by_config)
+            >= overlapping_quorum(self.orderers.len(), self.faulty)
+    }
+
     /// Starts again with another cluster size. Earlier copies may still be ordered.
     pub(super) fn restart(&mut self, consenters: usize) {
         self.faulty = bft::faulty_max(consenters);
+        self.is_asking = self.purpose == Purpose::Saved && self.faulty > 0;
         self.quorum = if self.faulty == 0 {
             1
         } else {
@@ -165,7 +244,8 @@ impl Attempt {
                 !one.is_tried && !one.is_in_flight && !is_done
             })?;
         (self.orderers[index].is_tried, self.orderers[index].is_in_flight) = (true, true);
-        self.orderers[index].is_polled = !may_resend && self.orderers[index].may_have_copy;
+        self.orderers[index].is_polled =
+            self.is_asking || (!may_resend && self.orderers[index].may_have_copy);
         self.next = index + 1;
         Some(index)
     }
@@ -204,12 +284,17 @@ impl Attempt {
 
     /// Whether the envelope may be ordered if the submission ends now. A faulty orderer can keep any copy.
     pub fn may_be_ordered(&self) -> bool {
-        self.has_live_copy()
+        self.is_in_doubt()
             || (self.faulty > 0 && (self.is_disclosed || self.count(|one| one.is_in_flight) > 0))
     }
 
-    /// Whether a correct orderer may have a copy that it will order.
-    pub(super) fn has_live_copy(&self) -> bool {
+    /// Whether a correct orderer may have ordered a copy, or may still do so.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.purpose == Purpose::Saved || self.has_live_copy()
+    }
+
+    /// Whether a correct orderer may have a copy of this attempt that it will order.
+    fn has_live_copy(&self) -> bool {
         self.count(|one| self.is_live(one)) > 0
     }
 
@@ -237,16 +322,41 @@ impl Attempt {
         {
             return Some(conclusion);
         }
-        if self.has_live_copy() {
-            return self.forgotten();
+        if self.is_asking && self.count(OrdererState::is_unsupported) <= self.faulty {
+            self.finish_asking();
+            return None;
         }
-        if let Some((orderer, height)) = self.attested_height().filter(|(_, height)| *height > self.height) {
+        if self.is_in_doubt() {
+            let forgotten = self.forgotten();
+            if forgotten.is_some() || (self.has_live_copy() && !self.is_asking) {
+                return forgotten;
+            }
+        } else if let Some((orderer, height)) =
+            self.attested_height().filter(|(_, height)| *height > self.height)
+        {
+            if self.purpose == Purpose::Height {
+                return Some(Conclusion::Reached(height));
+            }
             (self.next, self.height) = (orderer, height);
             self.orderers.fill(OrdererState::default());
         }
         let unsupported = self.count(OrdererState::is_unsupported);
         let is_final = self.faulty > 0 || self.have_all_responded() || self.ticks >= FALLBACK_TICKS;
         (unsupported > self.faulty && is_final).then_some(Conclusion::Unsupported)
+    }
+
+    /// Starts to send copies once the members are unlikely to report a position.
+    fn finish_asking(&mut self) {
+        let without_position = self.count(|one| one.disposition() == Some(Disposition::Stale));
+        if without_position >= self.quorum || self.have_all_responded() || self.ticks > 0 {
+            self.is_asking = false;
+            for orderer in &mut self.orderers {
+                *orderer = OrdererState {
+                    may_have_copy: orderer.may_have_copy,
+                    ..OrdererState::default()
+                };
+            }
+        }
     }
 
     fn position(&self) -> Option<Position> {
@@ -285,7 +395,11 @@ impl Attempt {
     fn rejection(&self) -> Option<Conclusion> {
         let is_invalid = |one: &OrdererState| one.disposition() == Some(Disposition::Invalid);
         let invalid = self.count(is_invalid);
-        let is_final = invalid >= self.quorum
+        let needed = match self.purpose {
+            Purpose::Saved => overlapping_quorum(self.orderers.len(), self.faulty),
+            Purpose::New | Purpose::Height => self.quorum,
+        };
+        let is_final = invalid >= needed
             || (invalid > self.faulty && self.ticks >= MINORITY_TICKS)
             || self.count(OrdererState::has_rejected) == self.orderers.len();
         if !is_final {
@@ -297,18 +411,24 @@ impl Attempt {
             .filter(|one| is_invalid(one) || invalid <= self.faulty);
         // A silent BFT member cannot get the votes for an envelope that a quorum has rejected from the start.
         let is_outvoted = self.faulty > 0
+            && self.purpose != Purpose::Saved
             && self.count(|one| is_invalid(one) && !one.may_have_copy) >= self.quorum
             && self.responses().all(|response| response.position().is_none());
         Some(Conclusion::Rejected {
             response: most_common(&rejecting.filter_map(|one| one.response.as_ref()))?.clone(),
-            may_be_ordered: self.has_live_copy() && !is_outvoted,
+            may_be_ordered: self.is_in_doubt() && !is_outvoted,
         })
     }
 
-    /// Gives up once no orderer can check back to the stated height.
+    fn stale(&self) -> usize {
+        self.count(|one| !one.is_polled && one.disposition() == Some(Disposition::Stale))
+    }
+
+    /// Ends the attempt once no orderer can check back to the stated height, or a search is more promising.
     fn forgotten(&self) -> Option<Conclusion> {
-        let stale = self.count(|one| !one.is_polled && one.disposition() == Some(Disposition::Stale));
-        if stale + self.faulty < self.orderers.len() {
+        let has_waited = self.have_all_responded() || self.ticks >= MINORITY_TICKS;
+        let should_search = self.can_search && self.is_forgotten() && has_waited;
+        if !should_search && self.stale() + self.faulty < self.orderers.len() {
             return None;
         }
         Some(Conclusion::Rejected {

@@ -43,6 +43,7 @@ fn conclusion(consenters: usize, responses: &str) -> &'static str {
         }) => "unknown",
         Some(Conclusion::Rejected { .. }) => "refused",
         Some(Conclusion::Unsupported) => "plain",
+        Some(Conclusion::Reached(_)) => "height",
     }
 }
 
@@ -126,4 +127,101 @@ fn only_more_than_f_members_cause_the_fallback() {
     for (responses, expected) in [("ONNN", None), ("OSSO", Some(Conclusion::Unsupported))] {
         assert_eq!(respond(&mut Attempt::new(4, 4, 0, QUERY), responses), expected);
     }
+}
+
+fn saved(orderers: usize, consenters: usize) -> Attempt {
+    let mut attempt = Attempt::new(orderers, consenters, 0, STATED).with_purpose(Purpose::Saved);
+    attempt.restart(consenters);
+    attempt
+}
+
+/// Gives each orderer in turn the same response.
+fn repeat(attempt: &mut Attempt, orderers: usize, response: &IdempotentResponse) -> Option<Conclusion> {
+    recipients(attempt);
+    (0..orderers).find_map(|from| {
+        let conclusion = attempt.receive(from, attempt.height_for(from), response.clone());
+        recipients(attempt);
+        conclusion
+    })
+}
+
+#[test]
+fn saved_envelope_keeps_its_height_until_a_search() {
+    let mut attempt = saved(3, 1);
+    let conclusion = respond(&mut attempt, "SNS");
+    assert!(matches!(
+        conclusion,
+        Some(Conclusion::Rejected {
+            may_be_ordered: true,
+            ..
+        })
+    ));
+    assert!(attempt.is_forgotten());
+    assert_eq!(attempt.height(), STATED);
+    attempt.searched_to(Height(40));
+    assert_eq!(attempt.height(), Height(40));
+}
+
+#[test]
+fn attempt_without_readable_blocks_waits_for_a_longer_history() {
+    let mut attempt = saved(3, 1);
+    respond(&mut attempt, "SNS").unwrap();
+    assert!(attempt.search_failed());
+    attempt.restart(1);
+    assert_eq!(respond(&mut attempt, "SNS"), None);
+    assert!(!attempt.search_failed());
+}
+
+#[test]
+fn only_a_quorum_and_the_config_rule_out_a_saved_envelope() {
+    let too_large = protos::status::ENVELOPE_TOO_LARGE;
+    for (orderers, consenters, quorum) in [(3, 1, 2), (4, 4, 3)] {
+        for (status, info, is_ruled_out) in [
+            (Status::Forbidden, "", true),
+            (Status::BadRequest, too_large, true),
+            (Status::BadRequest, protos::status::IDENTITY_EXPIRED, false),
+            (Status::BadRequest, protos::status::ONLY_TRANSACTIONS, false),
+            (
+                Status::RequestEntityTooLarge,
+                protos::status::MESSAGE_TOO_LARGE,
+                false,
+            ),
+        ] {
+            let refusal = IdempotentResponse::new(Disposition::Invalid, status, info.to_owned());
+            assert_eq!(
+                repeat(&mut saved(orderers, consenters), quorum - 1, &refusal),
+                None
+            );
+            let mut attempt = saved(orderers, consenters);
+            let conclusion = repeat(&mut attempt, quorum, &refusal);
+            assert!(matches!(
+                conclusion,
+                Some(Conclusion::Rejected {
+                    may_be_ordered: true,
+                    ..
+                })
+            ));
+            assert_eq!(attempt.is_ruled_out(), is_ruled_out, "{info}");
+        }
+    }
+}
+
+#[test]
+fn bft_members_get_a_saved_envelope_only_after_a_query() {
+    let mut attempt = saved(4, 4);
+    recipients(&mut attempt);
+    assert_eq!(attempt.height_for(0), QUERY);
+    let stale = IdempotentResponse::stale(Height(90), String::new());
+    assert_eq!(repeat(&mut attempt, 3, &stale), None);
+    assert_eq!(attempt.height_for(0), STATED);
+    assert_eq!(respond(&mut attempt, "77--"), Some(Conclusion::Ordered(at(7))));
+}
+
+#[test]
+fn height_query_ends_without_a_copy() {
+    let mut attempt = Attempt::new(4, 4, 0, QUERY).with_purpose(Purpose::Height);
+    assert_eq!(
+        respond(&mut attempt, "SSS-"),
+        Some(Conclusion::Reached(Height(90)))
+    );
 }

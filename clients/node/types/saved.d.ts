@@ -1,0 +1,50 @@
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
+/** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
+export const SETTLE: 65000;
+/** A height below which no block contains the transaction. @param {SignedTransaction} transaction */
+export function absentBelow(transaction: SignedTransaction): number;
+/**
+ * Returns a transaction that is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ * @param {boolean} isShared Whether another object or process may submit it too.
+ * @returns {SignedTransaction}
+ */
+export function createTransaction(envelope: Buffer, height: number, isShared: boolean): SignedTransaction;
+/**
+ * Whether a block entry is a copy. The ID would not do, because it hashes nonce and creator without a separator.
+ * @param {Buffer} entry
+ * @param {ReturnType<typeof readContent>} content
+ */
+export function hasContent(entry: Buffer, { creator, nonce, data }: ReturnType<typeof readContent>): boolean;
+/** Whether the magic number and the checksum are correct. @param {Buffer} bytes */
+export function isSaved(bytes: Buffer): boolean;
+/** Whether another object or process may submit the transaction too. @param {SignedTransaction} transaction */
+export function isShared(transaction: SignedTransaction): boolean;
+/**
+ * Loads a result of `saveTransaction`, or of its equivalent in Rust or Python. Throws a RangeError if it is corrupt.
+ * @param {Uint8Array} bytes
+ */
+export function loadTransaction(bytes: Uint8Array): import("./transaction.js").SignedTransaction;
+/** @param {Buffer} envelope */
+export function readChannelHeader(envelope: Buffer): Message;
+/**
+ * Returns the parts of an envelope that all its copies share. The signature, the time and the header type may differ.
+ * @param {Buffer} envelope
+ */
+export function readContent(envelope: Buffer): {
+    creator: Buffer<ArrayBufferLike>;
+    nonce: Buffer<ArrayBufferLike>;
+    data: Buffer<ArrayBufferLike>;
+};
+/**
+ * Returns the transaction itself, or the one of which it is a clone or the parsed JSON. Returns undefined for other values.
+ * @param {SignedTransaction} value
+ */
+export function restore(value: SignedTransaction): import("./transaction.js").SignedTransaction | undefined;
+/**
+ * Returns the bytes to store before the first submission. Anyone who has them can submit the transaction.
+ * @param {SignedTransaction} transaction
+ */
+export function saveTransaction(transaction: SignedTransaction): Buffer<ArrayBuffer>;
+import { Message } from "./messages.js";

@@ -1,0 +1,31 @@
+export type Chain = import("./chain.js").Chain;
+/**
+ * Returns a height that a quorum has not passed, so that it covers the config behind another quorum's refusal.
+ * @param {Chain} chain
+ * @param {number} faulty
+ */
+export function coveringHeight(chain: Chain, faulty: number): Promise<number>;
+/**
+ * Searches the verified blocks below `end`, and raises the transaction's height.
+ * @param {Chain} chain
+ * @param {{ transaction: import('./transaction.js').SignedTransaction, check: () => void }} call
+ * @param {number} end
+ * @returns {Promise<import('./transaction.js').Receipt | undefined>}
+ */
+export function find(chain: Chain, call: {
+    transaction: import("./transaction.js").SignedTransaction;
+    check: () => void;
+}, end: number): Promise<import("./transaction.js").Receipt | undefined>;
+/** @typedef {import('./chain.js').Chain} Chain */
+/**
+ * The smallest number of orderers of which any two sets share a correct one.
+ * @param {number} orderers
+ * @param {number} faulty
+ */
+export function overlappingQuorum(orderers: number, faulty: number): number;
+/**
+ * Returns a height that a correct orderer has reached.
+ * @param {Chain} chain
+ * @param {number} faulty
+ */
+export function reachedHeight(chain: Chain, faulty: number): Promise<number>;

@@ -1,0 +1,91 @@
+//! Submits one envelope at a time through the SDK, which resends it safely after any failure.
+
+use std::time::Duration;
+
+use client::ConnectionFile;
+use client::broadcast::BroadcastError;
+use protos::envelope::Opened;
+use protos::wire::common::{HeaderType, Status};
+use tokio::sync::mpsc;
+
+use super::Input;
+use super::report::{EnvelopeName, Position, Report};
+use crate::Failure;
+use crate::connect::{Wait, connect_to_write, lenient_client_with};
+
+/// Submits the inputs in order. Returns the first one that needs a plain stream, which has not been sent.
+pub(super) async fn run(
+    file: &ConnectionFile,
+    timeout: Option<Duration>,
+    inputs: &mut mpsc::Receiver<Input>,
+    report: &mut Report,
+) -> Result<Option<Input>, Failure> {
+    let options = sdk::Options {
+        patience: timeout.unwrap_or(Duration::MAX),
+        ..sdk::Options::default()
+    };
+    let client = lenient_client_with(file, options)?;
+    // The client would retry without limit, and hide a cause such as a wrong address or CA.
+    connect_to_write(&client.targets().await, client.signer()).await?;
+    while let Some(input) = inputs.recv().await {
+        let submitting = Box::pin(submit(&client, &input));
+        match Wait::default()
+            .until("a block with the envelope", submitting)
+            .await?
+        {
+            Ok(Some((name, position))) => report.acknowledge(name, Some(position))?,
+            Ok(None) => return Ok(Some(input)),
+            Err(error) => return Err(failure(error, input, report.acknowledged())),
+        }
+    }
+    Ok(None)
+}
+
+async fn submit(client: &sdk::Client, input: &Input) -> Result<Option<(EnvelopeName, Position)>, sdk::Error> {
+    let content = input.content.clone();
+    let Some(file) = &input.raw_file else {
+        let receipt = client.submit_idempotent(content).await?;
+        return Ok(receipt.map(|receipt| (EnvelopeName::TxId(receipt.tx_id.to_string()), receipt.into())));
+    };
+    // The client knows only the height of its own channel, and config updates are not idempotent.
+    let is_own_transaction = Opened::open(content.clone()).is_ok_and(|opened| {
+        opened.channel_header.channel_id == client.signer().channel().as_str()
+            && opened.channel_header.r#type != HeaderType::ConfigUpdate as i32
+    });
+    if !is_own_transaction {
+        return Ok(None);
+    }
+    let position = client.submit_signed(content).await?;
+    Ok(position.map(|position| (EnvelopeName::File(file.clone()), position.into())))
+}
+
+/// Reports the envelope with this `index` as a plain stream would.
+fn failure(error: sdk::Error, input: Input, index: u64) -> Failure {
+    match error {
+        sdk::Error::Refused { status, reason } => {
+            let status = Status::from_str_name(&status).unwrap_or(Status::Unknown);
+            if status == Status::RequestEntityTooLarge {
+                return Failure::new(format!("envelope {index} was refused: {reason}"))
+                    .hint("send less data, or raise General.MaxRecvMsgSize in the nodes' orderer.yaml");
+            }
+            BroadcastError::Refused {
+                index,
+                status: status as i32,
+                info: reason,
+            }
+            .into()
+        }
+        sdk::Error::Unknown { tx_id, reason } => {
+            eprintln!(
+                "unanswered: {}",
+                input.raw_file.unwrap_or_else(|| tx_id.to_string())
+            );
+            Failure::new(format!("envelope {index} is not confirmed: {reason}")).hint(super::MAY_BE_ORDERED)
+        }
+        sdk::Error::Unavailable { reason } => {
+            Failure::new(format!("envelope {index} was not ordered: {reason}"))
+                .hint("send it again later; ordain status shows whether the nodes are healthy")
+        }
+        error => error.into(),
+    }
+}
