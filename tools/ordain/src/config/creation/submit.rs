@@ -12,7 +12,7 @@ use configtx::block_verify::verify_content;
 use configtx::system::requested_update;
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::super::offer::Offer;
 use super::first_response;
