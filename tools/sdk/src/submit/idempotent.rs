@@ -498,7 +498,7 @@ impl Recent {
         match conclusion {
             // The position may be days old.
             Conclusion::Ordered(_) if purpose == Purpose::Saved => {
-                (self.orderer, self.error) = (responder, None)
+                (self.orderer, self.error) = (responder, None);
             }
             Conclusion::Ordered(position) => {
                 self.height = self
