@@ -19,6 +19,7 @@ const { loadTransaction, saveTransaction } = require('./saved.js');
 /** @typedef {import('./transaction.js').Receipt} Receipt */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
+/** @typedef {import('./prover.js').Proof} Proof */
 /** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {
