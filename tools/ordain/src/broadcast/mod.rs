@@ -54,7 +54,7 @@ pub(super) struct Args {
     /// Maximum number of in-flight envelopes.
     #[arg(long, value_name = "N", default_value = "128")]
     in_flight: NonZeroUsize,
-    /// How long to wait for the next outstanding response, such as 10s [default: no limit].
+    /// How long to wait for the next outstanding response, such as 10s [default: no limit, or 3m if the command retries].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Print a JSON object for each acknowledged envelope, with its zero-based index and its `tx_id` (or its file, with

@@ -20,12 +20,10 @@ pub(super) async fn run(
     inputs: &mut mpsc::Receiver<Input>,
     report: &mut Report,
 ) -> Result<Option<Input>, Failure> {
-    let options = sdk::Options {
-        patience: timeout.unwrap_or(Duration::MAX),
-        ..sdk::Options::default()
-    };
+    let mut options = sdk::Options::default();
+    options.patience = timeout.unwrap_or(options.patience);
     let client = lenient_client_with(file, options)?;
-    // The client would retry without limit, and hide a cause such as a wrong address or CA.
+    // The client would retry until its timeout, and hide a cause such as a wrong address or CA.
     connect_to_write(&client.targets().await, client.signer()).await?;
     while let Some(input) = inputs.recv().await {
         let submitting = Box::pin(submit(&client, &input));
