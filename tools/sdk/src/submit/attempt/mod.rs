@@ -33,7 +33,7 @@ pub enum Conclusion {
     Reached(Height),
 }
 
-/// What an [`Attempt`] sends.
+/// The kind of requests that an [`Attempt`] sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// An envelope of which no other copy exists.
