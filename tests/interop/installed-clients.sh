@@ -60,3 +60,13 @@ done
 works "Node.js exits without close()" timeout 30 env -C "$project" node -e \
     "new (require('ordain-client').Client)('$network/connection.json').submit('x').then(console.log)"
 matches "it prints only the id" "${output//$'\n'/ }" '^[0-9a-f]{64}$'
+
+# readme PACKAGE LANGUAGE : prints the program in a package's README, with the path of the running quickstart.
+readme() {
+    sed -n "/^\`\`\`$2\$/,/^\`\`\`\$/p" "../../clients/$1/README.md" | sed "1d; \$d; s|ordain-quickstart|$INTEROP_QUICKSTART|"
+}
+
+works "the Python README" "$python" -c "$(readme python python)"
+matches "its proof" "${output##*$'\n'}" 'invoice 17'
+works "the Node.js README" env -C "$project" node --input-type=module -e "$(readme node js)"
+matches "its proof" "${output##*$'\n'}" 'invoice 17'
