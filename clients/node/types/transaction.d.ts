@@ -37,6 +37,10 @@ export type SignedTransaction = {
      */
     holders: string[];
     receipt?: Receipt | undefined;
+    /**
+     * The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
+     */
+    saved?: string | undefined;
 };
 /**
  * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
@@ -94,6 +98,7 @@ export function statedTime(channelHeader: Message): Date | undefined;
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
+ * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
  */
 /**
  * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
