@@ -7,6 +7,7 @@
 //! Tasks write concurrently, so a payment becomes readable only after all payments with lower numbers are readable.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 
 use super::{Payments, ReceivedPayment};
+use crate::restored::first_number_after_restore;
 use crate::wire::payments as wire;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Source as _, Writes, key};
@@ -25,6 +27,8 @@ pub const RECEIVED_KEPT: u64 = 1_000_000;
 /// Old payments are pruned each time the log has grown by 1/`REMOVALS` of the retained count.
 const REMOVALS: u64 = 100;
 const RECORDS: &[u8] = b"received/";
+/// Key prefix of the ranges that restores have skipped. The key ends with a range's end, and the value is its start.
+const SKIPPED: &[u8] = b"skipped numbers/";
 /// Key prefix of payments received in a payment channel that is not open yet.
 const EARLY: &[u8] = b"early/";
 /// Maximum number of records read per batch. Each holds up to 10,000 payments.
@@ -39,6 +43,8 @@ struct Shared {
     numbers: Mutex<Sequence>,
     /// Number of the first payment that is not readable yet.
     readable: watch::Sender<u64>,
+    /// The numbers that restores have skipped, in ascending order.
+    skipped: Vec<Range<u64>>,
     kept: u64,
 }
 
@@ -71,7 +77,9 @@ impl ReceivedLog {
     }
 
     fn keeping(kept: u64, store: Store) -> Result<Self, StoreError> {
-        let next = next_number(&store, &store.view()?)?;
+        let skipped = skipped_ranges(&store)?;
+        let after_restore = skipped.last().map_or(0, |range| range.end);
+        let next = next_number(&store, &store.view()?)?.max(after_restore);
         let numbers = Sequence {
             next,
             remove_at: next,
@@ -81,8 +89,29 @@ impl ReceivedLog {
             store,
             numbers: Mutex::new(numbers),
             readable: watch::Sender::new(next),
+            skipped,
             kept,
         })))
+    }
+
+    /// Skips all numbers that may have been used since the records in `store` were backed up.
+    pub(super) async fn skip_numbers(store: &Store) -> Result<(), StoreError> {
+        let next = *Self::open(store.clone())?.0.readable.borrow();
+        let record = key(&[SKIPPED, &first_number_after_restore(next).to_be_bytes()]);
+        store
+            .write(Writes::from([(record, Some(next.encode_to_vec()))]))
+            .await
+    }
+
+    /// Returns the number at which the last `count` payments before `end` begin.
+    fn count_back(&self, end: u64, count: u64) -> u64 {
+        let mut first = end.saturating_sub(count);
+        for range in self.0.skipped.iter().rev() {
+            if first < range.end {
+                first = first.saturating_sub(range.end.saturating_sub(range.start));
+            }
+        }
+        first
     }
 
     /// Assigns numbers to payments of one payment channel and adds their record to `writes`.
@@ -103,7 +132,7 @@ impl ReceivedLog {
             first,
         };
         if must_remove {
-            let until = record_key(next.saturating_sub(self.0.kept));
+            let until = record_key(self.count_back(next, self.0.kept));
             // If the scan fails because of a disk error, the records are removed next time.
             let old = self.scan(&record_key(0), &until, usize::MAX).unwrap_or_default();
             writes.extend(old.into_iter().map(|(key, _)| (key, None)));
@@ -141,8 +170,8 @@ impl ReceivedLog {
 }
 
 impl Payments {
-    /// Returns up to `max` payments to this member, starting at number `first`. Numbers increase from 0, and a crash
-    /// can leave a gap. The last [`RECEIVED_KEPT`] payments are retained.
+    /// Returns up to `max` payments to this member, starting at number `first`. Numbers increase from 0. A crash
+    /// can leave a gap, and a restore leaves a large one. The last [`RECEIVED_KEPT`] payments are retained.
     pub fn received_from(&self, first: u64, max: usize) -> Result<Vec<(u64, ReceivedPayment)>, StoreError> {
         self.0.received_log.read(first, max)
     }
@@ -150,6 +179,12 @@ impl Payments {
     /// Subscribes to the number of the first payment that is not readable yet.
     pub fn received_until(&self) -> watch::Receiver<u64> {
         self.0.received_log.0.readable.subscribe()
+    }
+
+    /// Returns the number from which to read the newest `count` payments.
+    pub fn first_of_newest_received(&self, count: u64) -> u64 {
+        let log = &self.0.received_log;
+        log.count_back(*log.0.readable.borrow(), count)
     }
 }
 
@@ -190,6 +225,11 @@ fn record_key(last: u64) -> Vec<u8> {
 fn number(key: &[u8]) -> u64 {
     let number = key.last_chunk().copied().unwrap_or_default();
     u64::from_be_bytes(number)
+}
+
+fn skipped_ranges(store: &Store) -> Result<Vec<Range<u64>>, StoreError> {
+    let range = |(key, value): Record| Ok(store.decode::<u64>(&key, &value)?..number(&key));
+    store.scan_prefix(SKIPPED)?.into_iter().map(range).collect()
 }
 
 /// Finds the highest number on disk by binary search and returns the next one.
@@ -314,5 +354,52 @@ mod tests {
         assert_eq!(kept.len(), 15, "those with the last 100 of 350");
         assert_eq!(read(&log, 0, 1)[0].0, 245);
         assert_eq!(read(&log, 349, 9), [(349, 6)]);
+    }
+
+    /// Restores a copy of `backup`, and returns the copy's log.
+    async fn restore(backup: &Store, kept: u64) -> ReceivedLog {
+        let copy = open(&Disk::default());
+        let records = backup.scan(b"", &[0xff], usize::MAX).unwrap().into_iter();
+        let records = records.map(|(key, value)| (key, Some(value)));
+        copy.write(records.collect()).await.unwrap();
+        crate::mark_restored(&copy).await.unwrap();
+        ReceivedLog::keeping(kept, copy).unwrap()
+    }
+
+    #[tokio::test]
+    async fn reader_misses_no_payment_after_restores_in_any_order() {
+        let oldest = open(&Disk::default());
+        add(&ReceivedLog::open(oldest.clone()).unwrap(), [1]).await;
+        let mut backups = vec![oldest];
+        let mut position = 1000; // the reader has seen payments that no backup has
+        for (amount, index) in (10..).zip([0, 0, 1, 0, 3, 2]) {
+            let log = restore(&backups[index], RECEIVED_KEPT).await;
+            assert!(position <= *log.0.readable.borrow());
+            add(&log, [amount]).await;
+            let [(number, found)] = read(&log, position, 9)[..] else {
+                panic!("the reader should get exactly the new payment of {amount}");
+            };
+            assert_eq!(found, amount);
+            position = number + 1;
+            backups.push(log.0.store.clone());
+        }
+    }
+
+    #[tokio::test]
+    async fn skipped_numbers_do_not_count_as_payments() {
+        let backup = open(&Disk::default());
+        let log = ReceivedLog::open(backup.clone()).unwrap();
+        for amount in 0..3 {
+            add(&log, [amount]).await;
+        }
+        let log = restore(&backup, 4).await;
+        add(&log, [3]).await;
+        let log = restore(&log.0.store, 4).await;
+        add(&log, [4]).await;
+        let amounts = |first| Vec::from_iter(read(&log, first, 9).into_iter().map(|(_, amount)| amount));
+        assert_eq!(amounts(0), [1, 2, 3, 4], "only the oldest payment is pruned");
+        let end = *log.0.readable.borrow();
+        assert_eq!(amounts(log.count_back(end, 1)), [4]);
+        assert_eq!(amounts(log.count_back(end, 3)), [2, 3, 4]);
     }
 }

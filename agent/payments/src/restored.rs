@@ -9,16 +9,19 @@
 //! States that arrive during the dispute window still take effect, because the local guard submits them.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
 use super::guards::GuardedMember;
+use super::received::ReceivedLog;
 use super::records::record_key;
 use super::task::Command;
 use super::{ChannelHandle, PaymentError, Payments};
+use crate::arbitrator::CloseHistory;
 use crate::preimages::Preimage;
 use crate::watch::{Ct, remote};
 use crate::wire::guard::Watched;
@@ -37,6 +40,8 @@ const PARTNERS_TIME: Duration = Duration::from_secs(3);
 /// How long a partner's refusal in favour of another agent delays recovery from the guards. Without a limit, a partner
 /// could withhold the latest states forever.
 const REFUSAL_TIMEOUT: Duration = Duration::from_hours(1);
+/// How many numbers a restore skips if the clock is behind the backup's numbers.
+const SKIP_WITHOUT_CLOCK: Range<u64> = 1 << 40..1 << 44;
 
 /// Marks a member's own records (`own.redb`) as restored from a backup. Must be called before an agent uses them.
 pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
@@ -54,7 +59,22 @@ pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
         }
     }
     store.write(writes).await?;
+    ReceivedLog::skip_numbers(store).await?;
+    CloseHistory::skip_numbers(store).await?;
     crate::swaps::mark_restored(store).await
+}
+
+/// Returns the number with which a restored stream continues, given the next number in the backup.
+///
+/// A backup does not show which numbers were used after it, or after other restores. The time in microseconds exceeds
+/// them all, and is exact in JSON. If the clock is behind, the numbers are still unused in practice, and a reader that
+/// is ahead of them gets an error.
+pub(crate) fn first_number_after_restore(next: u64) -> u64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    match u64::try_from(now.as_micros()) {
+        Ok(now) if now > next => now,
+        _ => next.saturating_add(rand::random_range(SKIP_WITHOUT_CLOCK)),
+    }
 }
 
 impl Payments {
@@ -176,5 +196,18 @@ impl GuardedMember for Payments {
 
     fn found_unknown_state(&self, id: Id, kept: Watched) {
         self.0.task_group.spawn(self.clone().recover(id, kept));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restores_with_a_slow_clock_skip_different_ranges() {
+        let next = 1 << 52;
+        let [one, other] = [next; 2].map(first_number_after_restore);
+        assert!(one.min(other) >= next + SKIP_WITHOUT_CLOCK.start);
+        assert_ne!(one, other);
     }
 }

@@ -189,10 +189,7 @@ impl RestoreArgs {
         }
         for (channel, backup, folder) in folders {
             create(&folder)?;
-            let own = backup.join(OWN);
-            if own.exists() {
-                restore_records(&own, &folder.join(OWN)).await?;
-            }
+            restore_records(&backup.join(OWN), &folder.join(OWN)).await?;
             let snapshot = backup.join(SNAPSHOT);
             if snapshot.exists()
                 && let Err(error) = restore_state(&config, channel, &snapshot).await
@@ -219,7 +216,10 @@ impl RestoreArgs {
 /// Renames the file into place only after marking the records as restored, so no agent mistakes them for current ones.
 async fn restore_records(backup: &Path, own: &Path) -> Result<(), Failure> {
     let restored = own.with_extension("restored");
-    copy(backup, &restored)?;
+    // A backup has no records if the agent had not followed the channel yet. Numbers must be skipped then too.
+    if backup.exists() {
+        copy(backup, &restored)?;
+    }
     mark_restored(&Store::create(&restored)?).await?;
     sdk::atomic_file::rename(&restored, own).map_err(|error| Failure::file(own, &error))
 }

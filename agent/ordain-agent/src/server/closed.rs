@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::channels::Channels;
-use super::streams::until_stopped;
+use super::streams::{check_first, until_stopped};
 use crate::api::v1::{self, arbitrator_server::Arbitrator};
 use crate::refusal::failed;
 
@@ -52,6 +52,7 @@ impl Arbitrator for Service {
     ) -> Result<Response<Self::ReadClosedChannelsStream>, Status> {
         let request = request.into_inner();
         let history = self.channels.get(&request.channel)?.member.arbitrator().history();
+        check_first(request.first, history.totals().map_err(failed)?.next)?;
         let records = if request.follow {
             history.follow(request.first)
         } else {

@@ -117,14 +117,30 @@ fn payment(received: ReceivedPayment) -> v1::ReceivedPayment {
     }
 }
 
+/// Refuses a position beyond `end`, the next number of a stream that the agent numbers itself. The reader would miss
+/// the entries in between. Events need no such check, because the ordering channel determines their numbers.
+pub(super) fn check_first(first: u64, end: u64) -> Result<(), Status> {
+    if first <= end {
+        return Ok(());
+    }
+    Err(Status::out_of_range(format!(
+        "cannot read from number {first}: the agent's next number is {end}, so the position is wrong or the \
+         agent's directory was rolled back; read again from 0, and skip the entries that you already have"
+    )))
+}
+
 /// Streams received payments, ordered by payment number.
 pub(super) fn received(
     payments: Payments,
     mut request: v1::ReadPaymentsRequest,
 ) -> Stream<v1::ReadPaymentsResponse> {
     let until = payments.received_until();
+    let end = *until.borrow();
+    if let Err(status) = check_first(request.first, end) {
+        return stream::iter([Err(status)]).boxed();
+    }
     if request.newest > 0 {
-        let newest = until.borrow().saturating_sub(request.newest.into());
+        let newest = payments.first_of_newest_received(request.newest.into());
         request.first = request.first.max(newest);
     }
     let reading = ReceivedStream {

@@ -15,6 +15,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use prost::Message;
 use tokio::sync::{Mutex, watch};
 
+use crate::restored::first_number_after_restore;
 use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome};
 use state::fold::state::after_prefix;
 use state::fold::{Source as _, Writes, key};
@@ -48,6 +49,14 @@ impl CloseHistory {
             writing: Mutex::default(),
             changed: watch::Sender::new(()),
         }))
+    }
+
+    /// Skips all numbers that may have been used since the records in `store` were backed up.
+    pub(crate) async fn skip_numbers(store: &Store) -> Result<(), StoreError> {
+        let mut totals: CloseTotals = store.read(TOTALS)?.unwrap_or_default();
+        totals.next = first_number_after_restore(totals.next);
+        let record = (TOTALS.to_vec(), Some(totals.encode_to_vec()));
+        store.write(Writes::from([record])).await
     }
 
     /// Returns up to `max` records, starting at number `first`.
@@ -258,5 +267,17 @@ mod tests {
         };
         assert_eq!(resolved, expected);
         assert_eq!(merge(Some(&resolved), closed(1, CloseKind::Local, 9)), None);
+    }
+
+    #[tokio::test]
+    async fn record_after_restore_follows_all_lost_numbers() {
+        let store = crash::open(&Disk::default());
+        let history = CloseHistory::new(store.clone(), 9);
+        history.record(closed(1, CloseKind::Local, 1)).await.unwrap();
+        crate::mark_restored(&store).await.unwrap();
+        history.record(closed(2, CloseKind::Local, 1)).await.unwrap();
+        let resumed = history.list(1_000_000, 9).unwrap();
+        assert_eq!(Vec::from_iter(resumed.iter().map(|record| record.id[0])), [2]);
+        assert_eq!(listed(&history).len(), 2);
     }
 }
