@@ -1,26 +1,21 @@
-//! The task that compares a payment channel's local record with a remote guard's record, and then keeps that guard up
-//! to date.
+//! Compares a payment channel's local record with a remote guard's record, and sends the data that the guard lacks.
 //!
 //! States are on the member's disk before a guard gets them. A guard with a signed state that the member lacks therefore proves
 //! that the member's records are an old copy.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
 
-use super::{GuardStatus, GuardedMember, WantedStates, start};
-use crate::watch::{Ct, PublishError, SignedState, StatesPub, Watcher as _, remote};
+use super::{GuardStatus, GuardedMember, Informer, Progress, WantedStates, failed, keep_informed, start};
+use crate::watch::{Ct, PublishError, SignedState, StatesPub, WatchError, Watcher as _, remote};
 use crate::wire::guard::Watched;
 use state::account::Account;
 use state::modules::settlement::states::{Id, LEDGER_STATE, SUB_STATE, canonical, channel_id, sub_id};
 use state::wire::settlement::{LedgerState, Params, Signed, Sub, SubState};
 
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-pub(super) struct Informer<M> {
+pub(super) struct PaymentInformer<M> {
     pub(super) member: M,
     pub(super) guard: remote::Watcher,
     pub(super) params: Params,
@@ -29,119 +24,176 @@ pub(super) struct Informer<M> {
     /// The statuses of all guards. This guard's status is at `index`.
     pub(super) statuses: watch::Sender<Vec<GuardStatus>>,
     pub(super) index: usize,
+    /// False while the guard cannot have heard of the payment channel.
+    pub(super) may_have_record: bool,
+    pub(super) sent: Option<Sent>,
+    pub(super) logged: Option<PublishError>,
 }
 
-impl<M: GuardedMember> Informer<M> {
-    /// Runs until the payment channel is closed, or its record turns out to be an old copy.
-    pub(super) async fn run(mut self) {
-        let (mut must_compare, mut logged) = (true, None);
-        while self.wanted.has_changed().is_ok() {
-            let Err(error) = self.attempt(&mut must_compare).await else {
-                return;
-            };
-            if logged.as_ref() != Some(&error) {
-                let (id, guard) = (hex::encode(channel_id(&self.params)), self.guard.name());
+/// The data that the guard has confirmed since the last comparison, and the handles for sending more.
+pub(super) struct Sent {
+    states: WantedStates,
+    ledger: StatesPub,
+    subs: BTreeMap<Id, StatesPub>,
+}
+
+impl<M: GuardedMember> Informer for PaymentInformer<M> {
+    async fn update(&mut self, must_compare: bool) -> Progress {
+        let sent = self.sent.take().filter(|_| !must_compare);
+        let mut result = self.attempt(sent).await;
+        // Both errors mean that the guard has a different state, so read the guard's state immediately.
+        if matches!(result, Err(PublishError::Stale | PublishError::Conflict)) {
+            result = self.attempt(None).await;
+        }
+        result.unwrap_or_else(|error| {
+            if self.logged.as_ref() != Some(&error) {
+                let id = hex::encode(channel_id(&self.params));
+                let guard = self.guard.name();
                 tracing::warn!("payment channel {id} is not guarded by {guard}: {error}");
             }
-            // Both errors mean that the guard has a different state, so read the guard's state immediately.
-            let differs = matches!(error, PublishError::Stale | PublishError::Conflict);
-            must_compare |= differs;
-            if !differs || logged.as_ref() == Some(&error) {
-                sleep(RETRY_DELAY).await;
-            }
-            logged = Some(error);
+            self.logged = Some(error);
+            Progress::Unconfirmed
+        })
+    }
+
+    async fn set_confirmed(&mut self, number: Option<u64>) {
+        self.change_status(|status| status.known = number);
+    }
+
+    async fn changed(&mut self) -> bool {
+        self.wanted.changed().await.is_ok()
+    }
+}
+
+impl<M: GuardedMember> PaymentInformer<M> {
+    /// Runs until the member has removed the payment channel. A single task sends all requests, so that the request to
+    /// stop watching is the last one.
+    pub(super) async fn run(mut self, is_restored: bool, removed: Ct) {
+        if !is_restored {
+            let guard = self.guard.clone();
+            let informing = Box::pin(keep_informed(&guard, &mut self));
+            removed.run_until_cancelled(informing).await;
+        }
+        removed.cancelled().await;
+        self.stop().await;
+    }
+
+    /// Asks the guard to delete its record. Errors are ignored, because a guard also deletes ended payment channels on
+    /// its own.
+    async fn stop(&self) {
+        if !self.may_have_record {
+            return;
+        }
+        let id = channel_id(&self.params);
+        let stop = || self.guard.stop_watching(Ct::new(), id.clone());
+        if matches!(stop().await, Err(WatchError::SubChannelsPresent(_)))
+            && let Ok(Some(kept)) = self.guard.kept(Ct::new(), id.clone()).await
+        {
+            self.stop_subs(kept.watched_subs()).await;
+            let _ = stop().await;
         }
     }
 
-    async fn attempt(&mut self, must_compare: &mut bool) -> Result<(), PublishError> {
-        if *must_compare {
-            if let Some(kept) = self.compare().await? {
-                self.member.found_unknown_state(channel_id(&self.params), kept);
-                return Ok(());
-            }
-            *must_compare = false;
+    async fn stop_subs(&self, subs: Vec<Id>) {
+        for id in subs {
+            let _ = self.guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
         }
-        self.inform().await
     }
 
-    /// Returns the guard's record if it has a state that the member lacks.
-    async fn compare(&self) -> Result<Option<Watched>, PublishError> {
-        let kept = self.guard.kept(Ct::new(), channel_id(&self.params)).await;
-        let kept = kept.map_err(|error| PublishError::Failed(error.to_string()))?;
-        let unknown = kept.filter(|kept| has_unknown_state(&self.params, &self.wanted.borrow(), kept));
+    async fn attempt(&mut self, sent: Option<Sent>) -> Result<Progress, PublishError> {
+        if let Some(sent) = sent {
+            return self.send(sent).await;
+        }
+        let id = channel_id(&self.params);
+        let kept = self.guard.kept(Ct::new(), id.clone()).await;
+        let kept = kept.map_err(|error| failed(&error))?.unwrap_or_default();
+        if self.compare(&kept) {
+            self.member.found_unknown_state(id, kept);
+            return Ok(Progress::Finished);
+        }
+        let sent = self.begin(&kept).await?;
+        self.send(sent).await
+    }
+
+    /// Returns whether the guard's record has a state that the member lacks.
+    fn compare(&self, kept: &Watched) -> bool {
+        let is_ahead = has_unknown_state(&self.params, &self.wanted.borrow(), kept);
         let account = self.member.guard_account(&self.guard);
-        self.update(|status| {
+        self.change_status(|status| {
             status.is_compared = true;
             status.account = account;
-            status.is_ahead = unknown.is_some();
+            status.is_ahead = is_ahead;
             status.is_partner = account.is_some() && account == self.partner;
         });
-        Ok(unknown)
+        is_ahead
     }
 
-    fn update(&self, change: impl FnOnce(&mut GuardStatus)) {
+    fn change_status(&self, change: impl FnOnce(&mut GuardStatus)) {
         self.statuses
             .send_modify(|statuses| change(&mut statuses[self.index]));
     }
 
-    /// Returns Ok when the payment channel is closed.
-    async fn inform(&mut self) -> Result<(), PublishError> {
-        let (guard, params) = (&self.guard, &self.params);
-        // Start watching with version 0, which a guard accepts even while it cannot confirm updates.
-        let first = |sub: Option<Sub>| SignedState {
-            params: params.clone(),
+    async fn begin(&mut self, kept: &Watched) -> Result<Sent, PublishError> {
+        // Sub-channels that were settled without the guard would count towards its limit permanently.
+        let mut settled = kept.watched_subs();
+        settled.retain(|id| !self.wanted.borrow().subs.contains_key(id));
+        self.stop_subs(settled).await;
+        self.may_have_record = true;
+        Ok(Sent {
+            states: WantedStates::default(),
+            ledger: self.start(None).await?,
+            subs: BTreeMap::new(),
+        })
+    }
+
+    /// Starts watching with version 0, which a guard accepts even while it cannot confirm updates.
+    async fn start(&self, sub: Option<Sub>) -> Result<StatesPub, PublishError> {
+        let first = SignedState {
+            params: self.params.clone(),
             sub,
             state: None,
         };
-        let mut sent = WantedStates::default();
-        let ledger = start(guard, first(None)).await?;
-        let mut subs: BTreeMap<Id, StatesPub> = BTreeMap::new();
-        loop {
-            let wanted = self.wanted.borrow_and_update().clone();
-            // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
-            let mut confirmed = Ok(());
-            let mut note = |result| match result {
-                Err(PublishError::Failed(_)) => {
-                    confirmed = result;
-                    Ok(())
-                }
-                _ => result,
-            };
-            if let Some(state) = wanted.ledger.clone().filter(|_| wanted.ledger != sent.ledger) {
-                note(ledger.publish(Ct::new(), state).await)?;
+        start(&self.guard, first).await
+    }
+
+    /// Sends the changes since `sent`.
+    async fn send(&mut self, mut sent: Sent) -> Result<Progress, PublishError> {
+        let wanted = self.wanted.borrow_and_update().clone();
+        // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
+        let mut confirmed = Ok(());
+        let mut note = |result| match result {
+            Err(PublishError::Failed(_)) => {
+                confirmed = result;
+                Ok(())
             }
-            for preimage in wanted.preimages.difference(&sent.preimages) {
-                note(ledger.preimage(Ct::new(), *preimage).await)?;
-            }
-            for (id, shown) in wanted
-                .subs
-                .iter()
-                .filter(|(id, shown)| sent.subs.get(*id) != Some(*shown))
-            {
-                let Some(state) = shown.state.clone() else {
-                    continue; // version 0 does not need to be published
-                };
-                if !subs.contains_key(id) {
-                    subs.insert(id.clone(), start(guard, first(shown.sub.clone())).await?);
-                }
-                note(subs[id].publish(Ct::new(), state).await)?;
-            }
-            confirmed?;
-            let settled: Vec<Id> = subs
-                .keys()
-                .filter(|id| !wanted.subs.contains_key(*id))
-                .cloned()
-                .collect();
-            for id in settled {
-                subs.remove(&id);
-                let _ = guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
-            }
-            self.update(|status| status.known = Some(wanted.number));
-            sent = wanted;
-            if self.wanted.changed().await.is_err() {
-                return Ok(());
-            }
+            _ => result,
+        };
+        let is_new = wanted.ledger != sent.states.ledger;
+        if let Some(state) = wanted.ledger.clone().filter(|_| is_new) {
+            note(sent.ledger.publish(Ct::new(), state).await)?;
         }
+        for preimage in wanted.preimages.difference(&sent.states.preimages) {
+            note(sent.ledger.preimage(Ct::new(), *preimage).await)?;
+        }
+        for (id, shown) in &wanted.subs {
+            let is_new = sent.states.subs.get(id) != Some(shown);
+            let Some(state) = shown.state.clone().filter(|_| is_new) else {
+                continue; // version 0 does not need to be published
+            };
+            if !sent.subs.contains_key(id) {
+                sent.subs.insert(id.clone(), self.start(shown.sub.clone()).await?);
+            }
+            note(sent.subs[id].publish(Ct::new(), state).await)?;
+        }
+        confirmed?;
+        let settled = sent.subs.keys().filter(|id| !wanted.subs.contains_key(*id));
+        let settled = settled.cloned().collect();
+        self.stop_subs(settled).await;
+        sent.subs.retain(|id, _| wanted.subs.contains_key(id));
+        let progress = Progress::Confirmed(wanted.number);
+        sent.states = wanted;
+        self.sent = Some(sent);
+        Ok(progress)
     }
 }
 

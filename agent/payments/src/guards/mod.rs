@@ -8,6 +8,7 @@
 
 mod informer;
 mod status;
+mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,13 +21,14 @@ use crate::preimages::{Preimage, hash};
 use crate::watch::{Ct, PublishError, SignedState, StatesPub, WatchError, Watcher, local, remote};
 use crate::wire::guard::Watched;
 use crate::wire::payments::Pair as Record;
-use informer::Informer;
+use informer::PaymentInformer;
 use state::account::Account;
 use state::life::TaskGroup;
 use state::modules::settlement::states::{Id, channel_id, other, sub_id};
 use state::replica::gate::Current;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 pub(crate) use status::GuardStatus;
+pub(crate) use sync::{Informer, Progress, keep_informed};
 
 /// How long payments wait for a remote guard if they are allowed to proceed without one.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,6 +81,8 @@ pub(super) struct GuardedChannel {
     without: WithoutGuard,
     /// Cancelled when this agent closes the payment channel, after which it no longer waits for remote guards.
     closing: Ct,
+    /// Cancelled when the member has deleted its record.
+    removed: Ct,
 }
 
 /// The member whose payment channel is guarded.
@@ -133,8 +137,10 @@ impl Guards {
         let remote_guards: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
         let wanted = watch::Sender::new(first);
         let statuses = watch::Sender::new(vec![GuardStatus::default(); remote_guards.len()]);
-        for (index, guard) in remote_guards.iter().enumerate() {
-            let informer = Informer {
+        let is_new = member.has_started();
+        let removed = Ct::new();
+        for (index, guard) in self.elsewhere.iter().enumerate() {
+            let informer = PaymentInformer {
                 member: member.clone(),
                 guard: guard.clone(),
                 params: params.clone(),
@@ -142,8 +148,11 @@ impl Guards {
                 wanted: wanted.subscribe(),
                 statuses: statuses.clone(),
                 index,
+                may_have_record: !is_new || record.is_restored,
+                sent: None,
+                logged: None,
             };
-            self.life.spawn(informer.run());
+            self.life.spawn(informer.run(record.is_restored, removed.clone()));
         }
         GuardedChannel {
             id,
@@ -151,33 +160,27 @@ impl Guards {
             wanted,
             statuses,
             comparison_deadline: Instant::now() + COMPARISON_TIMEOUT,
-            is_new: member.has_started(),
+            is_new,
             required: member.required_confirmations(),
             params,
             own: self.own.clone(),
             without: self.without,
             closing,
-        }
-    }
-
-    /// Stops guarding a payment channel that is permanently closed.
-    pub(super) async fn forget(&self, id: &Id, subs: &[Id], _current: Current) {
-        // Errors are ignored: the guard may have stopped watching already.
-        for id in subs.iter().chain([id]) {
-            let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
-        }
-        for guard in self.elsewhere.clone() {
-            let (id, subs) = (id.clone(), subs.to_vec());
-            self.life.spawn(async move {
-                for id in subs.into_iter().chain([id]) {
-                    let _ = guard.stop_watching(Ct::new(), id).await;
-                }
-            });
+            removed,
         }
     }
 }
 
 impl GuardedChannel {
+    /// Stops guarding a payment channel that is permanently closed.
+    pub(super) async fn forget(&self, subs: &[Id], _current: Current) {
+        // Errors are ignored: the guard may have stopped watching already.
+        for id in subs.iter().chain([&self.id]) {
+            let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
+        }
+        self.removed.cancel();
+    }
+
     /// Starts the local watcher with the member's states. The watcher does not persist these states, so its own record
     /// may be older.
     pub(super) async fn begin(&self, ledger: Option<&Signed>, subs: &[ShownSub]) -> Result<(), PublishError> {

@@ -1,17 +1,17 @@
 //! Keeps the member's remote guards up to date, over the same connections as for payment channels.
 
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::channel::Channel;
-use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
+use super::{Entry, SwapLedger, Swaps};
 use crate::WithoutGuard;
-use crate::guards::{COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _};
+use crate::guards::{COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _, Informer, Progress, keep_informed};
 use crate::migration::OldGuard;
 use crate::watch::{Ct, remote};
 use crate::wire::swaps::swap_message::Kind;
 use crate::wire::swaps::{SwapMessage, Watched};
 use state::modules::swap_channel::Agreement;
+use state::wire::settlement::Signed;
 
 /// A remote guard in the settings of one ledger.
 pub(super) struct RemoteGuard<'a> {
@@ -48,6 +48,49 @@ impl RemoteGuard<'_> {
     }
 }
 
+/// Informs the guard at `index` about one swap channel.
+struct SwapInformer<'a> {
+    swaps: &'a Swaps,
+    guard: &'a RemoteGuard<'a>,
+    index: usize,
+    entry: watch::Receiver<Entry>,
+    sent: Option<Signed>,
+}
+
+impl Informer for SwapInformer<'_> {
+    /// Every response contains the guard's record, so every update is also a comparison.
+    async fn update(&mut self, _must_compare: bool) -> Progress {
+        let channel = self.entry.borrow().channel.clone();
+        let response = self.guard.publish(&channel).await;
+        let progress = match &response {
+            Ok(kept) if kept.newest == channel.record.newest => Progress::Confirmed(channel.state().version),
+            _ => Progress::Unconfirmed,
+        };
+        let account = self.guard.ledger.payments.guard_account(self.guard.watcher);
+        let index = self.index;
+        let noting = self.swaps.change_or_log(channel.agreement.id(), |entry| {
+            entry.guards[index].account = account;
+            entry.note_guard(index, response);
+        });
+        noting.await;
+        self.sent = channel.record.newest;
+        progress
+    }
+
+    async fn set_confirmed(&mut self, version: Option<u64>) {
+        let id = self.entry.borrow().channel.agreement.id().clone();
+        let index = self.index;
+        self.swaps
+            .change_or_log(&id, |entry| entry.guards[index].known = version)
+            .await;
+    }
+
+    async fn changed(&mut self) -> bool {
+        let is_newer = |entry: &Entry| entry.channel.record.newest != self.sent;
+        self.entry.wait_for(is_newer).await.is_ok()
+    }
+}
+
 impl Swaps {
     pub(super) fn guards_of(&self, agreement: &Agreement) -> Vec<RemoteGuard<'_>> {
         let ledgers = self.ledgers_of(agreement).into_iter().flatten();
@@ -60,36 +103,17 @@ impl Swaps {
 
     /// Informs the guard at `index` until the swap channel is closed.
     pub(super) async fn inform(self, mut entry: watch::Receiver<Entry>, index: usize) {
-        let mut closed = entry.clone();
-        let informing = async {
-            while entry.has_changed().is_ok() {
-                self.inform_once(&mut entry, index).await;
-            }
+        let guards = self.guards_of(&entry.borrow().channel.agreement);
+        let mut informer = SwapInformer {
+            swaps: &self,
+            guard: &guards[index],
+            index,
+            entry: entry.clone(),
+            sent: None,
         };
         tokio::select! {
-            () = informing => {}
-            _ = closed.wait_for(|entry| entry.is_closed) => {}
-        }
-    }
-
-    /// Publishes the newest state, and returns when it must be published again.
-    async fn inform_once(&self, entry: &mut watch::Receiver<Entry>, index: usize) {
-        let channel = entry.borrow().channel.clone();
-        let (id, guard) = (channel.agreement.id(), &self.guards_of(&channel.agreement)[index]);
-        let response = guard.publish(&channel).await;
-        self.change_or_log(id, |entry| {
-            entry.guards[index].account = guard.ledger.payments.guard_account(guard.watcher);
-            entry.note_guard(index, response);
-        })
-        .await;
-        let is_confirmed = entry.borrow().guards[index].known == Some(channel.state().version);
-        let is_newer = |entry: &Entry| entry.channel.record.newest != channel.record.newest;
-        tokio::select! {
-            _ = async { entry.wait_for(is_newer).await.is_ok() } => {}
-            () = sleep(POLL_INTERVAL), if !is_confirmed => {}
-            () = guard.watcher.disconnected(), if is_confirmed => {
-                self.change_or_log(id, |entry| entry.guards[index].known = None).await;
-            }
+            () = keep_informed(guards[index].watcher, &mut informer) => {}
+            _ = entry.wait_for(|entry| entry.is_closed) => {}
         }
     }
 
@@ -117,8 +141,5 @@ impl Entry {
         self.channel.take_newest(kept.newest.as_ref(), false);
         self.channel.note_conflict(kept.newest.as_ref());
         self.guards[index].is_compared = true;
-        if kept.newest == self.channel.record.newest {
-            self.guards[index].known = Some(self.channel.state().version);
-        }
     }
 }

@@ -468,7 +468,7 @@ impl ChannelTask {
         }
         if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();
-            self.payments.0.guards.forget(&self.id, &subs, current).await;
+            self.handle.guarded.forget(&subs, current).await;
             self.payments.forget(&self.id);
             return ControlFlow::Break(());
         }

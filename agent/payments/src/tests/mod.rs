@@ -1,6 +1,7 @@
 //! Tests reconnects between agents, and a guard's records after a crash. `state` tests a complete member without
 //! partners.
 
+mod restored_guard;
 mod state;
 
 use std::sync::Arc;

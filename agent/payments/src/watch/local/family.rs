@@ -42,6 +42,19 @@ pub(crate) struct Family {
     is_disputed: bool,
 }
 
+impl Watched {
+    /// Returns the IDs of the sub-channels that are still watched.
+    pub(crate) fn watched_subs(&self) -> Vec<PaymentChannelId> {
+        let Some(params) = self.params.as_ref().filter(|_| !self.subs.is_empty()) else {
+            return Vec::new();
+        };
+        let parent = channel_id(params);
+        let subs = self.subs.iter().filter_map(|shown| shown.sub.as_ref());
+        let ids = subs.map(|sub| sub_id(&parent, sub));
+        ids.filter(|id| !self.archived.contains(id)).collect()
+    }
+}
+
 impl Family {
     /// Creates a family for a payment channel on the ordering channel `channel`.
     pub(crate) fn new(channel: &ChannelTag, first: SignedState) -> Result<Self, WatchError> {
@@ -83,8 +96,7 @@ impl Family {
 
     /// Returns the IDs of the payment channel and its watched sub-channels.
     pub(crate) fn watched(&self) -> Vec<PaymentChannelId> {
-        let subs = self.record.subs.iter().map(|shown| self.id_of(shown));
-        let subs = subs.filter(|id| !self.record.archived.contains(id));
+        let subs = self.record.watched_subs();
         std::iter::once(self.id.clone()).chain(subs).collect()
     }
 

@@ -23,13 +23,16 @@ use tokio::time::{Instant, timeout};
 
 use super::{FRAME_BYTES_MAX, framed};
 use crate::watch::Ct;
-use crate::wire::guard::{Answer, Problem, Refusal};
+use crate::wire::guard::request::Kind;
+use crate::wire::guard::{Answer, Problem, Refusal, Request};
 use crate::wire::swaps::GuardExtension;
 
 /// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a connection stays idle before it is tested. A guard whose machine is lost does not close its connections.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Backoff between connection attempts. Kept short, because payments may be waiting.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
@@ -39,7 +42,8 @@ pub(super) struct GuardClient {
     calls: mpsc::Sender<Call>,
     capacity: Arc<Semaphore>,
     last_error: LastError,
-    pub(super) is_connected: watch::Receiver<bool>,
+    /// Changes whenever a connection ends.
+    pub(super) disconnects: watch::Receiver<()>,
 }
 
 /// The reason why the guard is unreachable or refused the last request.
@@ -58,10 +62,30 @@ struct Call {
     reply: oneshot::Sender<GuardReply>,
     tries: u32,
     sent: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Call {
+    /// Creates a read that finds nothing, and that no caller waits for.
+    fn ping() -> Self {
+        let read = Request {
+            kind: Some(Kind::Read(Bytes::new())),
+            ..Request::default()
+        };
+        Self {
+            request: read.encode_to_vec().into(),
+            reply: oneshot::channel().0,
+            tries: 0,
+            sent: Instant::now(),
+            _permit: None,
+        }
+    }
+
+    fn is_read(&self) -> bool {
+        let request = Request::decode(self.request.clone()).unwrap_or_default();
+        matches!(request.kind, Some(Kind::Read(_) | Kind::ReadAfter(_)))
+    }
+
     /// Records a send attempt and returns the encoded request.
     fn send(&mut self) -> Bytes {
         self.tries += 1;
@@ -80,17 +104,17 @@ impl GuardClient {
     {
         let (calls, queue) = mpsc::channel(OPEN_MAX);
         let last_error = LastError::default();
-        let (connected, is_connected) = watch::channel(false);
+        let (disconnected, disconnects) = watch::channel(());
         supervisor::Task::scoped("guard connection").spawn(drive(
             name.to_owned(),
             connect,
             queue,
             Arc::clone(&last_error),
-            connected,
+            disconnected,
         ));
         Self {
             last_error,
-            is_connected,
+            disconnects,
             calls,
             capacity: Arc::new(Semaphore::new(OPEN_MAX)),
         }
@@ -118,7 +142,7 @@ impl GuardClient {
             reply,
             tries: 0,
             sent: Instant::now(),
-            _permit: permit,
+            _permit: Some(permit),
         };
         self.calls.send(call).await.ok()?;
         responded.await.ok()
@@ -137,7 +161,7 @@ async fn drive<C, F, S>(
     connect: C,
     mut calls: mpsc::Receiver<Call>,
     last_error: LastError,
-    is_connected: watch::Sender<bool>,
+    disconnected: watch::Sender<()>,
 ) where
     C: Fn() -> F,
     F: Future<Output = io::Result<S>>,
@@ -154,20 +178,20 @@ async fn drive<C, F, S>(
         }
         let ended = match timeout(CONNECT_TIMEOUT, connect()).await {
             Ok(Ok(stream)) => {
-                is_connected.send_replace(true);
-                run_connection(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await
+                let ended = run_connection(stream, &mut calls, &mut open, (&mut backoff, &last_error)).await;
+                disconnected.send_replace(());
+                ended
             }
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
-        is_connected.send_replace(false);
         let Err(error) = ended else {
             return;
         };
         if backoff.failures() == 0 {
             tracing::warn!("cannot reach guard {name} (retrying): {error}");
         }
-        if !open.is_empty() {
+        if open.iter().any(|call| !call.reply.is_closed()) {
             *last_error.lock() = Some(format!("the guard cannot be reached: {error}"));
         }
         backoff.wait().await;
@@ -202,12 +226,17 @@ async fn send_calls(
     for request in again {
         to.send(request).await?;
     }
-    while let Some(mut call) = calls.recv().await {
+    loop {
+        let mut call = match timeout(PING_INTERVAL, calls.recv()).await {
+            Ok(Some(call)) => call,
+            Ok(None) => return Ok(()),
+            Err(_) if waiting.lock().is_empty() => Call::ping(),
+            Err(_) => continue,
+        };
         let request = call.send();
         waiting.lock().push_back(call);
         to.send(request).await?;
     }
-    Ok(())
 }
 
 async fn listen(
@@ -232,7 +261,8 @@ async fn listen(
             .filter(|refusal| refusal.problem() == Problem::Failed);
         // A guard that refuses to confirm states still responds to reads, so a successful read must not clear the
         // refusal error.
-        if refusal.is_some() || has_reconnected || frame.is_empty() {
+        let has_recovered = frame.is_empty() && last_error.lock().is_some() && !call.is_read();
+        if refusal.is_some() || has_reconnected || has_recovered {
             *last_error.lock() = refusal.map(|refusal| refusal.text.clone());
         }
         let reply = GuardReply {

@@ -25,6 +25,7 @@ use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
@@ -130,10 +131,12 @@ impl Watcher {
         Ok(SwapMessage::decode(reply.extension.swap).unwrap_or_default())
     }
 
-    /// Waits until there is no connection to the guard.
-    pub(crate) async fn disconnected(&self) {
-        let mut is_connected = self.0.line.is_connected.clone();
-        drop(is_connected.wait_for(|is_connected| !is_connected).await);
+    /// Returns a receiver that changes whenever a connection to the guard ends from now on. The change precedes all
+    /// responses on later connections.
+    pub(crate) fn disconnects(&self) -> watch::Receiver<()> {
+        let mut disconnects = self.0.line.disconnects.clone();
+        disconnects.mark_unchanged();
+        disconnects
     }
 
     async fn request(
@@ -243,6 +246,7 @@ impl super::Watcher for Watcher {
         match refusal::watched(reply.response) {
             Ok(_) => {}
             Err(WatchError::Unknown) if reply.is_repeated => {} // an earlier attempt of this request succeeded
+            Err(WatchError::Unknown) if self.0.open.lock().contains_key(&id) => {} // the guard has seen it end
             Err(error) => return Err(error),
         }
         let over = self.0.open.lock().remove(&id);
