@@ -39,7 +39,7 @@ pub enum RelayError {
     /// The request is invalid for a service whose responses are paid in pieces. Contains the reason.
     #[error("{0}")]
     Piece(&'static str),
-    /// Too many relays are waiting to be written.
+    /// Too many relays are waiting to be written, or writing them has failed.
     #[error(
         "this supplier is overloaded and cannot record more relays; next: try another supplier, or retry in a second"
     )]

@@ -4,6 +4,7 @@
 //! failed request releases its `Reservation`, so it can be sent again. After a restart the numbers are read from the
 //! log. `skipped` accounts for the relays of sampled sessions that are not in the log.
 
+mod claimable;
 mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,6 +21,7 @@ use crate::error::RelayError;
 use crate::piece::Piece;
 use crate::relay::Hash;
 
+use claimable::CountRequest;
 pub(crate) use skipped::Skipped;
 
 pub type SessionId = Hash;
@@ -37,6 +39,8 @@ struct Shared {
     bonds: Mutex<BTreeMap<SessionId, (String, u64)>>,
     /// Relays that were skipped before the last start.
     restored: Mutex<BTreeMap<SessionId, Skipped>>,
+    /// The number of writers that cannot store their relays.
+    pauses: AtomicU64,
 }
 
 /// A session that accepts requests.
@@ -54,6 +58,8 @@ pub(crate) struct MeteredSession {
     /// The bond that the free stake is known to cover.
     bond: AtomicU64,
     counts: Mutex<Counts>,
+    /// The admitted requests that are not counted yet, by number.
+    in_flight: Mutex<BTreeMap<u64, CountRequest>>,
 }
 
 #[derive(Default)]
@@ -92,6 +98,7 @@ impl RelayMeter {
             sessions: RwLock::default(),
             bonds: Mutex::default(),
             restored: Mutex::default(),
+            pauses: AtomicU64::new(0),
         }))
     }
 
@@ -141,6 +148,7 @@ impl RelayMeter {
             piece: OnceLock::new(),
             bond: AtomicU64::new(0),
             counts: Mutex::default(),
+            in_flight: Mutex::default(),
         })
     }
 
@@ -198,7 +206,14 @@ impl RelayMeter {
         session: &Arc<MeteredSession>,
         number: u64,
     ) -> Result<Reservation, RelayError> {
+        if self.0.pauses.load(Ordering::Relaxed) > 0 {
+            return Err(RelayError::Busy);
+        }
         let mut counts = session.counts.lock();
+        // Checked again under the lock, because the claim waits only for requests that are reserved by then.
+        if self.0.channel.now().beat > session.header.grace_end {
+            return Err(RelayError::Late);
+        }
         if counts.numbers.contains(&number)
             || session
                 .restored

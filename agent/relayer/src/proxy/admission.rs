@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use services::watch::Ct;
 use services::wire::relay::{Relay, SessionHeader};
 use services::{Account, AccountKey};
-use tokio::sync::mpsc::{self, OwnedPermit};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::pieces::{PausedResponse, PausedResponses};
@@ -53,14 +53,12 @@ pub struct Admission {
     paused: PausedResponses,
 }
 
-/// A request that is being served. If it is dropped, nothing is claimed for it, and it can be sent again.
+/// A request that is being served. If it is dropped, nothing is claimed for it, and it can be sent again. A request that
+/// is still in flight when its session's grace period ends is claimed.
 pub struct AdmittedRequest {
     admission: Arc<Admission>,
     session: Arc<MeteredSession>,
     pub(super) request: RelayRequest,
-    /// The request's reservation and a queue slot, so that the response never waits for the miner. `None` once the
-    /// request is counted.
-    reserved: Option<(Reservation, OwnedPermit<Arc<Relay>>)>,
     /// Whether the application has received part of the response and the back end has not failed. If this flag is set,
     /// the request is counted even if it is dropped.
     has_started: Arc<AtomicBool>,
@@ -82,7 +80,7 @@ impl AdmittedRequest {
     }
 
     /// Counts the request so that it is claimed. Call this after the response has been sent.
-    pub fn count(mut self, response: &RelayResponse) {
+    pub fn count(self, response: &RelayResponse) {
         self.claim(response);
     }
 
@@ -109,11 +107,9 @@ impl AdmittedRequest {
         self.admission.paused.insert(&self.request.request, rest)
     }
 
-    fn claim(&mut self, response: &RelayResponse) {
-        if let Some((reservation, permit)) = self.reserved.take() {
-            reservation.commit();
-            self.admission.counts.served.inc();
-            permit.send(Arc::new(relay::relay(&self.request, response)));
+    fn claim(&self, response: &RelayResponse) {
+        if let Some(count) = self.session.take_in_flight(self.request.request.number) {
+            count(response);
         }
     }
 }
@@ -122,8 +118,7 @@ impl Drop for AdmittedRequest {
     fn drop(&mut self) {
         if self.has_started.load(Ordering::Relaxed) {
             self.claim(&RelayResponse::default());
-        }
-        if self.reserved.is_some() {
+        } else if self.session.take_in_flight(self.request.request.number).is_some() {
             self.admission.counts.failed.inc();
         }
     }
@@ -225,6 +220,7 @@ impl Admission {
         request: RelayRequest,
     ) -> Result<AdmittedRequest, RelayError> {
         let sender = self.served.load_full().ok_or(RelayError::Busy)?;
+        // Reserve a queue slot now, so that the response never waits for the miner.
         let permit = mpsc::Sender::clone(&sender).try_reserve_owned();
         let permit = permit.map_err(|_| RelayError::Busy)?;
         let (session, reservation) = self.check(&request)?;
@@ -234,12 +230,20 @@ impl Admission {
                 price: session.header.price,
             });
         }
+        let piece = self.meter.piece(&session)?;
+        let signed = request.clone();
+        let served = self.counts.served.clone();
+        let count = move |response: &RelayResponse| {
+            reservation.commit();
+            served.inc();
+            permit.send(Arc::new(relay::relay(&signed, response)));
+        };
+        session.add_in_flight(request.request.number, Box::new(count));
         Ok(AdmittedRequest {
             admission: Arc::clone(self),
-            piece: self.meter.piece(&session)?,
+            piece,
             session,
             request,
-            reserved: Some((reservation, permit)),
             has_started: Arc::default(),
         })
     }

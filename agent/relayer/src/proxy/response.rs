@@ -23,7 +23,7 @@ pub(super) struct RequestContext {
     out: FlushCallback,
 }
 
-/// Sets `has_started` once the first chunk is written, and clears the flag if the back end then fails. An application
+/// Sets `has_started` once writing the first chunk has begun, and clears the flag if the back end then fails. An application
 /// that disconnects after the first chunk must pay, because it could otherwise get nearly all of each response for
 /// free.
 fn charged_from_first_piece(body: Body, has_started: Arc<AtomicBool>, out: FlushCallback) -> Body {
@@ -31,12 +31,12 @@ fn charged_from_first_piece(body: Body, has_started: Arc<AtomicBool>, out: Flush
     let body = body.map_frame(move |piece| {
         if piece.is_data() && std::mem::take(&mut is_first) {
             let has_started = Arc::clone(&has_started);
-            out.then(move || has_started.store(true, Ordering::Relaxed));
+            out.after_write(move || has_started.store(true, Ordering::Relaxed));
         }
         piece
     });
     let body = body.map_err(move |error| {
-        after_failure.then(|| {});
+        after_failure.after_write(|| {});
         failed.store(false, Ordering::Relaxed);
         error
     });

@@ -5,8 +5,10 @@
 //! ```
 //!
 //! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
-//! scanning for the next mark. Content that contains a valid record is refused, so that the scan cannot find it.
+//! scanning for the next mark. A buyer chooses parts of the content, so a record that would contain the mark is stored
+//! with hexadecimal content and the highest bit of the length set. The scan then cannot find a record inside another.
 
+use std::borrow::Cow;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
@@ -16,6 +18,10 @@ const MARK: [u8; 4] = [0xb7, 0x1e, 0x5a, 0xd3];
 const HEAD_BYTES: usize = 12;
 /// Maximum content size. A leaf is at most 2 KiB (`docs/spec/services.md` §1.5).
 pub(super) const CONTENT_BYTES_MAX: usize = 4 << 10;
+/// Flag in the length field of a record with hexadecimal content.
+const HEX: u32 = 1 << 31;
+/// Maximum size of the content as it is stored.
+const STORED_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 const READ_BYTES: usize = 1 << 20;
 
 /// An open file of records.
@@ -75,19 +81,25 @@ impl Log {
                 "a record of {length} bytes exceeds the limit of {CONTENT_BYTES_MAX} bytes"
             )));
         }
-        let length = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
+        let start = self.waiting.len();
+        self.push(parts, 0);
+        let mut after_start = self.waiting[start + 1..].windows(MARK.len());
+        if after_start.any(|bytes| bytes == MARK) {
+            self.waiting.truncate(start);
+            self.push(&[hex::encode(parts.concat()).as_bytes()], HEX);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, parts: &[&[u8]], flags: u32) {
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        let length = (u32::try_from(length).unwrap_or(u32::MAX) | flags).to_be_bytes();
         let checksum = parts.iter().fold(crc32c::crc32c(&length), |checksum, part| {
             crc32c::crc32c_append(checksum, part)
         });
-        let start = self.waiting.len();
         for part in [&MARK[..], &length, &checksum.to_be_bytes()].iter().chain(parts) {
             self.waiting.extend_from_slice(part);
         }
-        if has_inner_record(&self.waiting[start..]) {
-            self.waiting.truncate(start);
-            return Err(io::Error::other("the content imitates a record"));
-        }
-        Ok(())
     }
 
     /// Writes and syncs the buffered records. Safe to retry after an error.
@@ -113,13 +125,13 @@ impl Log {
     pub(super) fn read_at(&self, file_offset: u64) -> io::Result<Vec<u8>> {
         let mut record = vec![0; HEAD_BYTES];
         self.file.read_exact_at(&mut record, file_offset)?;
-        let length = length(&record).ok_or_else(damaged)?;
+        let (length, _) = length(&record).ok_or_else(damaged)?;
         record.resize(HEAD_BYTES + length, 0);
         let (_, content) = record.split_at_mut(HEAD_BYTES);
         self.file
             .read_exact_at(content, file_offset + HEAD_BYTES as u64)?;
-        let content = whole(&record).ok_or_else(damaged)?;
-        Ok(content.to_vec())
+        let (content, _) = whole(&record).ok_or_else(damaged)?;
+        Ok(content.into_owned())
     }
 }
 
@@ -127,25 +139,27 @@ fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a record is corrupt")
 }
 
-/// Returns the content length from a record header, if the header is valid.
-fn length(head: &[u8]) -> Option<usize> {
-    let length = head.strip_prefix(&MARK)?.first_chunk()?;
-    let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
-    (length <= CONTENT_BYTES_MAX).then_some(length)
+/// Returns the stored length of the content and whether it is hexadecimal, if the header is valid.
+fn length(head: &[u8]) -> Option<(usize, bool)> {
+    let field = u32::from_be_bytes(*head.strip_prefix(&MARK)?.first_chunk()?);
+    let length = usize::try_from(field & !HEX).ok()?;
+    (length <= STORED_BYTES_MAX).then_some((length, field & HEX != 0))
 }
 
-/// A mere header or an empty record is harmless, and occurs by chance where a number follows a hash.
-fn has_inner_record(record: &[u8]) -> bool {
-    (1..record.len()).any(|at| whole(&record[at..]).is_some_and(|content| !content.is_empty()))
-}
-
-/// Returns the content of the record at the start of `bytes`, if it is complete and valid.
-fn whole(bytes: &[u8]) -> Option<&[u8]> {
-    let length = length(bytes)?;
+/// Returns the content and total size of the record at the start of `bytes`, if it is complete and valid.
+fn whole(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, usize)> {
+    let (length, is_hex) = length(bytes)?;
     let checksum = bytes.get(8..HEAD_BYTES)?;
-    let content = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
-    let found = crc32c::crc32c_append(crc32c::crc32c(&bytes[4..8]), content);
-    (found.to_be_bytes() == checksum).then_some(content)
+    let stored = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
+    if crc32c::crc32c_append(crc32c::crc32c(&bytes[4..8]), stored).to_be_bytes() != checksum {
+        return None;
+    }
+    let content = if is_hex {
+        Cow::Owned(hex::decode(stored).ok()?)
+    } else {
+        Cow::Borrowed(stored)
+    };
+    Some((content, HEAD_BYTES + length))
 }
 
 /// Reads a file from the start. Returns the end of its last valid record.
@@ -158,7 +172,7 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
         if rest.is_empty() {
             return Ok(end);
         }
-        let step = if let Some(content) = whole(rest) {
+        let step = if let Some((content, size)) = whole(rest) {
             if file_offset > end {
                 let lost = file_offset - end;
                 tracing::error!(
@@ -166,9 +180,9 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
                     path.display()
                 );
             }
-            each(file_offset, content);
-            end = file_offset + (HEAD_BYTES + content.len()) as u64;
-            HEAD_BYTES + content.len()
+            each(file_offset, &content);
+            end = file_offset + size as u64;
+            size
         } else {
             let next = rest[1..].iter().position(|byte| *byte == MARK[0]);
             next.map_or(rest.len(), |next| next + 1)
@@ -180,7 +194,7 @@ fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::R
 
 /// Fills the buffer until it holds a maximum-size record after `at`, or the rest of the file.
 fn fill(file: &mut File, buffer: &mut Vec<u8>, at: &mut usize) -> io::Result<()> {
-    while buffer.len() - *at < HEAD_BYTES + CONTENT_BYTES_MAX {
+    while buffer.len() - *at < HEAD_BYTES + STORED_BYTES_MAX {
         buffer.drain(..*at);
         *at = 0;
         let before = buffer.len();
@@ -251,17 +265,36 @@ mod tests {
     }
 
     #[test]
-    fn content_cannot_imitate_a_record() {
+    fn content_that_imitates_records_is_stored_and_never_mistaken_for_them() {
         let folder = tempfile::tempdir().unwrap();
         let inner = written(&folder.path().join("inner"), 3);
         let path = folder.path().join("log");
         let mut log = Log::open(&path, |_, _| {}).unwrap();
-        log.append(&[b"first"]).unwrap();
-        assert!(log.append(&[b"before", &inner, b"after"]).is_err());
-        let hash_and_weight = [&[7; 28][..], &MARK, &5_u64.to_be_bytes()].concat();
-        log.append(&[&hash_and_weight]).unwrap();
+        log.append(&[b"before", &inner, b"after"]).unwrap();
         log.sync().unwrap();
-        assert_eq!(contents(&path), [b"first".to_vec(), hash_and_weight]);
+        let content = [b"before", &inner[..], b"after"].concat();
+        assert_eq!(log.read_at(0).unwrap(), content);
+        assert_eq!(contents(&path), [content]);
+        let bytes = fs::read(&path).unwrap();
+        assert_eq!(hex::encode(&bytes[..8]), "b71e5ad380000064");
+        assert!(bytes[HEAD_BYTES..].starts_with(b"6265666f7265b71e5ad3"));
+        for cut in 0..bytes.len() {
+            fs::write(&path, &bytes[..cut]).unwrap();
+            assert_eq!(contents(&path).len(), 0, "{cut}");
+        }
+    }
+
+    #[test]
+    fn largest_content_can_consist_of_marks() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("log");
+        let mut log = Log::open(&path, |_, _| {}).unwrap();
+        let content = MARK.repeat(CONTENT_BYTES_MAX / MARK.len());
+        for _ in 0..300 {
+            log.append(&[&content]).unwrap();
+        }
+        log.sync().unwrap();
+        assert_eq!(contents(&path), vec![content; 300]);
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub struct RelayerSessionsManagerSettings {
     /// Relays that arrive within this interval are written together. The interval plus the duration of the write must
     /// stay below 50 ms.
     pub group_time: Duration,
-    /// How long a claim waits for requests that were pending at the end of the grace period.
+    /// How long a claim waits until the requests that were pending at the end of the grace period are stored.
     pub closing_time: Duration,
     /// Delay before a failed step is retried.
     pub pause: Duration,
@@ -164,8 +164,6 @@ enum StepError {
     File(String),
     #[error("the relay arrived after its session was closed")]
     TooLate,
-    #[error("cannot decode the relay")]
-    Unreadable,
     #[error("{0}")]
     Refused(String),
     #[error("{0}")]

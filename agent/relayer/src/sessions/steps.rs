@@ -31,6 +31,7 @@ impl Shared {
         let (mut busy, mut steps) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             let now = self.channel.now();
+            self.meter.count_overdue(now.beat);
             // Runs on a blocking thread, since it reads the state of every session.
             let (shared, others) = (Arc::clone(self), busy.clone());
             let found = self.blocking(move || Ok(shared.steps(now, &others))).await;

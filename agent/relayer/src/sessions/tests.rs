@@ -13,9 +13,10 @@ use smst::Root;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::contracts::{MinedRelay, Miner as _, RelaysObservable};
-use crate::mining::DifficultyMiner;
-use crate::testing::{PRICE, TAG, TestChannel, sign, supplier, wait_until};
+use crate::contracts::{MinedRelay, Miner as _, RelayerProxy as _, RelaysObservable};
+use crate::mining::{DifficultyMiner, EveryRelay};
+use crate::proxy::Admission;
+use crate::testing::{PRICE, SERVICE, TAG, TestChannel, sign, supplier, wait_until};
 
 /// A supplier whose agent can be restarted.
 struct Agent {
@@ -277,6 +278,67 @@ async fn claim_waits_for_pending_requests() {
     late.commit();
     run.relays.send(mined(&session, 1)).unwrap();
     assert_eq!(claimed(&agent, &session).await, expected(&session, 0..2));
+}
+
+/// The application could otherwise upload its requests or read the responses slowly, and get them after the claim.
+#[tokio::test]
+async fn requests_in_flight_after_the_grace_period_are_claimed() {
+    for finished in [0, 1] {
+        let agent = Agent::new();
+        let session = agent.channel.open(1000);
+        let run = agent.start().await;
+        let prices = [(SERVICE.to_owned(), PRICE)].into();
+        let admission = Admission::new(
+            Arc::clone(&agent.channel) as _,
+            supplier(),
+            run.meter.clone(),
+            prices,
+        );
+        let admission = Arc::new(admission);
+        run.sessions
+            .insert_relays(EveryRelay.mined_relays(Ct::new(), admission.served_relays()));
+        run.serve(&session, 0..finished).await;
+        let admit = |number| admission.admit(sign(&session, number, (&http::Method::GET, "/"), b""));
+        let _stalled: Vec<_> = (finished..3).map(|number| admit(number).unwrap()).collect();
+        drop(admit(3).unwrap()); // a failed request is not claimed
+        agent.channel.set_beat(session.grace_end + 1);
+        wait_until("the session has a record", async || run.stage().is_some()).await;
+        agent.channel.set_beat(session.grace_end + 2);
+        assert_eq!(claimed(&agent, &session).await, expected(&session, 0..3));
+    }
+}
+
+#[tokio::test]
+async fn request_checked_before_the_grace_period_ends_is_not_reserved_after_it() {
+    let agent = Agent::new();
+    let session = agent.channel.open(1000);
+    let run = agent.start().await;
+    let metered = run.meter.session(&session.id).unwrap();
+    agent.channel.set_beat(session.grace_end + 1);
+    assert_eq!(run.meter.count(&metered, 0).err(), Some(RelayError::Late));
+}
+
+#[tokio::test]
+async fn unwritable_log_stops_admissions_and_loses_no_relay() {
+    let agent = Agent::new();
+    let session = agent.channel.open(1000);
+    let run = agent.start().await;
+    let folder = agent.folder.path().join("relays");
+    fs::remove_dir(&folder).unwrap();
+    let metered = run.meter.session(&session.id).unwrap();
+    for number in 0..3 {
+        run.meter.count(&metered, number).unwrap().commit();
+        run.relays.send(mined(&session, number)).unwrap();
+    }
+    let refusal = || run.meter.count(&metered, 3).err();
+    wait_until("requests are refused", async || {
+        refusal() == Some(RelayError::Busy)
+    })
+    .await;
+    fs::create_dir(&folder).unwrap();
+    wait_until("requests are admitted", async || refusal().is_none()).await;
+    agent.channel.set_beat(session.grace_end + 1);
+    assert_eq!(claimed(&agent, &session).await, expected(&session, 0..3));
 }
 
 #[tokio::test]

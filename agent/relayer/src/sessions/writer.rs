@@ -1,19 +1,19 @@
-//! Writes relays to disk, with one sync per batch.
+//! Writes relays to disk, with one sync per batch. After an error, no request is admitted until a retry succeeds.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
-use services::modules::relay::Sampler;
+use services::modules::relay::{LEAF_BYTES_MAX, Sampler};
 use services::wire::relay::{Request, SessionTerms};
 use smst::Spec;
 use tokio::task::coop::consume_budget;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::stage::{Stage, TreeRecord};
 use super::tree::{SessionTree, TreeError};
@@ -40,14 +40,23 @@ impl Shared {
     /// Writes relays until the stream ends, or the manager stops and all received relays are written.
     pub(super) async fn write_loop(self: Arc<Self>, mined: MinedRelaysObservable) {
         let mut mined = mined.0.fuse();
+        let mut unwritten = Vec::new();
+        let mut retry_at = Instant::now();
+        let mut pause = None;
         loop {
             let next = tokio::select! {
                 biased;
+                () = sleep_until(retry_at), if !unwritten.is_empty() => {
+                    unwritten = self.write(unwritten).await;
+                    retry_at = Instant::now() + RETRY_DELAY;
+                    pause.take_if(|_| unwritten.is_empty());
+                    continue;
+                }
                 next = mined.next() => next,
                 () = self.stopping.cancelled() => None,
             };
             let Some(first) = next else {
-                return;
+                break;
             };
             let mut group = vec![first];
             let until = Instant::now() + self.settings.group_time;
@@ -56,30 +65,58 @@ impl Shared {
             {
                 group.push(next);
             }
-            self.write(group).await;
+            unwritten.extend(self.write(group).await);
+            if !unwritten.is_empty() {
+                pause.get_or_insert_with(|| self.meter.pause());
+            }
+        }
+        let lost = self.write(unwritten).await.len();
+        if lost > 0 {
+            tracing::error!("{lost} served requests will not be paid, because they could not be stored");
         }
     }
 
-    async fn write(&self, group: Vec<MinedRelay>) {
+    /// Returns the relays that must be written again.
+    async fn write(&self, group: Vec<MinedRelay>) -> Vec<MinedRelay> {
         let mut active = self.active.lock().await;
         let mut added: BTreeMap<SessionId, u64> = BTreeMap::new();
+        let mut failed = BTreeSet::new();
+        let mut unwritten = Vec::new();
         for mined in group {
             consume_budget().await; // yield to requests: a batch can have thousands of relays after a slow sync
-            match self.add(&mut active, &mined).await {
-                Ok(Some(id)) => *added.entry(id).or_default() += 1,
-                Ok(None) => {}
-                Err(error) => tracing::warn!("a served request will not be paid: {error}"),
+            let Some((id, number)) = identify(&mined) else {
+                tracing::warn!("a served request will not be paid: its relay is malformed or too large");
+                continue;
+            };
+            if failed.contains(&id) {
+                unwritten.push(mined);
+                continue;
+            }
+            match self.add(&mut active, id, number, &mined).await {
+                Ok(true) => *added.entry(id).or_default() += 1,
+                Ok(false) => {}
+                Err(error @ StepError::TooLate) => {
+                    tracing::warn!("a served request will not be paid: {error}")
+                }
+                Err(error) => {
+                    tracing::error!("cannot store served requests (will retry): {error}");
+                    failed.insert(id);
+                    unwritten.push(mined);
+                }
             }
         }
         self.sync(&mut active, added).await;
+        unwritten
     }
 
-    /// Adds a relay and returns its session, or `None` if the relay does not meet the difficulty.
-    async fn add(&self, active: &mut Active, mined: &MinedRelay) -> Result<Option<SessionId>, StepError> {
-        let request = Request::decode(mined.relay.request.clone()).map_err(|_| StepError::Unreadable)?;
-        let id: SessionId = request.session[..]
-            .try_into()
-            .map_err(|_| StepError::Unreadable)?;
+    /// Adds a relay. Returns false if the relay does not meet the difficulty.
+    async fn add(
+        &self,
+        active: &mut Active,
+        id: SessionId,
+        number: u64,
+        mined: &MinedRelay,
+    ) -> Result<bool, StepError> {
         let ActiveTree {
             tree,
             weight,
@@ -91,12 +128,12 @@ impl Shared {
         // Not every miner checks the difficulty, and a leaf that does not meet it would forfeit the bond.
         if sampler.is_some_and(|sampler| !sampler.counts(&mined.relay)) {
             if let Some(session) = self.meter.find(&id) {
-                self.meter.skip(&session, request.number);
+                self.meter.skip(&session, number);
             }
-            return Ok(None);
+            return Ok(false);
         }
         tree.update(&mined.hash, &mined.bytes, *weight)?;
-        Ok(Some(id))
+        Ok(true)
     }
 
     pub(super) fn activate(
@@ -145,6 +182,7 @@ impl Shared {
 
     /// Returns when all added relays are durable.
     async fn sync(&self, active: &mut Active, mut added: BTreeMap<SessionId, u64>) {
+        let mut pause = None;
         loop {
             added.retain(|id, _| active.contains_key(id));
             if added.is_empty() {
@@ -165,6 +203,7 @@ impl Shared {
                     Ok(()) => self.meter.written(&id, added.remove(&id).unwrap_or_default()),
                     Err(error) => {
                         tracing::error!("cannot write served requests to disk (will retry): {error}");
+                        pause.get_or_insert_with(|| self.meter.pause());
                     }
                 }
             }
@@ -173,4 +212,11 @@ impl Shared {
             }
         }
     }
+}
+
+/// Returns a relay's session and request number, or `None` if the relay cannot become a leaf.
+fn identify(mined: &MinedRelay) -> Option<(SessionId, u64)> {
+    let request = Request::decode(mined.relay.request.clone()).ok()?;
+    let id = request.session[..].try_into().ok()?;
+    (mined.bytes.len() <= LEAF_BYTES_MAX).then_some((id, request.number))
 }

@@ -13,18 +13,37 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 type Callback = Box<dyn FnOnce() + Send>;
 
-/// The callback for a connection's current response. Dropped if the connection breaks.
+/// The callbacks for a connection's current response. Dropped if the connection breaks.
 #[derive(Clone, Default)]
-pub(crate) struct FlushCallback(Arc<Mutex<Option<Callback>>>);
+pub(crate) struct FlushCallback(Arc<Mutex<Callbacks>>);
+
+#[derive(Default)]
+struct Callbacks {
+    after_write: Option<Callback>,
+    after_flush: Option<Callback>,
+}
 
 impl FlushCallback {
     /// Calls `act` once everything that the library has buffered so far is written. Call this with the last chunk.
     pub(crate) fn then(&self, act: impl FnOnce() + Send + 'static) {
-        *self.0.lock() = Some(Box::new(act));
+        self.0.lock().after_flush = Some(Box::new(act));
+    }
+
+    /// Calls `act` once any buffered data is written. A client that reads slowly can prevent every flush.
+    pub(crate) fn after_write(&self, act: impl FnOnce() + Send + 'static) {
+        self.0.lock().after_write = Some(Box::new(act));
+    }
+
+    fn written(&self) {
+        let act = self.0.lock().after_write.take();
+        if let Some(act) = act {
+            act();
+        }
     }
 
     pub(crate) fn flushed(&self) {
-        let act = self.0.lock().take();
+        self.written();
+        let act = self.0.lock().after_flush.take();
         if let Some(act) = act {
             act();
         }
@@ -58,7 +77,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for FlushObserver<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let count = ready!(Pin::new(&mut self.stream).poll_write(context, bytes))?;
+        self.out.written();
+        Poll::Ready(Ok(count))
     }
 
     fn poll_write_vectored(
@@ -66,7 +87,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for FlushObserver<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        let count = ready!(Pin::new(&mut self.stream).poll_write_vectored(context, slices))?;
+        self.out.written();
+        Poll::Ready(Ok(count))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -107,5 +130,19 @@ mod tests {
         watched.flush().await.unwrap();
         assert_eq!(count.load(Ordering::SeqCst), 1);
         drop(far);
+    }
+
+    #[tokio::test]
+    async fn partial_write_is_reported_without_a_flush() {
+        let (near, _far) = tokio::io::duplex(4);
+        let (out, count) = (FlushCallback::default(), Arc::new(AtomicUsize::new(0)));
+        let mut watched = FlushObserver::new(near, out.clone());
+        let counted = Arc::clone(&count);
+        out.after_write(move || {
+            counted.fetch_add(1, Ordering::SeqCst);
+        });
+        out.then(|| panic!("the response is not written in full"));
+        assert_eq!(watched.write(b"response").await.unwrap(), 4);
+        assert_eq!(count.load(Ordering::SeqCst), 1);
     }
 }
