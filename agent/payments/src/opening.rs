@@ -29,6 +29,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIME: Duration = Duration::from_mins(10);
 /// The longest validity period accepted from other members, whose clocks and replicas may differ.
 const MAX_OPEN_PERIOD: Duration = Duration::from_mins(20);
+/// Maximum size of offered params, which this agent and its guards store. Params that can be opened are much smaller.
+const PARAMS_BYTES_MAX: usize = 1024;
 
 pub(crate) const ID_IN_USE: &str = "a channel with this ID is already in use; offer params with a new nonce";
 
@@ -318,7 +320,8 @@ impl Payments {
         let channel = self.0.replica.channel();
         let is_between_us =
             params.account(Part::Leader) == Some(from) && params.account(Part::Follower) == Some(own);
-        if !is_between_us || !params.is_well_formed(channel) || params.app.is_some() {
+        let is_supported = params.app.is_none() && body.len() <= PARAMS_BYTES_MAX;
+        if !is_between_us || !params.is_well_formed(channel) || !is_supported {
             return Err("the terms are invalid for a payment channel between these two members".to_owned());
         }
         let claim = Claim::new(OPEN, channel, from, body, signature);

@@ -396,7 +396,12 @@ mod tests {
         add(&log, [3]).await;
         let log = restore(&log.0.store, 4).await;
         add(&log, [4]).await;
-        let amounts = |first| Vec::from_iter(read(&log, first, 9).into_iter().map(|(_, amount)| amount));
+        let amounts = |first| -> Vec<_> {
+            read(&log, first, 9)
+                .into_iter()
+                .map(|(_, amount)| amount)
+                .collect()
+        };
         assert_eq!(amounts(0), [1, 2, 3, 4], "only the oldest payment is pruned");
         let end = *log.0.readable.borrow();
         assert_eq!(amounts(log.count_back(end, 1)), [4]);

@@ -41,7 +41,7 @@ const PARTNERS_TIME: Duration = Duration::from_secs(3);
 /// could withhold the latest states forever.
 const REFUSAL_TIMEOUT: Duration = Duration::from_hours(1);
 /// How many numbers a restore skips if the clock is behind the backup's numbers.
-const SKIP_WITHOUT_CLOCK: Range<u64> = 1 << 40..1 << 44;
+const SKIP_WITHOUT_CLOCK: Range<u64> = (1 << 40)..(1 << 44);
 
 /// Marks a member's own records (`own.redb`) as restored from a backup. Must be called before an agent uses them.
 pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {

@@ -277,7 +277,8 @@ mod tests {
         crate::mark_restored(&store).await.unwrap();
         history.record(closed(2, CloseKind::Local, 1)).await.unwrap();
         let resumed = history.list(1_000_000, 9).unwrap();
-        assert_eq!(Vec::from_iter(resumed.iter().map(|record| record.id[0])), [2]);
+        let ids: Vec<_> = resumed.iter().map(|record| record.id[0]).collect();
+        assert_eq!(ids, [2]);
         assert_eq!(listed(&history).len(), 2);
     }
 }

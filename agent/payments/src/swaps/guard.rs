@@ -12,6 +12,7 @@ use super::peers::{MESSAGE_BYTES_MAX, encode};
 use super::view::View;
 use super::{SwapLedger, Swaps};
 use crate::watch::local::GuardedId;
+use crate::watch::local::quota::WriteError;
 use crate::wire::swaps::swap_message::Kind;
 use crate::wire::swaps::{Guarded, SwapMessage, Watched};
 use state::account::Account;
@@ -40,6 +41,8 @@ pub(crate) enum Refusal {
          another agent"
     )]
     Full,
+    #[error("{}", WriteError::Full)]
+    Quota,
     #[error(transparent)]
     Undefended(#[from] Undefended),
     #[error(transparent)]
@@ -154,10 +157,18 @@ impl Swaps {
         watched: Watched,
     ) -> Result<Watched, Refusal> {
         let is_full = |ledger: &SwapLedger| ledger.guarded().count(&organisation) >= GUARDED_MAX;
+        let is_quota_full = |ledger: &SwapLedger| ledger.guarded().is_quota_full(&organisation);
+        let exceeds_quota = account.is_some()
+            && self
+                .ledgers_of(agreement)
+                .into_iter()
+                .flatten()
+                .any(is_quota_full);
         let id = (agreement.id().clone(), account);
         let watched = match self.watched(&id) {
             Some((_, kept)) if version(agreement, &kept) >= version(agreement, &watched) => kept,
             None if self.0.ledgers.iter().any(is_full) => return Err(Refusal::Full),
+            None if exceeds_quota => return Err(Refusal::Quota),
             _ => watched,
         };
         let has_it = |ledger: &SwapLedger| ledger.guarded().get(&id).is_some_and(|(_, kept)| kept == watched);

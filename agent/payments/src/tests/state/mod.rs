@@ -3,6 +3,7 @@
 mod cleanup;
 mod closing;
 mod gate;
+mod guarding;
 mod invoices;
 mod offers;
 mod restored;

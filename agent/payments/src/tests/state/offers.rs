@@ -71,6 +71,22 @@ async fn deposit_limit_is_cumulative_across_offers() {
     member.tasks.end().await;
 }
 
+/// Such a payment channel can never open, but Bob and his guards would store it until its deadline.
+#[tokio::test]
+async fn offer_with_a_huge_asset_name_is_declined() {
+    let (chain, _) = signed();
+    let (_orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[]).await;
+    let mut huge = offered(&chain, alice(), 0, 0);
+    huge.params.assets = vec!["a".repeat(90_000)];
+    let usual = offered(&chain, alice(), 0, 1);
+    offer(&member, &huge).await;
+    offer(&member, &usual).await;
+    validated(&member).await;
+    assert_eq!(member.payments.ids(), [usual.id()]);
+    member.tasks.end().await;
+}
+
 /// Alice has both signatures, so she could open all the payment channels if Bob stopped counting his deposits.
 #[tokio::test]
 async fn withdrawn_offer_still_counts_towards_deposit_limit() {

@@ -9,20 +9,22 @@
 //!
 //! The loop uses the current state instead of individual events, so restarts, missed events and additional guards need
 //! no special handling. A block causes work only for the payment channels that it affects and for those with an open
-//! dispute or an expiring lock.
+//! dispute or an expiring lock. The records of guarded payment channels are deleted once they have ended.
 
 mod read_ahead;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 pub use super::duties::delay;
-use super::duties::{Duties, duties};
+use super::duties::{Duties, duties, has_ended};
 use super::event::read_new;
 use super::local::{FamilyId, Watcher};
 use super::submissions::Submissions;
@@ -31,6 +33,7 @@ use schedule::CheckSchedule;
 use state::fold::{Code, StateTx, beats};
 use state::modules::{RulesVersion, clock, setup};
 use state::replica::Replica;
+use state::replica::gate::Gate;
 use state::store::StoreError;
 use state::submit::Submitter;
 use state::wire::clock::{ClockMessage, Wake, clock_message};
@@ -54,6 +57,8 @@ struct Guard {
     submissions: Submissions,
     /// Key of the last rejected clock message, so that it is not resent at every block.
     refused_wake: Option<String>,
+    /// Guarded payment channels that have ended, and whose deletion has not started.
+    ended: BTreeSet<FamilyId>,
 }
 
 /// Defends all payment channels of `watcher` until the replica stops. `organisation` is the submitting organisation.
@@ -67,6 +72,7 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
         schedule: CheckSchedule::default(),
         submissions: Submissions::new(submitter.clone(), Duration::ZERO),
         refused_wake: None,
+        ended: BTreeSet::new(),
     };
     for family in guard.watcher.families() {
         guard.schedule.check_now(family);
@@ -77,11 +83,19 @@ pub async fn run(watcher: Watcher, replica: Replica, submitter: Submitter, organ
     let mut reading = JoinSet::new();
     let read_ahead = read_ahead::run(guard.watcher.clone(), guard.replica.clone(), client, responses);
     reading.spawn(supervisor::Task::scoped("guard read-ahead").run(read_ahead));
+    // A separate task, because a full disk must not delay refutations.
+    let mut deleting = JoinSet::new();
     loop {
         if let Err(error) = guard.check_due() {
             tracing::warn!("cannot check payment channels (retrying at the next block): {error}");
         }
+        if deleting.is_empty() && !guard.ended.is_empty() {
+            let ended = std::mem::take(&mut guard.ended);
+            let deletion = delete_ended(guard.watcher.clone(), submitter.gate().clone(), ended);
+            deleting.spawn(supervisor::Task::scoped("guard cleanup").run(deletion));
+        }
         tokio::select! {
+            Some(_) = deleting.join_next() => {}
             changed = position.changed() => {
                 if changed.is_err() {
                     return;
@@ -125,13 +139,27 @@ impl Guard {
                 None => self.schedule.note(family.clone(), &Duties::default()), // no longer watched
             }
         }
-        for (family, duties) in self.replica.read(|state| compute_duties(kept, state))? {
+        let (ended, duties) = self.replica.read(|state| {
+            let ended = self.ended_among(&kept, state);
+            (ended, compute_duties(kept, state))
+        })?;
+        self.ended.extend(ended);
+        for (family, duties) in duties {
             self.schedule.note(family, &duties);
             for message in duties.due {
                 self.submissions.send(message);
             }
         }
         Ok(())
+    }
+
+    fn ended_among(&self, kept: &[(FamilyId, Watched)], state: &StateTx<'_>) -> Vec<FamilyId> {
+        let guarded = kept.iter().filter(|(family, _)| self.watcher.is_guarded(family));
+        let ended = guarded.filter(|(family, watched)| {
+            let params = watched.params.as_ref();
+            params.is_some_and(|params| has_ended(state, &family.channel, params))
+        });
+        ended.map(|(family, _)| family.clone()).collect()
     }
 
     /// Keeps the clock running for deadlines that the ordering channel does not know about.
@@ -152,6 +180,12 @@ impl Guard {
         }
         Ok(())
     }
+}
+
+async fn delete_ended(watcher: Watcher, gate: Gate, ended: BTreeSet<FamilyId>) {
+    gate.opened().await;
+    let deletions = stream::iter(ended).for_each_concurrent(MAX_BATCH_SIZE, |at| watcher.delete_ended(at));
+    deletions.await;
 }
 
 /// Computes the duties for these payment channels.

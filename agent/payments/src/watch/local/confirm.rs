@@ -58,6 +58,12 @@ impl Confirmer {
         ended.unwrap_or(false)
     }
 
+    /// Whether the payment channel is open, or the state cannot be read.
+    pub(super) fn may_be_open(&self, id: &[u8]) -> bool {
+        let is_open = self.replica.read(|state| payment_channel(state, id).is_some());
+        is_open.unwrap_or(true)
+    }
+
     /// Checks only the gate. This is sufficient for preimages, because they can still decide locks after the dispute
     /// window.
     pub(super) async fn pass_gate(&self, window: u64) -> Result<(), Undefended> {

@@ -14,6 +14,7 @@ mod confirm;
 mod family;
 mod follow;
 mod publishing;
+pub(crate) mod quota;
 mod shared;
 mod slots;
 mod swaps;
@@ -41,6 +42,7 @@ use crate::wire::guard::{Cursor, Watched};
 use confirm::Confirmer;
 use family::Family;
 use publishing::{PublishHandle, complete};
+use quota::Usage;
 use shared::Shared;
 use slots::{Entry, LockedEntry, SEPARATOR, Slots};
 use state::account::{Account, ChannelTag};
@@ -50,7 +52,7 @@ use state::store::{Store, StoreError};
 use state::wire::settlement::Params;
 
 pub(crate) use confirm::{beats_left, pass_gate};
-pub(super) use slots::FamilyId;
+pub(crate) use slots::FamilyId;
 pub(crate) use swaps::{GuardedId, SwapStore, read_swap_records, swap_key};
 
 /// The owner of applications' records. It cannot collide with an organisation, because MSP IDs are never empty.
@@ -68,6 +70,7 @@ pub struct Watcher {
     /// The account of the agent's own member.
     account: Option<Account>,
     confirmer: Option<Arc<Confirmer>>,
+    has_quota: bool,
     _drop_guard: Arc<DropGuard>,
 }
 
@@ -81,9 +84,11 @@ impl Watcher {
         registerer: impl Registerer + 'static,
     ) -> Result<Self, StoreError> {
         let over = Ct::new();
+        let usage: Arc<Usage> = Arc::default();
         let watcher = Self {
             shared: Arc::new(Shared {
-                swaps: SwapStore::new(store.clone()),
+                swaps: SwapStore::new(store.clone(), Arc::clone(&usage)),
+                usage,
                 store,
                 channel,
                 events: Arc::new(events),
@@ -94,9 +99,11 @@ impl Watcher {
             owner: Arc::from(organisation),
             account: None,
             confirmer: None,
+            has_quota: false,
             _drop_guard: Arc::new(over.drop_guard()),
         };
         for (id, record) in watcher.shared.records()? {
+            watcher.shared.note_size(&id, Some(&record));
             let entry = watcher.shared.start_tasks(&id, Family::load(record));
             watcher.shared.slots.put(&id, entry);
         }
@@ -269,6 +276,30 @@ impl Watcher {
         self.shared.slots.for_channel(channel)
     }
 
+    /// Whether a record belongs to a remote client, which may never ask to stop watching it. `self` must be the handle
+    /// of the agent's own organisation.
+    pub(super) fn is_guarded(&self, at: &FamilyId) -> bool {
+        at.owner != self.owner && *at.owner != *APPLICATIONS
+    }
+
+    /// Deletes the record of a payment channel that has ended. After a late refutation the record stays until its
+    /// client stops watching, because the client detects the loss from it.
+    pub(crate) async fn delete_ended(&self, at: FamilyId) {
+        let owner = self.of(&at.owner);
+        if owner.late_refutation(&at.channel).is_some() {
+            return;
+        }
+        let subs = self.watched(&at).unwrap_or_default().watched_subs();
+        for id in subs.into_iter().chain([at.channel]) {
+            // Other errors mean that the client has changed the record, which causes another check.
+            if let Err(WatchError::Failed(error)) = owner.clone().stop(id).await {
+                tracing::warn!(
+                    "cannot delete an ended payment channel (retrying at the next start): {error}"
+                );
+            }
+        }
+    }
+
     /// Returns the payment channels whose states or preimages have changed since the last call.
     pub(super) fn take_changed(&self) -> BTreeSet<FamilyId> {
         self.shared.slots.take_changed()
@@ -348,7 +379,7 @@ impl Watcher {
         if ct.is_cancelled() {
             return Err(WatchError::Cancelled);
         }
-        shared.persist(at, Some(&family), Some(&id)).await?;
+        self.store(at, &family, Some(&id)).await?;
         let running = shared.running();
         shared.slots.note_subs(at, &[], &family.watched());
         let ends = self.ends(&id, &running.ends, Cursor::default(), for_client);

@@ -71,7 +71,7 @@ impl Watcher {
         let mut family = entry.family.lock().clone();
         let params = family.record().params.clone().unwrap_or_default();
         if change(&mut family)? {
-            shared.persist(&at, Some(&family), None).await?;
+            self.store(&at, &family, None).await?;
             entry.family.lock().replace(family);
             shared.slots.note_change(&at);
         }

@@ -9,7 +9,8 @@ use prost::Message as _;
 
 use super::family::Family;
 use super::follow::follow;
-use super::slots::{Entry, FamilyId, Slots, TaskTokens};
+use super::quota::{Usage, counted_bytes};
+use super::slots::{Entry, FamilyId, Slots, TaskTokens, organisation};
 use super::swaps::SwapStore;
 use crate::watch::{AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, WatchError};
 use crate::wire::guard::Watched;
@@ -29,6 +30,7 @@ pub(super) struct Shared {
     pub(super) registerer: Arc<dyn Registerer>,
     pub(super) slots: Slots,
     pub(super) swaps: SwapStore,
+    pub(super) usage: Arc<Usage>,
     /// Cancelled when the last handle is dropped.
     pub(super) over: Ct,
 }
@@ -56,6 +58,21 @@ impl Shared {
         self.key(CURSORS, id, owner)
     }
 
+    pub(super) fn record_key(&self, at: &FamilyId) -> Vec<u8> {
+        self.key(WATCHED, &at.channel, &at.owner)
+    }
+
+    /// Counts a stored or deleted record towards its organisation's quota.
+    pub(super) fn note_size(&self, at: &FamilyId, record: Option<&Watched>) {
+        let key = self.record_key(at);
+        match record {
+            Some(record) => self
+                .usage
+                .set(organisation(&at.owner), &key, counted_bytes(&key, record)),
+            None => self.usage.remove(&key),
+        }
+    }
+
     fn key(&self, area: &[u8], id: &PaymentChannelId, owner: &str) -> Vec<u8> {
         key(&[area, &self.channel.0, id, owner.as_bytes()])
     }
@@ -68,10 +85,12 @@ impl Shared {
         fresh: Option<&PaymentChannelId>,
     ) -> Result<(), StoreError> {
         let record = family.map(|family| family.record().encode_to_vec());
-        let record = (self.key(WATCHED, &at.channel, &at.owner), record);
+        let record = (self.record_key(at), record);
         let cursor = fresh.map(|id| (self.cursor_key(id, &at.owner), None));
         let writes: Writes = std::iter::once(record).chain(cursor).collect();
-        self.store.write(writes).await
+        self.store.write(writes).await?;
+        self.note_size(at, family.map(Family::record));
+        Ok(())
     }
 
     /// Subscribes to the events of `id`, starting at number `first` or else at the latest past event.

@@ -13,7 +13,7 @@ use crate::watch::{Ct, PaymentChannelId};
 /// Separates the organisation from the account in an owner string.
 pub(super) const SEPARATOR: char = '\0';
 
-fn organisation(owner: &str) -> &str {
+pub(super) fn organisation(owner: &str) -> &str {
     owner
         .split_once(SEPARATOR)
         .map_or(owner, |(organisation, _)| organisation)

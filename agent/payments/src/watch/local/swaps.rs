@@ -2,13 +2,14 @@
 //! store each record, so an agent that follows only one ledger still defends that one.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 
+use super::quota::{QUOTA_BYTES, Usage};
 use crate::wire::swaps::{Guarded, Stored, Watched};
 use state::account::Account;
 use state::fold::Writes;
@@ -26,6 +27,7 @@ pub(crate) type SwapRequest = (String, Account, Bytes, oneshot::Sender<Bytes>);
 
 pub(crate) struct SwapStore {
     store: Store,
+    usage: Arc<Usage>,
     records: Mutex<BTreeMap<GuardedId, (Agreement, Guarded)>>,
     /// The task that validates requests against both ledgers, once all ledgers have started.
     pub(crate) requests: OnceLock<mpsc::Sender<SwapRequest>>,
@@ -42,9 +44,10 @@ pub(crate) fn read_swap_records(store: &Store) -> Result<Vec<(Vec<u8>, Stored)>,
 }
 
 impl SwapStore {
-    pub(super) fn new(store: Store) -> Self {
+    pub(super) fn new(store: Store, usage: Arc<Usage>) -> Self {
         Self {
             store,
+            usage,
             records: Mutex::default(),
             requests: OnceLock::new(),
         }
@@ -53,6 +56,7 @@ impl SwapStore {
     pub(crate) fn load(&self) -> Result<(), StoreError> {
         let (store, mut records) = (&self.store, self.records.lock());
         for (key, stored) in read_swap_records(store)? {
+            let bytes = key.len() + stored.encoded_len();
             let Some(guarded) = stored.guarded else {
                 continue;
             };
@@ -62,6 +66,7 @@ impl SwapStore {
                 .and_then(|kept| Agreement::read(&kept.params));
             let agreement = agreement.ok_or_else(|| store.unreadable(&key, &"invalid params"))?;
             let id = (agreement.id().clone(), Account::from_bytes(&guarded.account).ok());
+            self.usage.set(&guarded.organisation, &key, bytes);
             records.insert(id, (agreement, guarded));
         }
         Ok(())
@@ -84,6 +89,10 @@ impl SwapStore {
             .count()
     }
 
+    pub(crate) fn is_quota_full(&self, organisation: &str) -> bool {
+        self.usage.total(organisation) >= QUOTA_BYTES
+    }
+
     /// Writes or deletes a record. The change becomes visible once it is durable.
     pub(crate) async fn set(
         &self,
@@ -95,11 +104,16 @@ impl SwapStore {
             ..Stored::default()
         });
         let value = stored.map(|stored| stored.encode_to_vec());
-        self.store.write(Writes::from([(swap_key(id), value)])).await?;
-        match record {
-            Some(record) => self.records.lock().insert(id.clone(), record),
-            None => self.records.lock().remove(id),
-        };
+        let key = swap_key(id);
+        let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
+        self.store.write(Writes::from([(key.clone(), value)])).await?;
+        if let Some(record) = record {
+            self.usage.set(&record.1.organisation, &key, bytes);
+            self.records.lock().insert(id.clone(), record);
+        } else {
+            self.usage.remove(&key);
+            self.records.lock().remove(id);
+        }
         Ok(())
     }
 }

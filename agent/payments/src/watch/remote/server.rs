@@ -1,13 +1,14 @@
 //! Serves another organisation that this agent guards.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::oneshot;
+use tokio::sync::{RwLock, oneshot};
 use tokio::time::timeout;
 
 use super::{FRAME_BYTES_MAX, framed};
@@ -34,6 +35,8 @@ struct Client {
     /// `None` if the client acts for its whole organisation.
     account: Option<ClientAccount>,
     guarded_max: usize,
+    /// Shared by the start requests in flight. A stop request waits for them, or it could overtake its own start.
+    starting: Arc<RwLock<()>>,
 }
 
 #[derive(Clone)]
@@ -50,6 +53,7 @@ impl Client {
     }
 
     async fn stop(&self, id: PaymentChannelId) -> Result<(), WatchError> {
+        drop(self.starting.write().await);
         if let Some(client) = &self.account {
             client.shared.convert(&id).await?;
         }
@@ -82,9 +86,10 @@ where
     serve_client(
         stream,
         Client {
-            guard,
+            guard: guard.with_quota(),
             account: None,
             guarded_max,
+            starting: Arc::default(),
         },
     )
     .await
@@ -99,13 +104,14 @@ where
     let shared = SharedRecords::new(guard, owner, account);
     shared.convert_all().await.map_err(io::Error::other)?;
     let client = Client {
-        guard: guard.of(owner).of_account(account),
+        guard: guard.of(owner).of_account(account).with_quota(),
         account: Some(ClientAccount {
             organisation: owner.to_owned(),
             account,
             shared,
         }),
         guarded_max: GUARDED_MAX,
+        starting: Arc::default(),
     };
     serve_client(stream, client).await
 }
@@ -141,7 +147,8 @@ async fn respond(client: &Client, request: Bytes) -> Bytes {
     if !swap.is_empty() {
         return client.watch_swap(swap).await.unwrap_or_default();
     }
-    let done = match Request::decode(request) {
+    // Decoding a slice copies the fields, so that a small record does not keep a large frame in memory.
+    let done = match Request::decode(&request[..]) {
         Ok(Request {
             kind: Some(kind),
             parent,
@@ -190,6 +197,7 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
 }
 
 async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
+    let _starting = client.starting.read().await;
     let (guard, max) = (&client.guard, client.guarded_max);
     let (sub, state) = match watched.subs.pop() {
         Some(shown) => (shown.sub, shown.state),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::swaps::{Refusal, Undefended};
+use crate::watch::local::quota::QUOTA_BYTES;
 use crate::wire::swaps::Watched;
 
 async fn guard(agent: &Agent, version: u64) -> Result<Option<Signed>, Refusal> {
@@ -60,5 +61,24 @@ async fn record_missing_on_one_ledger_is_written_again() {
     store.set(&id, None).await.unwrap();
     guard(&agent, 1).await.unwrap();
     assert_eq!(store.get(&id).unwrap().1.newest, Some(agent.market.state(1)));
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn swap_channels_share_the_quota_but_can_always_be_updated() {
+    let agent = Market::opened(carol()).start().await;
+    let usage = agent.members[1].guard.usage();
+    usage.set("", b"other records", QUOTA_BYTES);
+    assert!(matches!(guard(&agent, 1).await, Err(Refusal::Quota)));
+    usage.remove(b"other records");
+    guard(&agent, 1).await.unwrap();
+    let stored = agent.members[1].payments.0.store.scan_prefix(b"swap/").unwrap();
+    let stored_bytes = stored[0].0.len() + stored[0].1.len();
+    assert_eq!(usage.total(""), stored_bytes);
+    usage.remove(&stored[0].0);
+    agent.members[1].guard.swaps().load().unwrap();
+    assert_eq!(usage.total(""), stored_bytes);
+    usage.set("", b"other records", QUOTA_BYTES);
+    assert_eq!(guard(&agent, 2).await.unwrap(), Some(agent.market.state(2)));
     agent.stop().await;
 }

@@ -1,5 +1,7 @@
 //! Tests a guard in the same process, over in-memory connections.
 
+mod quota;
+
 use std::path::Path;
 use std::time::Duration;
 
