@@ -203,3 +203,48 @@ fn payments_can_be_read_by_number_after_a_restart() {
         assert!(responses.message().await.expect("an end").is_none());
     });
 }
+
+/// Returns the numbers of the payments that `payment received` prints with these arguments.
+fn received(agent: &Agent, arguments: &[&str]) -> Vec<u64> {
+    let output = agent.run(&[&["payment", "received"], arguments].concat());
+    assert!(output.status.success(), "{output:?}");
+    let rows = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    rows.map(|row| row.expect("JSON")["number"].as_u64().expect("a number"))
+        .collect()
+}
+
+/// The backup is taken before the agent's first start, and restored twice.
+#[test]
+fn reader_resumes_from_its_position_after_each_restore() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let folder = tempfile::tempdir().expect("a folder");
+    let backup = folder.path().join("backup");
+    let backup = backup.to_str().expect("text");
+    let (members, mut agents, id) = start(&runtime);
+    let unused = members.second_agent("south", folder.path());
+    unused.succeed(&["backup", backup]);
+    assert_eq!(runtime.block_on(pay_five(&agents[1], &id)), "");
+    let mut position = 1;
+    for stream in ["received", "closed"] {
+        let error = agents[2].fail(&["payment", stream, "--first", "2"]);
+        assert!(error.contains("cannot read from number 2"), "{error}");
+    }
+    for _ in 0..2 {
+        agents[2].kill();
+        agents[2].wipe();
+        agents[2].succeed(&["restore", backup]);
+        agents[2].launch();
+        agents[2].wait_until_ready();
+        let first = position.to_string();
+        assert_eq!(received(&agents[2], &["--first", &first]), [0; 0]);
+        let new = runtime.block_on(async {
+            let id = open(&agents[1], "south", [10, 0]).await;
+            assert_eq!(pay_five(&agents[1], &id).await, "");
+            let is_reported = async || !received(&agents[2], &["--first", &first]).is_empty();
+            until("the reader gets the payment", is_reported).await;
+            received(&agents[2], &["--first", &first])
+        });
+        assert_eq!(received(&agents[2], &["--newest", "1"]), new);
+        position = new[0] + 1;
+    }
+}

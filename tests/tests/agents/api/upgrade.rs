@@ -1,6 +1,8 @@
-//! Agents of 0.2.0 (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
+//! Agents of 0.2.0 or 0.3.0 (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 use tests::fixture::variables;
@@ -35,11 +37,45 @@ fn registered(agent: &Agent) -> Vec<u64> {
         .collect()
 }
 
-/// Upgrades these agents one at a time, with a payment and an exchange after each. South then closes both channels with
+/// Whether the binary is from before handshakes were bound to the TLS session.
+fn is_unbound(binary: &Path) -> bool {
+    let version = Command::new(binary).arg("--version").output();
+    String::from_utf8_lossy(&version.expect("a version").stdout).contains(" 0.2.")
+}
+
+/// Whether the agent reports that its payment channel or its swap channel lacks a guard's confirmation.
+fn lacks_confirmation(agent: &Agent) -> [bool; 2] {
+    let payments = agent.run(&payment("list --json")).stdout;
+    let swap = listed(agent)[0]["trouble"].to_string();
+    [
+        String::from_utf8_lossy(&payments).contains("guard"),
+        swap.contains("guard"),
+    ]
+}
+
+/// Restarts the guard without its records, and waits until north's running agent has sent its states again.
+async fn lose_guards_records(market: &mut Market, launch: impl Fn(&mut Agent)) {
+    let [guard, north, _] = &mut market.agents;
+    guard.kill();
+    until("north misses its guard", async || {
+        lacks_confirmation(north) == [true; 2]
+    })
+    .await;
+    fs::remove_dir_all(guard.records()).expect("removed");
+    launch(guard);
+    guard.wait_until_ready();
+    until("the guard confirms again", async || {
+        lacks_confirmation(north) == [false; 2]
+    })
+    .await;
+}
+
+/// Upgrades these agents one at a time, with a payment and an exchange after each. If north is upgraded, its guard then
+/// loses its records. Finally, south closes both channels with
 /// version 0 while north is offline.
 async fn upgrade_and_cheat(upgraded: &[usize]) {
-    let old =
-        variables::path("ORDAIN_OLD_AGENT").expect("ORDAIN_OLD_AGENT should be the ordain-agent of 0.2.0");
+    let old = variables::path("ORDAIN_OLD_AGENT")
+        .expect("ORDAIN_OLD_AGENT should be the ordain-agent of an earlier release");
     let mut market = Market::start_with(|agent| agent.launch_binary(&old)).await;
     market.open().await;
     market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 3s --timeout 60s"));
@@ -67,7 +103,20 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     }
 
     let is_guard_old = !upgraded.contains(&GUARD);
-    assert_eq!(has_unbound_guard(&market.agents[NORTH]), is_guard_old);
+    assert_eq!(
+        has_unbound_guard(&market.agents[NORTH]),
+        is_guard_old && is_unbound(&old)
+    );
+    if upgraded.contains(&NORTH) {
+        let launch = |guard: &mut Agent| {
+            if is_guard_old {
+                guard.launch_binary(&old)
+            } else {
+                guard.launch()
+            }
+        };
+        lose_guards_records(&mut market, launch).await;
+    }
     let north = account(&market.channels[0], "north");
     market.agents[NORTH..].iter_mut().for_each(Agent::kill);
     fs::remove_dir_all(&records).expect("removed");
