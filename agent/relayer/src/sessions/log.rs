@@ -6,7 +6,7 @@
 //!
 //! An incomplete last record, left by a crash, is truncated when the file is opened. A corrupt record is skipped by
 //! scanning for the next mark. A buyer chooses parts of the content, so a record that would contain the mark is stored
-//! with hexadecimal content and the highest bit of the length set. The scan then cannot find a record inside another.
+//! with escaped content and the highest bit of the length set. The scan then cannot find a record inside another.
 
 use std::borrow::Cow;
 use std::fs::{File, OpenOptions};
@@ -18,8 +18,11 @@ const MARK: [u8; 4] = [0xb7, 0x1e, 0x5a, 0xd3];
 const HEAD_BYTES: usize = 12;
 /// Maximum content size. A leaf is at most 2 KiB (`docs/spec/services.md` §1.5).
 pub(super) const CONTENT_BYTES_MAX: usize = 4 << 10;
-/// Flag in the length field of a record with hexadecimal content.
-const HEX: u32 = 1 << 31;
+/// Flag in the length field of a record with escaped content.
+const ESCAPED: u32 = 1 << 31;
+/// Starts escaped content, and follows each occurrence of the mark's first three bytes in it. As the first byte, it
+/// prevents a checksum that equals the mark from starting a valid header.
+const ESCAPE: u8 = 0xff;
 /// Maximum size of the content as it is stored.
 const STORED_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 const READ_BYTES: usize = 1 << 20;
@@ -86,7 +89,7 @@ impl Log {
         let mut after_start = self.waiting[start + 1..].windows(MARK.len());
         if after_start.any(|bytes| bytes == MARK) {
             self.waiting.truncate(start);
-            self.push(&[hex::encode(parts.concat()).as_bytes()], HEX);
+            self.push(&[&escape(&parts.concat())], ESCAPED);
         }
         Ok(())
     }
@@ -139,27 +142,43 @@ fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a record is corrupt")
 }
 
-/// Returns the stored length of the content and whether it is hexadecimal, if the header is valid.
+/// Returns the stored length of the content and whether it is escaped, if the header is valid.
 fn length(head: &[u8]) -> Option<(usize, bool)> {
     let field = u32::from_be_bytes(*head.strip_prefix(&MARK)?.first_chunk()?);
-    let length = usize::try_from(field & !HEX).ok()?;
-    (length <= STORED_BYTES_MAX).then_some((length, field & HEX != 0))
+    let length = usize::try_from(field & !ESCAPED).ok()?;
+    (length <= STORED_BYTES_MAX).then_some((length, field & ESCAPED != 0))
 }
 
 /// Returns the content and total size of the record at the start of `bytes`, if it is complete and valid.
 fn whole(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, usize)> {
-    let (length, is_hex) = length(bytes)?;
+    let (length, is_escaped) = length(bytes)?;
     let checksum = bytes.get(8..HEAD_BYTES)?;
     let stored = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
     if crc32c::crc32c_append(crc32c::crc32c(&bytes[4..8]), stored).to_be_bytes() != checksum {
         return None;
     }
-    let content = if is_hex {
-        Cow::Owned(hex::decode(stored).ok()?)
+    let content = if is_escaped {
+        Cow::Owned(unescape(stored))
     } else {
         Cow::Borrowed(stored)
     };
     Some((content, HEAD_BYTES + length))
+}
+
+fn escape(content: &[u8]) -> Vec<u8> {
+    let mut stored = vec![ESCAPE];
+    for byte in content {
+        stored.push(*byte);
+        if stored.ends_with(&MARK[..3]) {
+            stored.push(ESCAPE);
+        }
+    }
+    stored
+}
+
+fn unescape(stored: &[u8]) -> Vec<u8> {
+    let kept = (1..stored.len()).filter(|at| !stored[..*at].ends_with(&MARK[..3]));
+    kept.map(|at| stored[at]).collect()
 }
 
 /// Reads a file from the start. Returns the end of its last valid record.
@@ -276,8 +295,8 @@ mod tests {
         assert_eq!(log.read_at(0).unwrap(), content);
         assert_eq!(contents(&path), [content]);
         let bytes = fs::read(&path).unwrap();
-        assert_eq!(hex::encode(&bytes[..8]), "b71e5ad380000064");
-        assert!(bytes[HEAD_BYTES..].starts_with(b"6265666f7265b71e5ad3"));
+        assert_eq!(hex::encode(&bytes[..8]), "b71e5ad380000036");
+        assert!(bytes[HEAD_BYTES..].starts_with(b"\xffbefore\xb7\x1e\x5a\xff\xd3"));
         for cut in 0..bytes.len() {
             fs::write(&path, &bytes[..cut]).unwrap();
             assert_eq!(contents(&path).len(), 0, "{cut}");
