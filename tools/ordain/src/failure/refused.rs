@@ -37,7 +37,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
     let failure = Failure::new(error);
     match error {
         AdminError::Refused { reason, .. } if reason.ends_with(BODY_TOO_LARGE) => failure.hint(
-            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (1 MB by default; \
+            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (100 MB by default; \
              its log shows the current limit): raise the limit in the node's orderer.yaml and restart the \
              node",
         ),
