@@ -192,20 +192,17 @@ impl Client {
     /// Submits a prebuilt envelope. The caller must check whether the envelope was committed, and resend it if
     /// necessary.
     pub async fn send_envelope(&self, envelope: &SignedEnvelope) -> Result<(), Error> {
-        self.discovered()
-            .await
-            .send_envelope(envelope, Arc::default())
-            .await
+        self.discovered().await.send_envelope(envelope, None).await
     }
 
     /// Like [`send_envelope`](Self::send_envelope), for callers that may cancel the call. `may_be_ordered` indicates at
-    /// any time whether an orderer may have the envelope.
+    /// any time whether an orderer may have the envelope, even one that has rejected it.
     pub async fn send_envelope_noting(
         &self,
         envelope: &SignedEnvelope,
         may_be_ordered: &Arc<AtomicBool>,
     ) -> Result<(), Error> {
-        let noted = Arc::clone(may_be_ordered);
+        let noted = Some(Arc::clone(may_be_ordered));
         self.discovered().await.send_envelope(envelope, noted).await
     }
 

@@ -89,14 +89,18 @@ struct Progress {
     may_be_ordered: Arc<AtomicBool>,
     /// Whether the envelope was sent again without proof that the previous copy is in no block.
     has_earlier_copy: bool,
+    /// Whether an envelope still counts as sent after a rejection, because a faulty orderer can order it later.
+    distrusts_rejections: bool,
     reason: Option<String>,
 }
 
 impl Progress {
     /// Records that the newest copy will not be ordered.
     fn not_taken(&self) {
-        self.may_be_ordered
-            .store(self.has_earlier_copy, Ordering::Relaxed);
+        if !self.distrusts_rejections {
+            self.may_be_ordered
+                .store(self.has_earlier_copy, Ordering::Relaxed);
+        }
     }
 }
 
@@ -191,14 +195,15 @@ impl Submissions {
         Ok(tx_id)
     }
 
-    /// Like [`send`](Self::send), for a signed envelope. `may_be_ordered` is set once an orderer may have it.
+    /// Like [`send`](Self::send), for a signed envelope. `may_be_ordered` is set once it is sent, and stays set.
     pub(crate) async fn send_envelope(
         &self,
         signed: &SignedEnvelope,
-        may_be_ordered: Arc<AtomicBool>,
+        may_be_ordered: Option<Arc<AtomicBool>>,
     ) -> Result<(), Error> {
         let mut progress = Progress {
-            may_be_ordered,
+            distrusts_rejections: may_be_ordered.is_some(),
+            may_be_ordered: may_be_ordered.unwrap_or_default(),
             ..Progress::default()
         };
         let work = self.send_to_any(&self.accepted, signed, &mut progress);
