@@ -28,12 +28,15 @@ const API: [&str; 9] = [
     "agent/watcher.proto",
 ];
 /// Calls that were added to a released service. Their server methods get a default, so that existing implementations still compile.
-const ADDED_CALLS: [&str; 4] = [
+const ADDED_CALLS: [&str; 5] = [
     "list_findings",
+    "run_once",
     "move_watched",
     "start_watching_multi_ledger",
     "list_watched_multi_ledger",
 ];
+/// Types that can get more fields or variants without breaking Rust clients.
+const NON_EXHAUSTIVE: [&str; 3] = ["RunOnceRequest", "RunOnceRequest.operation", "SinglePayment"];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -51,6 +54,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut builder = tonic_prost_build::configure().build_transport(false).bytes(".");
     for module in MODULES {
         builder = builder.extern_path(format!(".ordain.{module}"), format!("::services::wire::{module}"));
+    }
+    for name in NON_EXHAUSTIVE {
+        builder = builder.type_attribute(name, "#[non_exhaustive]");
     }
     builder.compile_fds(compiler.file_descriptor_set())?;
     add_default_methods(&out.join("ordain.agent.v1.rs"))

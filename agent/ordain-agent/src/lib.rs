@@ -15,6 +15,7 @@
 //! | `commands` | one file for each command |
 //! | `key_file`, `setup_file` | the account's key; a setup that administrators sign |
 //! | `demo` | demos on a local channel with four members |
+//! | `lookup` | payment channels by partner or id |
 //! | `messages` | messages of the channel's modules as JSON |
 //! | `orderers` | the orderers' heights |
 //! | `refusal` | gRPC statuses for rejected calls |
@@ -34,6 +35,7 @@ mod failure;
 mod finding;
 mod format;
 mod key_file;
+mod lookup;
 mod messages;
 mod orderers;
 mod owner;

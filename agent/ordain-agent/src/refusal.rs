@@ -8,6 +8,9 @@ use tonic::metadata::MetadataMap;
 
 /// Name of the trailer that carries the channel's result code for a message.
 pub(crate) const CODE: &str = "ordain-code";
+/// The values of the trailer [`OUTCOME`](crate::api::OUTCOME).
+pub(crate) const FAILED: &str = "failed";
+pub(crate) const UNDECIDED: &str = "undecided";
 
 /// Converts a result code to a `Result`. A duplicate of an already applied message counts as success.
 pub(crate) fn accept(code: Code) -> Result<(), Status> {

@@ -24,6 +24,8 @@ pub(super) struct Caller {
     taken: Vec<usize>,
     /// Number of accepted requests that are decided.
     decided: usize,
+    /// Whether the caller keeps waiting during a dispute.
+    pub(super) awaits_payout: bool,
     reply: oneshot::Sender<CallResults>,
 }
 
@@ -35,6 +37,7 @@ impl Caller {
             results: Vec::with_capacity(requests),
             taken: Vec::with_capacity(requests),
             decided: 0,
+            awaits_payout: false,
             reply,
         }
     }
@@ -46,6 +49,13 @@ impl Caller {
             self.taken.push(self.results.len());
         }
         self.results.push(request.map(drop).map_err(PaymentError::from));
+    }
+
+    fn give_up(mut self, why: &PaymentError) {
+        for index in &self.taken[self.decided..] {
+            self.results[*index] = Err(why.clone());
+        }
+        self.respond();
     }
 
     fn respond(self) {
@@ -68,7 +78,8 @@ impl Callers {
         let Some((first, caller)) = self.0.range_mut(..=number).next_back() else {
             return;
         };
-        let Some(index) = caller.taken.get(caller.decided) else {
+        let is_next = number - first == caller.decided as u64;
+        let Some(index) = caller.taken.get(caller.decided).filter(|_| is_next) else {
             return;
         };
         caller.results[*index] = response;
@@ -83,11 +94,15 @@ impl Callers {
 
     /// Fails all open requests.
     pub(super) fn give_up(&mut self, why: &PaymentError) {
-        for (_, mut caller) in std::mem::take(&mut self.0) {
-            for index in &caller.taken[caller.decided..] {
-                caller.results[*index] = Err(why.clone());
-            }
-            caller.respond();
+        for (_, caller) in std::mem::take(&mut self.0) {
+            caller.give_up(why);
+        }
+    }
+
+    /// Responds to the callers that do not wait for the payout.
+    pub(super) fn leave_undecided(&mut self) {
+        for (_, caller) in self.0.extract_if(.., |_, caller| !caller.awaits_payout) {
+            caller.give_up(&PaymentError::Undecided);
         }
     }
 }

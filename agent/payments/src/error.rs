@@ -6,6 +6,7 @@ use super::InvoiceError;
 use super::pair::RequestError;
 use crate::wire::payments::Verdict;
 use state::fold::Code;
+use state::operations::Outcome;
 use state::store::StoreError;
 
 /// An error from a payment or another operation on a payment channel.
@@ -133,6 +134,39 @@ pub enum PaymentError {
 }
 
 impl PaymentError {
+    /// Returns what this error proves about the request that it ends.
+    #[doc(hidden)]
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            // The partner keeps the signature on an offer, and a rejected opening can be replayed.
+            Self::Declined(_)
+            | Self::Refused(_)
+            | Self::Undecided
+            | Self::NotGuarded(_)
+            | Self::Store(_)
+            | Self::Stopping => Outcome::Undecided(self.to_string()),
+            Self::Unknown { .. }
+            | Self::NoPartner { .. }
+            | Self::Poor
+            | Self::PassedOver(_)
+            | Self::Request(_)
+            | Self::Unchecked
+            | Self::OldCopy
+            | Self::OtherAgent { .. }
+            | Self::Window(_)
+            | Self::NoDeposit
+            | Self::TooLittle { .. }
+            | Self::HasSubs
+            | Self::NoAsset { .. }
+            | Self::Invoice(_)
+            | Self::RouteTooLong
+            | Self::NoWay { .. }
+            | Self::TooMuch { .. }
+            | Self::GivenBack(_)
+            | Self::NotCurrent => Outcome::failed(self),
+        }
+    }
+
     /// Converts a verdict to the caller's error, or `None` if the request is applied.
     pub(super) fn from_verdict(verdict: Verdict) -> Option<Self> {
         match verdict {

@@ -17,7 +17,7 @@
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
-//! | `resumed` | payments that were in flight when the agent last stopped |
+//! | `undecided` | the list of payments that may still be made |
 //! | `gate` | use of the freshness gate by payments |
 //! | `guards` | guards (watchtowers): agents that also store the latest states |
 //! | `routes` | multi-hop payments |
@@ -59,7 +59,6 @@ pub mod preimages;
 mod received;
 mod records;
 mod restored;
-mod resumed;
 pub mod routes;
 mod start;
 mod subs;
@@ -68,6 +67,7 @@ mod task;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod undecided;
 mod waiting;
 pub mod watch;
 pub mod wire;
@@ -110,11 +110,12 @@ pub use start::UnknownChannels;
 use state::account::{Account, AccountKey};
 use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
+use state::operations::Key;
 use state::replica::Replica;
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
 use state::wire::settlement::Signed;
-use task::{ChangeRequest, Command};
+use task::{ChangeRequest, Command, Waiting};
 pub use waiting::GuardTrouble;
 
 /// Maximum number of received payments buffered for a slow subscriber.
@@ -218,7 +219,7 @@ struct ChannelHandle {
     /// The stored states, without pending requests.
     family: tokio::sync::watch::Sender<Arc<Family>>,
     guarded: GuardedChannel,
-    resumed: resumed::ResumedPayments,
+    undecided: undecided::UndecidedPayments,
     /// The payment channel is open on the ordering channel.
     is_open: AtomicBool,
     /// Whether the records came from a backup or an outdated copy.
@@ -311,7 +312,21 @@ impl Payments {
 
     /// Makes a batch of payments. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all(&self, id: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
-        self.pay_batch(id, None, payments).await
+        self.pay_batch(id, None, payments, Waiting::UntilDispute).await
+    }
+
+    /// Like [`pay_all`](Self::pay_all), but waits for the payout if a dispute starts. The outcome of the first payment
+    /// is stored under `key`.
+    #[doc(hidden)]
+    pub async fn pay_until_decided(
+        &self,
+        id: &Id,
+        sub: Option<&Id>,
+        payments: Vec<Pay>,
+        key: Option<Key>,
+    ) -> Vec<Result<(), PaymentError>> {
+        self.pay_batch(id, sub, payments, Waiting::UntilDecided(key))
+            .await
     }
 
     async fn pay_batch(
@@ -319,10 +334,11 @@ impl Payments {
         id: &Id,
         sub: Option<&Id>,
         payments: Vec<Pay>,
+        waiting: Waiting,
     ) -> Vec<Result<(), PaymentError>> {
         let count = payments.len();
         let changes = payments.into_iter().map(Change::Pay).collect();
-        match self.request_changes(id, sub, changes).await {
+        match self.request_changes(id, sub, changes, waiting).await {
             Ok((_, responses)) => responses,
             Err(error) => vec![Err(error); count],
         }
@@ -405,6 +421,7 @@ impl Payments {
         id: &Id,
         sub: Option<&Id>,
         changes: Vec<Change>,
+        waiting: Waiting,
     ) -> Result<CallResults, PaymentError> {
         let handle = self.handle(id)?;
         if !changes.is_empty() {
@@ -413,7 +430,9 @@ impl Payments {
         let (reply, responses) = oneshot::channel();
         let request = ChangeRequest {
             sub: sub.cloned(),
+            queued: handle.undecided.queue(&changes),
             changes,
+            waiting,
             reply,
         };
         let sent = handle.commands.send(Command::Request(Box::new(request))).await;
@@ -423,7 +442,9 @@ impl Payments {
 
     /// Requests one change and returns its number.
     async fn request_change(&self, id: &Id, sub: Option<&Id>, change: Change) -> Result<u64, PaymentError> {
-        let (number, responses) = self.request_changes(id, sub, vec![change]).await?;
+        let (number, responses) = self
+            .request_changes(id, sub, vec![change], Waiting::UntilDispute)
+            .await?;
         let response = responses
             .into_iter()
             .next()

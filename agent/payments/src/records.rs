@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::links::PeerEvent;
 use super::pair::Pair;
-use super::resumed::ResumedPayments;
 use super::task::{self, Command, PeerMessage};
+use super::undecided::UndecidedPayments;
 use super::{ChannelHandle, Family, Payments};
 use crate::watch::Ct;
 use crate::wire::payments::{Decline, Pair as Record, PairMessage, pair_message};
@@ -76,7 +76,7 @@ impl Payments {
                 .0
                 .guards
                 .for_channel(record, pair.shown_subs(), closing.clone(), self),
-            resumed: ResumedPayments::from_pair(&pair),
+            undecided: UndecidedPayments::from_pair(&pair),
             is_open: AtomicBool::new(is_open),
             is_restored: AtomicBool::new(record.is_restored),
             added: Instant::now(),
@@ -192,7 +192,6 @@ impl ChannelHandle {
         self.is_restored
             .store(pair.record().is_restored, Ordering::Relaxed);
         self.family.send_replace(Arc::new(Family::from_pair(pair)));
-        self.resumed.remove_decided(pair);
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::pair::RequestError;
 use super::pair::changes::sub_nonce;
+use super::task::Waiting;
 use super::{PaymentError, Payments};
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{OpenSub, Pay, SettleSub, Verdict};
@@ -57,7 +58,8 @@ impl Payments {
 
     /// Makes a batch of payments in a sub-channel. Assets are given as indices into the payment channel's assets.
     pub async fn pay_all_in(&self, id: &Id, sub: &Id, payments: Vec<Pay>) -> Vec<Result<(), PaymentError>> {
-        self.pay_batch(id, Some(sub), payments).await
+        self.pay_batch(id, Some(sub), payments, Waiting::UntilDispute)
+            .await
     }
 
     /// Moves a sub-channel's funds back into the payment channel's balances.

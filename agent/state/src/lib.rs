@@ -6,6 +6,7 @@
 //! | [`fold`] | the pure function from blocks to state, and the [`Module`] trait for rules |
 //! | [`modules`] | the built-in rules |
 //! | `interface` | the types that the fold passes to modules; `modules` depends on it, and not on `fold` |
+//! | `operations` | the outcome of an operation that moves money, and the keys that make repeating it safe |
 //! | [`receipt`] | the transaction ID and block of a message that took effect |
 //! | [`replica`] | a channel's state, kept up to date with its blocks |
 //! | [`submit`], [`ticker`] | reliable submission of this agent's messages, and clock ticks |
@@ -26,6 +27,8 @@ pub mod fold;
 mod interface;
 pub mod life;
 pub mod modules;
+#[doc(hidden)] // shared with the agent's other crates
+pub mod operations;
 pub mod receipt;
 pub mod replica;
 pub mod store;

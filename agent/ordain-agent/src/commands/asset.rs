@@ -4,10 +4,12 @@ use clap::Subcommand;
 use cli::{Failure, output};
 use serde_json::json;
 
+use super::keys::KeyArg;
 use super::orders::Recipient;
 use super::receipts::Receipts;
 use super::{AgentArgs, arguments, orders};
-use crate::api::v1::{ChannelRequest, IssueRequest, OpenOrder, RedeemRequest, TransferRequest};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::v1::{ChannelRequest, IssueRequest, RedeemRequest, TransferRequest};
 
 /// List, issue, transfer and redeem the channel's assets.
 ///
@@ -52,13 +54,15 @@ enum Action {
         /// Issue even if an identical issuance is still pending.
         #[arg(long)]
         again: bool,
+        #[command(flatten)]
+        key: KeyArg,
     },
     /// Transfer funds to another account.
     ///
-    /// Ctrl-C cancels the transfer if no orderer has received it. `ordain-agent statement` lists pending transfers.
+    /// Ctrl-C cancels the transfer if it has not left the agent. `ordain-agent statement` lists pending transfers.
     #[command(after_long_help = "Examples:
   ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'    to a partner listed in Channel.Partners
-  ordain-agent asset transfer eur 500 --to ACCOUNT")]
+  ordain-agent asset transfer eur 500 --to ACCOUNT --key invoice-17    safe to repeat")]
     Transfer {
         /// Name of the asset.
         asset: String,
@@ -77,6 +81,8 @@ enum Action {
         /// Transfer even if a transfer with the same note is still pending.
         #[arg(long)]
         again: bool,
+        #[command(flatten)]
+        key: KeyArg,
     },
     /// Redeem an amount with the issuer, who pays it out off-chain.
     #[command(after_long_help = "Example:
@@ -93,6 +99,8 @@ enum Action {
         /// Redeem even if an identical redemption is still pending.
         #[arg(long)]
         again: bool,
+        #[command(flatten)]
+        key: KeyArg,
     },
 }
 
@@ -100,7 +108,7 @@ impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let channel = agent.channel();
         let mut api = agent.connect().await?;
-        let (response, verb, asset, amount) = match self.action {
+        let (order, key, verb, asset, amount) = match self.action {
             Action::List { json } => {
                 let reply = api.list_assets(ChannelRequest { channel }).await?;
                 return list(reply.into_inner().assets, json);
@@ -111,6 +119,7 @@ impl Args {
                 to,
                 new_account,
                 again,
+                key: KeyArg { key },
             } => {
                 let to = to.map(|to| Recipient::read(&to, new_account)).transpose()?;
                 let request = IssueRequest {
@@ -119,11 +128,9 @@ impl Args {
                     account: to.map(|to| to.name).unwrap_or_default(),
                     asset: asset.clone(),
                     amount,
-                    once: !again,
+                    once: !again && key.is_none(),
                 };
-                let is_same = |open: &OpenOrder| open.kind == "issue" && open.asset == asset;
-                let response = orders::wait(&api.clone(), &channel, api.issue(request), is_same).await?;
-                (response, "issued", asset, amount)
+                (Operation::Issue(request), key, "issued", asset, amount)
             }
             Action::Transfer {
                 asset,
@@ -132,6 +139,7 @@ impl Args {
                 note,
                 new_account,
                 again,
+                key: KeyArg { key },
             } => {
                 let to = Recipient::read(&to, new_account)?;
                 let request = TransferRequest {
@@ -139,35 +147,30 @@ impl Args {
                     asset: asset.clone(),
                     to: to.name,
                     amount,
-                    note: note.clone(),
+                    note,
                     known_only: to.known_only,
-                    once: !again,
+                    once: !again && key.is_none(),
                 };
-                let is_same = |open: &OpenOrder| {
-                    open.kind == "transfer"
-                        && (&open.asset, open.amount, &open.note) == (&asset, amount, &note)
-                };
-                let response = orders::wait(&api.clone(), &channel, api.transfer(request), is_same).await?;
-                (response, "transferred", asset, amount)
+                (Operation::Transfer(request), key, "transferred", asset, amount)
             }
             Action::Redeem {
                 asset,
                 amount,
                 to,
                 again,
+                key: KeyArg { key },
             } => {
                 let request = RedeemRequest {
                     channel: channel.clone(),
                     asset: asset.clone(),
                     amount,
                     to,
-                    once: !again,
+                    once: !again && key.is_none(),
                 };
-                let is_same = |open: &OpenOrder| open.kind == "redeem" && open.asset == asset;
-                let response = orders::wait(&api.clone(), &channel, api.redeem(request), is_same).await?;
-                (response, "redeemed", asset, amount)
+                (Operation::Redeem(request), key, "redeemed", asset, amount)
             }
         };
+        let response = orders::send(&mut api, &channel, order, key).await?;
         Receipts::read(&response).print(
             &format!("{verb} {amount} {asset}"),
             json!({"asset": asset, "amount": amount}),

@@ -1,17 +1,20 @@
 //! Pending orders: parses recipients, reports progress, and handles cancellation by the user.
 
+use std::convert::Infallible;
 use std::pin::pin;
 
 use cli::Failure;
 use serde_json::{Value, json};
 use services::account::{Account, Checksum};
+use services::state::operations::{KEY_ID, random_key};
 use tokio::signal;
-use tokio::time::{Instant, sleep};
-use tonic::{Code, Status};
+use tokio::time::{Instant, sleep_until};
+use tonic::{Code, Response};
 
-use super::Agent;
 use super::waiting::{BLOCK_QUIET_TIME, QUIET_TIME, call_failure};
-use crate::api::v1::{ChannelRequest, OpenOrder, TakeBackOrderRequest};
+use super::{Agent, keys};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::v1::{ChannelRequest, Done, OpenOrder, RunOnceRequest, TakeBackOrderRequest};
 
 /// The recipient of an order: a lower-case account, or the name of a partner.
 #[derive(Debug, PartialEq, Eq)]
@@ -91,41 +94,75 @@ pub(super) fn describe(order: &OpenOrder) -> String {
     format!("open: {kind} of {amount} {asset} to {to}{note}: {waits_for}")
 }
 
-/// Waits for the response to an order, reports progress, and cancels the order on Ctrl-C if possible. `is_same`
-/// identifies the order by its content.
-pub(super) async fn wait<T>(
-    api: &Agent,
+/// Sends an order, reports progress, and cancels the order on Ctrl-C if possible. An order without a chosen key gets a
+/// random one, which identifies it among identical orders.
+pub(super) async fn send(
+    api: &mut Agent,
     channel: &str,
-    response: impl Future<Output = Result<T, Status>>,
-    is_same: impl Fn(&OpenOrder) -> bool,
-) -> Result<T, Failure> {
-    let mut api = api.clone();
-    // The call does not start until it is polled, so orders that are already pending belong to other callers.
-    let before = open(&mut api, channel).await?;
-    let is_own = |order: &OpenOrder| is_same(order) && before.iter().all(|other| other.id != order.id);
-    let mut response = pin!(response);
+    order: Operation,
+    chosen: Option<String>,
+) -> Result<Response<Done>, Failure> {
+    let is_chosen = chosen.is_some();
+    let key = chosen.unwrap_or_else(random_key);
+    let mut response = pin!(call(api.clone(), order.clone(), &key, is_chosen));
+    let progress = report_progress(api.clone(), channel, &order);
+    tokio::select! {
+        response = &mut response => response,
+        never = progress => match never {},
+        Ok(()) = signal::ctrl_c() => Err(cancel(api, channel, &order, &key).await),
+    }
+}
+
+async fn call(
+    mut api: Agent,
+    order: Operation,
+    key: &str,
+    is_chosen: bool,
+) -> Result<Response<Done>, Failure> {
+    let request = RunOnceRequest {
+        key: key.to_owned(),
+        operation: Some(order.clone()),
+    };
+    match api.run_once(request).await {
+        Err(status) if status.code() == Code::Unimplemented && !is_chosen => {
+            let response = match order {
+                Operation::Issue(issue) => api.issue(issue).await,
+                Operation::Transfer(transfer) => api.transfer(transfer).await,
+                Operation::Redeem(redeem) => api.redeem(redeem).await,
+                Operation::Pay(_) => Err(status),
+            };
+            response.map_err(|status| call_failure(status, "statement"))
+        }
+        response => response.map_err(|status| keys::failure(status, key, is_chosen)),
+    }
+}
+
+/// Returns an order's kind, amount and asset.
+fn summary(order: &Operation) -> (&'static str, u64, &str) {
+    match order {
+        Operation::Issue(issue) => ("issue", issue.amount, &issue.asset),
+        Operation::Transfer(transfer) => ("transfer", transfer.amount, &transfer.asset),
+        Operation::Redeem(redeem) => ("redeem", redeem.amount, &redeem.asset),
+        Operation::Pay(_) => ("payment", 0, ""),
+    }
+}
+
+/// Prints one message if the order is slow.
+async fn report_progress(mut api: Agent, channel: &str, order: &Operation) -> Infallible {
     let begin = Instant::now();
-    let mut quiet = pin!(sleep(QUIET_TIME));
-    let mut has_reported = false;
-    loop {
-        tokio::select! {
-            response = &mut response => return response.map_err(|status| call_failure(status, "statement")),
-            () = &mut quiet, if !has_reported => {
-                let open = open(&mut api, channel).await.unwrap_or_default();
-                let own = open.iter().find(|order| is_own(order));
-                if own.is_some_and(|own| own.may_be_ordered) && begin.elapsed() < BLOCK_QUIET_TIME {
-                    quiet.as_mut().reset(begin + BLOCK_QUIET_TIME);
-                    continue;
-                }
-                has_reported = true;
-                eprintln!("{}", progress_message(own));
-            }
-            Ok(()) = signal::ctrl_c() => {
-                let own = open(&mut api, channel).await?.into_iter().find(&is_own);
-                return Err(Failure::interrupted(cancel(&mut api, channel, own).await?));
-            }
+    for quiet_time in [QUIET_TIME, BLOCK_QUIET_TIME] {
+        sleep_until(begin + quiet_time).await;
+        let open = open(&mut api, channel).await.unwrap_or_default();
+        let own = open
+            .iter()
+            .rfind(|open| (&open.kind[..], open.amount, &open.asset[..]) == summary(order));
+        // An order that was sent usually just waits for its block.
+        if quiet_time == BLOCK_QUIET_TIME || own.is_none_or(|own| !own.may_be_ordered) {
+            eprintln!("{}", progress_message(own));
+            break;
         }
     }
+    std::future::pending().await
 }
 
 fn progress_message(own: Option<&OpenOrder>) -> String {
@@ -134,30 +171,28 @@ fn progress_message(own: Option<&OpenOrder>) -> String {
             format!("waiting: {}; the order can no longer be cancelled", own.waits_for)
         }
         Some(own) => format!("waiting: {}; press Ctrl-C to cancel", own.waits_for),
-        None => "waiting: an earlier order from this account is still pending; press Ctrl-C to cancel the new order"
-            .to_owned(),
+        None => "waiting: the agent has not responded yet; press Ctrl-C to cancel".to_owned(),
     }
 }
 
-/// Tries to cancel the order, and returns a description of the outcome.
-async fn cancel(api: &mut Agent, channel: &str, own: Option<OpenOrder>) -> Result<String, Failure> {
-    let Some(own) = own else {
-        return Ok("interrupted before the order was sent; run ordain-agent statement to check whether it was executed anyway".to_owned());
-    };
+/// Tries to cancel the order, and reports the outcome. A second Ctrl-C stops waiting for the agent.
+async fn cancel(api: &mut Agent, channel: &str, order: &Operation, key: &str) -> Failure {
     let request = TakeBackOrderRequest {
         channel: channel.to_owned(),
-        id: own.id,
+        id: format!("{KEY_ID}{key}"),
     };
-    let response = api.take_back_order(request).await?.into_inner();
-    let (kind, amount, asset) = (own.kind, own.amount, own.asset);
-    Ok(if response.is_taken_back {
-        format!("cancelled: the {kind} of {amount} {asset} will not be executed")
-    } else {
-        format!(
-            "the {kind} of {amount} {asset} will still be executed if it is included in a block; do not \
-             repeat it if ordain-agent statement lists it, either as open or as booked"
-        )
-    })
+    let is_cancelled = tokio::select! {
+        response = api.take_back_order(request) => response.is_ok_and(|response| response.get_ref().is_taken_back),
+        Ok(()) = signal::ctrl_c() => false,
+    };
+    let (kind, amount, asset) = summary(order);
+    if is_cancelled {
+        return Failure::interrupted(format!(
+            "cancelled: the {kind} of {amount} {asset} will not be executed"
+        ));
+    }
+    let what = format!("the {kind} of {amount} {asset} will still be executed if it is included in a block");
+    Failure::interrupted(what).hint(keys::undecided_hint(key))
 }
 
 #[cfg(test)]

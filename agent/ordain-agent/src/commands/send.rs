@@ -1,13 +1,21 @@
 //! `ordain-agent payment send`: pays a partner directly, or an invoice through intermediaries.
 
+use std::time::Duration;
+
 use cli::Failure;
 use futures::stream;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
+use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
-use super::waiting::{CommandWaiter, Limit, Subject};
-use super::{Agent, arguments, payment_channels, sub};
-use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
+use super::waiting::{CommandWaiter, Limit, QUIET_TIME, Subject};
+use super::{Agent, arguments, payment_channels};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel, RunOnceRequest, SinglePayment};
+use crate::lookup;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
@@ -17,7 +25,7 @@ use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment send south 250
-  ordain-agent payment send south 250 --asset eur --reference 'order 17'
+  ordain-agent payment send south 250 --asset eur --reference 'order 17' --key order-17
   ordain-agent payment send --invoice $INVOICE --via bank,shop")]
 pub(super) struct Args {
     /// Payment channel: partner, id or id prefix.
@@ -36,15 +44,17 @@ pub(super) struct Args {
     #[arg(long, value_name = "ID")]
     sub: Option<String>,
     /// Invoice printed by the recipient's `payment request`.
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["to", "amount", "asset", "reference", "sub"])]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["to", "amount", "asset", "reference", "sub", "key"])]
     invoice: Option<String>,
     /// Intermediaries, nearest first. Specify each intermediary by its account, or by its name in the previous member's
     /// settings.
     #[arg(long, value_name = "MEMBERS", value_delimiter = ',', requires = "invoice")]
     via: Vec<String>,
-    /// Pay even if an interrupted payment with the same reference is still in flight.
+    /// Pay even if a payment with the same reference is still in flight.
     #[arg(long, conflicts_with = "invoice")]
     again: bool,
+    #[command(flatten)]
+    key: KeyArg,
     #[command(flatten)]
     limit: Limit,
 }
@@ -65,14 +75,24 @@ impl Args {
             let text = format!("paid; receipt {}", paid.receipt);
             return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
         }
-        let found = payment_channels::find(api, &channel, &self.to.unwrap_or_default()).await?;
+        let to = self.to.unwrap_or_default();
         let payment = Payment {
             asset: self.asset,
             amount: self.amount.unwrap_or_default(),
             reference: self.reference.into(),
         };
+        if let Some(key) = self.key.key {
+            let payment = SinglePayment {
+                channel,
+                to,
+                sub: self.sub.unwrap_or_default(),
+                payment: Some(payment),
+            };
+            return pay_once(api, &key, payment, self.limit).await;
+        }
+        let found = payment_channels::find(api, &channel, &to).await?;
         if !self.again {
-            refuse_repetition(&found, &payment)?;
+            refuse_repetition(api, &channel, &found.partner, &payment).await?;
         }
         let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
@@ -81,7 +101,7 @@ impl Args {
             channel,
             sub: match self.sub {
                 None => String::new(),
-                Some(name) => sub::choose(&found, &name)?,
+                Some(name) => lookup::sub_channel(&found, &name)?,
             },
             id: found.id,
             payments: vec![payment],
@@ -90,8 +110,8 @@ impl Args {
             let mut responses = api.pay(stream::iter([request])).await?.into_inner();
             Ok(responses.message().await?.unwrap_or_default())
         };
-        let outcome_hint = "the payment will still be made as soon as possible, so do not send it again; run ordain-agent \
-             payment list to check the balance";
+        let outcome_hint = "the payment will still be made as soon as possible, unless the payment channel closes first; do \
+             not send it again while ordain-agent payment list shows it as in flight";
         let response = waiting.work(paying, outcome_hint).await?;
         match response.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
@@ -102,20 +122,54 @@ impl Args {
     }
 }
 
-/// Payments are compared by reference, and also by amount if the reference is empty.
-fn refuse_repetition(channel: &PaymentChannel, payment: &Payment) -> Result<(), Failure> {
+/// The agent selects the payment channel, because the first command's payment channel may be closed by now.
+async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Limit) -> Result<(), Failure> {
+    let found = payment_channels::find(api, &payment.channel, &payment.to).await;
+    let subject = Subject::Channel(found.map(|found| found.id).unwrap_or_default());
+    let mut waiting = CommandWaiter::new(api, &payment.channel, subject, limit);
+    let paid = json!({"key": key, "amount": payment.payment.as_ref().map(|payment| payment.amount)});
+    let request = RunOnceRequest {
+        key: key.to_owned(),
+        operation: Some(Operation::Pay(payment)),
+    };
+    let paying = async { Ok(api.run_once(request).await) };
+    let response = waiting.work(paying, &keys::undecided_hint(key)).await?;
+    response.map_err(|status| keys::failure(status, key, true))?;
+    Receipts::default().print("paid", paid)
+}
+
+/// Fails if a payment to the same partner with the same reference is in flight, in any payment channel. Payments without
+/// a reference are compared by amount, and get time to complete, because they may come from concurrent commands.
+async fn refuse_repetition(
+    api: &mut Agent,
+    channel: &str,
+    partner: &str,
+    payment: &Payment,
+) -> Result<(), Failure> {
     let is_same = |pending: &&Payment| {
         pending.reference == payment.reference
             && (!payment.reference.is_empty() || pending.amount == payment.amount)
     };
-    let Some(pending) = channel.pending.iter().find(is_same) else {
-        return Ok(());
+    let describe = |found: &PaymentChannel| {
+        let pending = found.pending.iter().find(is_same);
+        pending.map(|pending| payment_channels::describe(found, pending))
     };
-    let what = format!(
-        "nothing was paid: {} is in flight and will still be paid",
-        payment_channels::describe(channel, pending)
-    );
-    Err(Failure::new(what).hint(
-        "run ordain-agent payment list to track the pending payment, or pass --again to pay a second time",
-    ))
+    let deadline = Instant::now() + QUIET_TIME;
+    loop {
+        let all = payment_channels::list(api, channel).await?;
+        let Some(pending) = all
+            .iter()
+            .filter(|found| found.partner == partner)
+            .find_map(describe)
+        else {
+            return Ok(());
+        };
+        if !payment.reference.is_empty() || Instant::now() >= deadline {
+            let what = format!("nothing was paid: {pending} is in flight and can still be paid");
+            return Err(Failure::new(what).hint(
+                "run ordain-agent payment list to track the pending payment, or pass --again to pay a second time",
+            ));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }

@@ -26,7 +26,8 @@ const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
 /// Print an account statement as CSV, or as one JSON object per booking with --json.
 ///
-/// Days begin at midnight UTC. Dates are supplied by the senders, and lines are in channel order. Payments within
+/// Days begin at midnight UTC. Dates are supplied by the senders, unless the agent has seen the block on another day. Lines are in
+/// channel order. Payments within
 /// payment channels are not listed, only deposits and payouts (reason `settlement`). Pending orders are listed last,
 /// without date and block (reason `open transfer`).
 ///

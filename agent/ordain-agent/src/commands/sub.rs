@@ -6,7 +6,7 @@ use serde_json::json;
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment_channels};
-use crate::api::v1::{OpenSubChannelRequest, PaymentChannel, SubChannelRequest};
+use crate::api::v1::{OpenSubChannelRequest, SubChannelRequest};
 
 const OUTCOME_HINT: &str = "the operation will still complete as soon as possible; run ordain-agent payment list to see the sub-channels";
 
@@ -84,7 +84,7 @@ impl Args {
                 waiting.until_possible("the sub-channel was not settled").await?;
                 let request = SubChannelRequest {
                     channel,
-                    sub: choose(&found, &sub)?,
+                    sub: crate::lookup::sub_channel(&found, &sub)?,
                     id: found.id,
                 };
                 let settled = json!({"id": request.sub});
@@ -92,42 +92,6 @@ impl Args {
                 waiting.work(settling, OUTCOME_HINT).await?;
                 Receipts::default().print("settled", settled)
             }
-        }
-    }
-}
-
-/// Returns the sub-channel with this id or id prefix.
-pub(super) fn choose(channel: &PaymentChannel, name: &str) -> Result<String, Failure> {
-    let ids = channel.sub_channels.iter().map(|sub| &sub.id);
-    let mut found = ids.filter(|id| id.starts_with(name));
-    match (found.next(), found.next()) {
-        (Some(only), None) => Ok(only.clone()),
-        (None, _) => Err(Failure::new(format!("no sub-channel matches {name}"))
-            .hint("run ordain-agent payment list to see the sub-channels")),
-        _ => Err(Failure::new(format!(
-            "{name} matches several sub-channels; specify a longer id prefix"
-        ))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::v1::SubChannel;
-
-    #[test]
-    fn sub_channel_is_found_by_id_prefix() {
-        let sub = |id: &str| SubChannel {
-            id: id.to_owned(),
-            ..SubChannel::default()
-        };
-        let channel = PaymentChannel {
-            sub_channels: ["ab01", "ab02"].map(sub).into(),
-            ..PaymentChannel::default()
-        };
-        assert_eq!(choose(&channel, "ab02").unwrap(), "ab02");
-        for name in ["ab", "cd"] {
-            choose(&channel, name).unwrap_err();
         }
     }
 }

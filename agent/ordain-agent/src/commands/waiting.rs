@@ -134,6 +134,15 @@ impl CommandWaiter {
                 )
             }
             (Subject::Channel(_), Some(channel)) if channel.stage == "open" => signature("the partner"),
+            (Subject::Channel(_), Some(channel))
+                if !channel.pending.is_empty() && channel.stage == "closing" =>
+            {
+                (
+                    "the payment channel is closing, and its payout will decide the payments in flight"
+                        .to_owned(),
+                    QUIET_TIME,
+                )
+            }
             _ => (
                 "the transaction has not been included in a block yet".to_owned(),
                 BLOCK_QUIET_TIME,

@@ -22,7 +22,6 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::clock::BeatDelay;
-use super::pending::PendingPayments;
 use super::relay::{self, Relay};
 use super::sums::SumsCheck;
 use super::voting;
@@ -64,7 +63,6 @@ pub(crate) struct Channel {
     pub(crate) relay: Relay,
     /// Payments made through the API.
     pub(crate) sent: Counter,
-    pub(crate) pending: Arc<PendingPayments>,
     /// MSP ids of the organisations that this agent guards.
     pub(crate) guard_for: Vec<String>,
     /// The files for connections to partners and guards.
@@ -225,7 +223,6 @@ impl Channel {
             sums,
             relay,
             sent,
-            pending: Arc::default(),
             guard_for,
             outgoing_tls,
         })

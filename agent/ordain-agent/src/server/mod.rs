@@ -16,7 +16,7 @@
 //! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the API handlers |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
 //! | `parse` | accounts and ids in requests |
-//! | `pending` | payments whose callers have disconnected |
+//! | `outcomes`, `once` | what a call reports about money; calls with a key |
 //! | `partners` | problems between the agent, its partners and its guards |
 //! | [`relay`] | metered services, with their calls |
 //! | `swaps` | the calls for swap channels |
@@ -38,13 +38,14 @@ mod freshness;
 mod listener;
 mod metrics;
 mod modules;
+mod once;
 mod operations;
 mod orders;
+mod outcomes;
 mod parse;
 mod partners;
 mod pay;
 mod payments;
-mod pending;
 mod receipts;
 pub(crate) mod relay;
 mod rules;

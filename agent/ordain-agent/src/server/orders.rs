@@ -1,24 +1,71 @@
-//! Pending orders and their recipients.
+//! Orders for the `asset` module, their recipients, and the list of pending orders.
 
 use services::account::Account;
-use services::member::{self, Member, MemberError};
+use services::member::{self, AssetOrder, Member};
 use services::modules::{asset, setup};
+use services::state::operations::{Key, Outcome};
 use services::state::receipt;
 use services::wire::asset::Total;
 use services::wire::setup::asset::Source;
 use services::{Code, StateTx};
-use tonic::{Response, Status};
+use tonic::Status;
 
-use super::receipts;
-use crate::api::v1::{Done, ListOpenOrdersResponse, OpenOrder};
-use crate::refusal::{accept, failed, refuse_because};
+use super::{checks, outcomes};
+use crate::api::v1::{IssueRequest, ListOpenOrdersResponse, OpenOrder, RedeemRequest, TransferRequest};
+use crate::refusal::failed;
 
-/// The kind of an order, which determines how its rejection is explained.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Issue,
-    /// An order that spends from the account: a transfer or a redemption.
-    Spend,
+/// An order's outcome, or the reason why it was refused before anything was sent.
+type Sent = Result<Outcome, Status>;
+
+pub(super) async fn issue(member: &Member, request: &IssueRequest, key: Option<Key>) -> Sent {
+    let to = match request.account.as_str() {
+        "" => member.account(),
+        named => recipient(member, "account", named, request.known_only)?,
+    };
+    send(
+        member,
+        AssetOrder::Issue { to },
+        (&request.asset, request.amount),
+        request.once,
+        key,
+    )
+    .await
+}
+
+pub(super) async fn transfer(member: &Member, request: &TransferRequest, key: Option<Key>) -> Sent {
+    let order = AssetOrder::Transfer {
+        to: recipient(member, "to", &request.to, request.known_only)?,
+        note: &request.note,
+    };
+    send(member, order, (&request.asset, request.amount), request.once, key).await
+}
+
+pub(super) async fn redeem(member: &Member, request: &RedeemRequest, key: Option<Key>) -> Sent {
+    let next = member.replica().position().borrow().height;
+    let setup = member.replica().read(|state| setup::for_block(state, next));
+    checks::redemption(&setup.map_err(failed)?, request).map_err(Status::invalid_argument)?;
+    let order = AssetOrder::Redeem { to: &request.to };
+    send(member, order, (&request.asset, request.amount), request.once, key).await
+}
+
+async fn send(
+    member: &Member,
+    order: AssetOrder<'_>,
+    (asset, amount): (&str, u64),
+    once: bool,
+    key: Option<Key>,
+) -> Sent {
+    let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
+        if once { check_once(new, open) } else { Ok(()) }
+    };
+    let sending = member.queue(order, (asset, amount), key, check)?;
+    let explain = |code| {
+        let reason = member
+            .replica()
+            .read(|state| reason(state, member.account(), order, asset, code));
+        reason.ok().flatten()
+    };
+    Ok(outcomes::of_order(receipt::of_submission(sending).await, explain))
 }
 
 pub(super) fn list(member: &Member) -> ListOpenOrdersResponse {
@@ -77,14 +124,16 @@ fn repeated(
     open.into_iter().find(is_same)
 }
 
-/// Rejects an order while an identical one is pending. `to` is the recipient.
-pub(super) fn check_once(
-    member: &Member,
-    kind: &str,
-    asset: &str,
-    (to, amount, note): (&str, u64, &str),
-) -> Result<(), Status> {
-    let Some(open) = repeated(member.open_orders(), kind, asset, (to, amount, note)) else {
+/// Rejects an order while an identical one is pending.
+fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(), Status> {
+    let member::OpenOrder {
+        kind,
+        asset,
+        to,
+        note,
+        ..
+    } = new;
+    let Some(open) = repeated(open, kind, asset, (to, new.amount, note)) else {
         return Ok(());
     };
     let (amount, waits_for) = (open.amount, open.waits_for);
@@ -99,28 +148,17 @@ pub(super) fn check_once(
     )))
 }
 
-/// Waits until an order is in a block. If the order is rejected, the error reports the balance, the issuer or the
-/// unknown asset.
-pub(super) async fn done(
-    member: &Member,
-    kind: Kind,
-    asset: &str,
-    order: impl Future<Output = Result<Code, MemberError>>,
-) -> Result<Response<Done>, Status> {
-    let (code, receipt) = receipt::of_submission(order).await;
-    let code = code.map_err(failed)?;
-    if matches!(code, Code::Poor | Code::Denied | Code::Unknown) {
-        let own = member.account();
-        let reason = member
-            .replica()
-            .read(|state| reason(state, own, kind, asset, code));
-        return Err(refuse_because(code, reason.map_err(failed)?.as_deref()));
+/// Explains a rejection with the balance, the issuer or the unknown asset.
+fn reason(
+    state: &StateTx<'_>,
+    own: Account,
+    order: AssetOrder<'_>,
+    name: &str,
+    code: Code,
+) -> Option<String> {
+    if !matches!(code, Code::Poor | Code::Denied | Code::Unknown) {
+        return None;
     }
-    accept(code)?;
-    Ok(receipts::attach(Response::new(Done {}), member, receipt))
-}
-
-fn reason(state: &StateTx<'_>, own: Account, kind: Kind, name: &str, code: Code) -> Option<String> {
     let assets = setup::current(state).assets;
     let Some(found) = assets.into_iter().find(|asset| asset.name == name) else {
         return Some(format!("unknown asset {name:?}"));
@@ -128,7 +166,7 @@ fn reason(state: &StateTx<'_>, own: Account, kind: Kind, name: &str, code: Code)
     if code == Code::Unknown {
         return None;
     }
-    if kind == Kind::Spend {
+    if !matches!(order, AssetOrder::Issue { .. }) {
         let balance = asset::balance(state, own, name);
         return (code == Code::Poor).then(|| format!("the account has {balance} {name}"));
     }

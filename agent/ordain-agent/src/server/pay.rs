@@ -5,16 +5,19 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cli::Failure;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
-use metrics::Counter;
-use services::member::{Member, PaymentError};
+use services::member::PaymentError;
+use services::state::operations::{Key, Outcome};
 use services::wire::payments::Pay;
 use tonic::Status;
 
-use super::channels::Channels;
+use super::channels::{Channel, Channels};
 use super::parse::id;
-use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment};
+use super::{outcomes, payments};
+use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment, SinglePayment};
+use crate::lookup;
 
 /// Maximum number of payments per message.
 const PAYMENTS_MAX: usize = 10_000;
@@ -34,16 +37,51 @@ struct PreparedPayments {
 }
 
 impl PreparedPayments {
-    async fn pay(self, member: Member, sent: Counter) -> Vec<Result<(), PaymentError>> {
+    async fn pay(self, channel: &Channel, key: Option<Key>) -> Vec<Result<(), PaymentError>> {
         let Self { id, sub, payments } = self;
-        let paid = match sub {
-            None => member.payments().pay_all(&id, payments).await,
-            Some(sub) => member.payments().pay_all_in(&id, &sub, payments).await,
-        };
+        let paid = channel
+            .member
+            .payments()
+            .pay_until_decided(&id, sub.as_ref(), payments, key)
+            .await;
         let good = paid.iter().filter(|paid| paid.is_ok()).count();
-        sent.add(u64::try_from(good).unwrap_or(u64::MAX));
+        channel.sent.add(u64::try_from(good).unwrap_or(u64::MAX));
         paid
     }
+}
+
+/// Makes a single payment whose outcome is stored under `key`. An error means that nothing was sent.
+pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -> Result<Outcome, Status> {
+    if request.to.is_empty() {
+        return Err(Status::invalid_argument(
+            "the field to is empty; specify a payment channel or partner",
+        ));
+    }
+    let not_found = |failure: Failure| Status::not_found(failure.to_string());
+    let found = lookup::payment_channel(payments::list(channel), &request.to).map_err(not_found)?;
+    let sub = match request.sub.as_str() {
+        "" => None,
+        name => Some(id(&lookup::sub_channel(&found, name).map_err(not_found)?)?),
+    };
+    let assets: Vec<_> = found.balances.into_iter().map(|balance| balance.asset).collect();
+    let prepared = PreparedPayments {
+        id: id(&found.id)?,
+        sub,
+        payments: vec![pay(&request.payment.clone().unwrap_or_default(), &assets)?],
+    };
+    let paid = prepared.pay(channel, Some(key)).await.pop();
+    let paid = paid.unwrap_or(Err(PaymentError::Stopping));
+    Ok(paid.map_or_else(|error| error.outcome(), |()| Outcome::Done(None)))
+}
+
+/// An undecided payment gets no result, and ends the call.
+fn result(paid: Result<(), PaymentError>) -> Result<PayResult, Status> {
+    let error = match paid.map_err(|error| error.outcome()) {
+        Ok(()) | Err(Outcome::Done(_)) => String::new(),
+        Err(Outcome::Failed { reason, .. }) => reason,
+        Err(Outcome::Undecided(reason)) => return Err(outcomes::undecided(reason)),
+    };
+    Ok(PayResult { error })
 }
 
 impl PayCall {
@@ -71,19 +109,9 @@ impl PayCall {
         };
         let channels = Arc::clone(&self.channels);
         async move {
-            let channel = channels.get(&request.channel)?;
-            let id = prepared.id.clone();
-            let paying = prepared.pay(channel.member.clone(), channel.sent.clone());
-            let paid = match <[Payment; 1]>::try_from(request.payments) {
-                Ok([single]) => channel.pending.track(id, single, paying.boxed()).await,
-                Err(_) => paying.await,
-            };
-            let results = paid.into_iter().map(|paid| PayResult {
-                error: paid.err().map_or_else(String::new, |error| error.to_string()),
-            });
-            Ok::<_, Status>(PayResponse {
-                results: results.collect(),
-            })
+            let paid = prepared.pay(channels.get(&request.channel)?, None).await;
+            let results = paid.into_iter().map(result).collect::<Result<_, _>>()?;
+            Ok::<_, Status>(PayResponse { results })
         }
         .boxed()
     }

@@ -1,11 +1,11 @@
 //! Calls for invoices and sub-channels, and the API representation of payment channels.
 
-use services::member::{AssetBalance, PaymentChannelInfo};
+use services::member::{AssetBalance, PaymentChannelInfo, PaymentError};
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
+use super::outcomes::{payment_error, undecided};
 use super::parse::id;
-use super::pending::PENDING_MAX;
 use crate::api::v1::{
     Done, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest, PayInvoiceResponse, Payment,
     PaymentChannel, PaymentChannelBalance, RequestPaymentRequest, RequestPaymentResponse, SubChannel,
@@ -35,7 +35,15 @@ pub(super) async fn pay_invoice(
     let invoice = payments.read_invoice(&request.invoice);
     let invoice = invoice.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let receipt = payments.send_over(&request.via, &invoice).await;
-    let receipt = receipt.map_err(failed)?;
+    let receipt = receipt.map_err(|error| {
+        if payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_)) {
+            undecided(format!(
+                "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"
+            ))
+        } else {
+            payment_error(error)
+        }
+    })?;
     channel.sent.inc();
     Ok(PayInvoiceResponse {
         receipt: hex::encode(receipt),
@@ -49,7 +57,7 @@ pub(super) async fn open_sub(
     let (channel, id) = (channels.get(&request.channel)?, id(&request.id)?);
     let payments = channel.member.payments();
     let opened = payments.open_sub(&id, &request.asset, request.own, request.theirs);
-    let sub = opened.await.map_err(failed)?;
+    let sub = opened.await.map_err(payment_error)?;
     Ok(OpenSubChannelResponse {
         sub: hex::encode(sub),
     })
@@ -59,7 +67,7 @@ pub(super) async fn settle_sub(channels: &Channels, request: &SubChannelRequest)
     let channel = channels.get(&request.channel)?;
     let (id, sub) = (id(&request.id)?, id(&request.sub)?);
     let settled = channel.member.payments().settle_sub(&id, &sub).await;
-    settled.map_err(failed)?;
+    settled.map_err(payment_error)?;
     Ok(Done {})
 }
 
@@ -88,10 +96,9 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     channels.collect()
 }
 
-/// Returns the pending payments that have no caller. Payments resumed after a restart are listed first.
 fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
-    let resumed = channel.member.payments().resumed(&info.id);
-    let resumed = resumed.into_iter().take(PENDING_MAX).map(|pay| {
+    let undecided = channel.member.payments().undecided(&info.id);
+    let listed = undecided.into_iter().map(|pay| {
         let asset = info.assets.get(pay.asset as usize);
         Payment {
             asset: asset.map(|balance| balance.asset.clone()).unwrap_or_default(),
@@ -99,7 +106,7 @@ fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
             reference: pay.reference,
         }
     });
-    resumed.chain(channel.pending.in_channel(&info.id)).collect()
+    listed.collect()
 }
 
 fn balances(assets: Vec<AssetBalance>) -> Vec<PaymentChannelBalance> {

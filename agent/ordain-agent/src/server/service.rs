@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::channels::Channels;
-use super::orders::Kind;
+use super::outcomes::payment_error;
 use super::parse::{account, id};
 use super::pay::PayCall;
-use super::{checks, contracts, orders, payments, receipts, status, streams};
+use super::{checks, contracts, once, orders, outcomes, payments, receipts, status, streams};
 use crate::api::v1::agent_server::Agent;
 use crate::api::v1::{
     Asset, Balance, ChannelRequest, Done, GetSetupResponse, GetStatusRequest, GetStatusResponse,
@@ -28,8 +28,9 @@ use crate::api::v1::{
     OpenPaymentChannelResponse, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest,
     PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
     ReadEventsResponse, ReadPaymentsRequest, ReadPaymentsResponse, ReadRecordsResponse, ReadStatementRequest,
-    ReadStatementResponse, RedeemRequest, RequestPaymentRequest, RequestPaymentResponse, SubChannelRequest,
-    SubmitSetupRequest, TakeBackOrderRequest, TakeBackOrderResponse, TransferRequest, WatchPaymentsResponse,
+    ReadStatementResponse, RedeemRequest, RequestPaymentRequest, RequestPaymentResponse, RunOnceRequest,
+    SubChannelRequest, SubmitSetupRequest, TakeBackOrderRequest, TakeBackOrderResponse, TransferRequest,
+    WatchPaymentsResponse,
 };
 use crate::refusal::{accept, failed};
 
@@ -144,46 +145,32 @@ impl Agent for Service {
     }
 
     async fn issue(&self, request: Request<IssueRequest>) -> RpcResult<Done> {
-        let request = request.into_inner();
-        let member = &self.channels.get(&request.channel)?.member;
-        let to = match request.account.as_str() {
-            "" => member.account(),
-            named => orders::recipient(member, "account", named, request.known_only)?,
-        };
-        let IssueRequest { asset, amount, .. } = request;
-        if request.once {
-            orders::check_once(member, "issue", &asset, (&to.to_string(), amount, ""))?;
-        }
-        orders::done(member, Kind::Issue, &asset, member.issue(&asset, to, amount)).await
+        let member = &self.channels.get(&request.get_ref().channel)?.member;
+        outcomes::finish(member, None, orders::issue(member, request.get_ref(), None).await).await
     }
 
     async fn transfer(&self, request: Request<TransferRequest>) -> RpcResult<Done> {
-        let request = request.into_inner();
-        let member = &self.channels.get(&request.channel)?.member;
-        let to = orders::recipient(member, "to", &request.to, request.known_only)?;
-        let TransferRequest {
-            asset, amount, note, ..
-        } = request;
-        if request.once {
-            orders::check_once(member, "transfer", &asset, (&to.to_string(), amount, &note))?;
-        }
-        let order = member.transfer(to, &asset, amount, &note);
-        orders::done(member, Kind::Spend, &asset, order).await
+        let member = &self.channels.get(&request.get_ref().channel)?.member;
+        outcomes::finish(
+            member,
+            None,
+            orders::transfer(member, request.get_ref(), None).await,
+        )
+        .await
     }
 
     async fn redeem(&self, request: Request<RedeemRequest>) -> RpcResult<Done> {
-        let request = request.into_inner();
-        let member = &self.channels.get(&request.channel)?.member;
-        let next = member.replica().position().borrow().height;
-        let setup = member.replica().read(|state| setup::for_block(state, next));
-        let setup = setup.map_err(failed)?;
-        checks::redemption(&setup, &request).map_err(Status::invalid_argument)?;
-        if request.once {
-            let order = (&request.to[..], request.amount, "");
-            orders::check_once(member, "redeem", &request.asset, order)?;
-        }
-        let order = member.redeem(&request.asset, request.amount, &request.to);
-        orders::done(member, Kind::Spend, &request.asset, order).await
+        let member = &self.channels.get(&request.get_ref().channel)?.member;
+        outcomes::finish(
+            member,
+            None,
+            orders::redeem(member, request.get_ref(), None).await,
+        )
+        .await
+    }
+
+    async fn run_once(&self, request: Request<RunOnceRequest>) -> RpcResult<Done> {
+        once::run(&self.channels, request.into_inner()).await
     }
 
     async fn list_open_orders(&self, request: Request<ChannelRequest>) -> RpcResult<ListOpenOrdersResponse> {
@@ -250,7 +237,12 @@ impl Agent for Service {
                 millis => Duration::from_millis(millis),
             },
         };
-        let id = channel.member.payments().open(opening).await.map_err(failed)?;
+        let id = channel
+            .member
+            .payments()
+            .open(opening)
+            .await
+            .map_err(payment_error)?;
         let response = Response::new(OpenPaymentChannelResponse { id: hex::encode(&id) });
         Ok(receipts::attach_change(response, &channel.member, &id))
     }
@@ -266,7 +258,12 @@ impl Agent for Service {
     async fn finish_payment_channel(&self, request: Request<PaymentChannelRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
-        channel.member.payments().finish(&id).await.map_err(failed)?;
+        channel
+            .member
+            .payments()
+            .finish(&id)
+            .await
+            .map_err(payment_error)?;
         Ok(receipts::attach_change(
             Response::new(Done {}),
             &channel.member,

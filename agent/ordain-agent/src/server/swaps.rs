@@ -134,14 +134,16 @@ fn done(result: Result<(), SwapError>) -> RpcResult<Done> {
     result.map(|()| Response::new(Done {})).map_err(status)
 }
 
+#[allow(clippy::needless_pass_by_value, reason = "used with `map_err`")]
 fn status(error: SwapError) -> Status {
-    match error {
+    let status = match error {
         SwapError::Unknown { .. } => Status::not_found(error.to_string()),
         SwapError::NoAsset { .. } | SwapError::AmbiguousAsset { .. } | SwapError::NotTwoLedgers => {
             Status::invalid_argument(error.to_string())
         }
-        error => failed(error),
-    }
+        _ => failed(&error),
+    };
+    super::outcomes::swap_error(status, &error)
 }
 
 fn read_amount(amount: v1::SwapAmount) -> Amount {

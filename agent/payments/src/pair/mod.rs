@@ -87,6 +87,14 @@ pub struct Steps {
 }
 
 impl Steps {
+    /// Returns the effects in the payment channel or a sub-channel.
+    pub(crate) fn of(&mut self, sub: Option<&Id>) -> &mut Step {
+        match sub {
+            None => &mut self.ledger,
+            Some(id) => self.subs.entry(id.clone()).or_default(),
+        }
+    }
+
     /// Appends the effects of the next event.
     pub fn add(&mut self, next: Self) {
         self.ledger.add(next.ledger);
@@ -145,6 +153,18 @@ impl Pair {
     /// Returns the IDs of the sub-channels that have a record.
     pub fn subs(&self) -> impl Iterator<Item = &Id> {
         self.subs.keys()
+    }
+
+    /// Returns the payment channel's record, and each sub-channel's record with its ID.
+    pub(crate) fn records(&self) -> impl Iterator<Item = (Option<&Id>, &Record)> {
+        let subs = self.subs.iter().map(|(id, series)| (Some(id), &series.record));
+        std::iter::once((None, self.record())).chain(subs)
+    }
+
+    /// Whether no open request can take effect any more. A dispute does not prove that, because the partner can still
+    /// register a state that only this member has signed so far.
+    pub(crate) fn has_failed_open_requests(&self) -> bool {
+        self.complete().r#final && !self.record().is_restored
     }
 
     /// Returns the newest complete state.

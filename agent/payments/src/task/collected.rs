@@ -1,17 +1,19 @@
 //! Reports the payments that only a payout completes: invoices whose locks the ordering channel decides, and payments
 //! in a proposed state that the partner registered without returning its signature, or that no guard has confirmed.
 
+use std::collections::BTreeMap;
+
 use prost::Message as _;
 
 use super::{ChannelTask, Effects};
 use crate::ReceivedPayment;
 use crate::preimages::Hash;
-use crate::wire::payments::{Half, Pair as Record};
+use crate::wire::payments::{Half, Pair as Record, Request};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, sub_id};
 use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
-use state::wire::settlement::{AdjudicatorEvent, Concluded, LedgerState, ShownSub, Signed, SubState};
+use state::wire::settlement::{AdjudicatorEvent, Concluded, LedgerState, Part, ShownSub, Signed, SubState};
 
 /// Number of events read at a time.
 const PAGE: usize = 256;
@@ -152,6 +154,37 @@ impl ChannelTask {
         Ok(changes
             .filter_map(|request| self.received(request, &locks))
             .collect())
+    }
+
+    /// Returns the undecided requests that the payout of the payment channel or a sub-channel contains, by party and
+    /// number. Returns `None` if the record cannot prove which state was paid out.
+    pub(super) fn paid_requests<'a>(
+        &self,
+        sub: Option<&Id>,
+        record: &'a Record,
+    ) -> Result<Option<BTreeMap<(i32, u64), &'a Request>>, StoreError> {
+        if self.pair.record().is_restored {
+            return Ok(None);
+        }
+        let (payout, newest) = (self.payout(sub.unwrap_or(&self.id))?, self.pair.version(sub));
+        if let Some(half) = payout.paid_half(record) {
+            let changes = half
+                .changes
+                .iter()
+                .map(|request| ((request.part, request.number), request));
+            return Ok(Some(changes.collect()));
+        }
+        let is_known = match (record.part(), &record.half) {
+            (Part::Follower, _) => payout.version <= newest,
+            // An older state may be a voided one, which contains requests that are open again.
+            (Part::Leader, None) => payout.version == newest,
+            (Part::Leader, Some(_)) => {
+                let is_void = record.void.is_some() && payout.version == newest + 2;
+                // The events of a payout expire.
+                (payout.version == newest || is_void) && !self.payout(&self.id)?.events.is_empty()
+            }
+        };
+        Ok(is_known.then(BTreeMap::new))
     }
 
     /// Whether the ordering channel has paid out the newest complete states, or later ones.

@@ -11,6 +11,7 @@ mod admission;
 mod collected;
 mod early;
 mod locks;
+mod outcomes;
 mod received;
 
 use std::collections::BTreeMap;
@@ -28,15 +29,19 @@ use super::pair::{LockStatus, Pair, PairContext, RequestError, Steps};
 use super::received::early_key;
 use super::{ChannelHandle, PaymentError, Payments, ReceivedPayment, record_key, sub_key};
 use crate::preimages::Hash;
+use crate::undecided::Queued;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
-use crate::wire::payments::{Newest, PairMessage, Recall, Request};
+use crate::wire::payments::{Newest, PairMessage, Recall};
 use admission::{Admitted, Blocked};
 use early::{EarlyPayment, EarlyPayments};
 use locks::Verification;
-use state::fold::Writes;
+use outcomes::{Decision, PaymentKeys, slot, slot_prefix};
+use state::fold::{Writes, key};
 use state::modules::settlement::states::Id;
+use state::operations::Key;
 use state::replica::gate::Current;
+use state::store::StoreError;
 use state::wire::settlement::Part;
 
 /// Maximum number of commands per batch.
@@ -71,8 +76,17 @@ pub(super) enum Command {
 pub(super) struct ChangeRequest {
     pub(super) sub: Option<Id>,
     pub(super) changes: Vec<Change>,
+    pub(super) queued: Queued,
+    pub(super) waiting: Waiting,
     /// Receives one result per change, in order, once all are decided.
     pub(super) reply: oneshot::Sender<CallResults>,
+}
+
+/// How long a caller waits for its results.
+pub(super) enum Waiting {
+    UntilDispute,
+    /// The key belongs to the first change.
+    UntilDecided(Option<Key>),
 }
 
 /// A message from the partner, for a sub-channel if `sub` is set.
@@ -102,6 +116,7 @@ struct ChannelTask {
     callers: Callers,
     /// Callers with requests in sub-channels, by id.
     sub_callers: BTreeMap<Id, Callers>,
+    keys: PaymentKeys,
     /// Incoming payments that take effect once the payment channel is open and a guard has confirmed them.
     early: Vec<EarlyPayment>,
     /// Partner messages that are waiting for admission.
@@ -123,6 +138,11 @@ struct Effects {
     /// The locks before this step. The partner's signature can settle a lock even while lock changes are refused.
     locks_before: BTreeMap<Hash, LockStatus>,
     stopped: Vec<oneshot::Sender<()>>,
+    /// The records of new keys, to be written with the requests.
+    key_writes: Writes,
+    decisions: Vec<Decision>,
+    /// Repeated calls with these keys wait until the step ends.
+    decided_keys: Vec<Key>,
     is_opened: bool,
     /// The record has turned out to be an old copy.
     is_old_copy: bool,
@@ -155,6 +175,11 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         tracing::error!("payment channel {}: {error}", hex::encode(&id));
         None
     });
+    let keys = payments.0.submitter.keys().resume(&slot_prefix(&id));
+    let keys = keys.unwrap_or_else(|error| {
+        tracing::error!("payment channel {}: {error}", hex::encode(&id));
+        PaymentKeys::new() // their payments stay undecided for repeated calls
+    });
     let ledger = pair.record().complete.as_ref();
     if let Err(error) = handle.guarded.begin(ledger, &pair.shown_subs()).await {
         tracing::error!(
@@ -174,6 +199,7 @@ async fn begin(payments: Payments, id: Id, handle: Arc<ChannelHandle>, pair: Box
         is_compared: false,
         callers: Callers::default(),
         sub_callers: BTreeMap::new(),
+        keys,
         early: early.unwrap_or_default().payments,
         deferred: Vec::new(),
         has_dropped: false,
@@ -236,7 +262,7 @@ impl ChannelTask {
         let admitted = self.admit();
         for command in commands.drain(..) {
             match command {
-                Command::Request(request) => self.request(*request),
+                Command::Request(request) => self.request(*request, &mut effects),
                 Command::PeerMessage(message) => match &admitted {
                     Some(admitted) => self.receive(*message, context, admitted, &mut effects),
                     None => self.defer(message),
@@ -342,11 +368,30 @@ impl ChannelTask {
         }
     }
 
-    fn request(&mut self, request: ChangeRequest) {
-        let ChangeRequest { sub, changes, reply } = request;
+    fn request(&mut self, request: ChangeRequest, effects: &mut Effects) {
+        let ChangeRequest {
+            sub,
+            changes,
+            queued,
+            waiting,
+            reply,
+        } = request;
+        self.handle.undecided.take(queued);
         let mut caller = Caller::new(changes.len(), reply);
+        caller.awaits_payout = matches!(waiting, Waiting::UntilDecided(_));
+        let mut key = match waiting {
+            Waiting::UntilDispute => None,
+            Waiting::UntilDecided(key) => key,
+        };
         for change in changes {
-            caller.add(self.pair.request(sub.as_ref(), change));
+            let number = self.pair.request(sub.as_ref(), change);
+            if let (Some(key), Ok(number)) = (key.take(), number) {
+                let slot = slot(&self.id, sub.as_ref(), number);
+                key.bind(&slot, &mut effects.key_writes);
+                self.keys.insert(slot, key);
+                effects.steps.of(sub.as_ref()).is_changed = true;
+            }
+            caller.add(number);
         }
         match sub {
             None => self.callers.wait(caller),
@@ -362,26 +407,50 @@ impl ChannelTask {
             let steps = &mut effects.steps;
             for step in steps.subs.values_mut().chain([&mut steps.ledger]) {
                 step.send.retain(|kind| matches!(kind, Kind::Recall(_)));
-                step.decided.clear();
+            }
+            effects.decisions.clear();
+            let mut writes = Writes::new();
+            for key in &effects.decided_keys {
+                key.decide(&PaymentError::Undecided.outcome(), &mut writes);
+            }
+            if !writes.is_empty() {
+                self.payments.0.store.write(writes).await?;
             }
         }
         self.verify_locks();
         // Removal is decided first, so that the reports cover the whole payout.
         effects.removal = self.admit_removal();
         self.report_early(effects).await?;
-        if let Err(error) = self.report_collected(effects).await {
+        if let Err(error) = self.note_payout(effects).await {
             tracing::warn!("cannot report the payments of a payout (retrying): {error}");
             self.is_removal_requested |= effects.removal.take().is_some();
             self.backoff_until = Some(Instant::now() + RETRY_DELAY);
         }
         if let Some(current) = &effects.removal {
-            self.payments.0.store.write(self.deletions(current)).await?;
+            let mut writes = self.deletions(current);
+            let decided = self.decide_keys(&effects.decisions, &mut writes);
+            // Adopting a newer state after a restore removes requests without their verdicts.
+            let unknown = self.end_keys(&[], &PaymentError::Undecided, &mut writes);
+            effects.decided_keys.extend(decided.into_iter().chain(unknown));
+            self.payments.0.store.write(writes).await?;
+        }
+        Ok(())
+    }
+
+    /// Reports the incoming payments of a payout and, once it is complete, decides this member's open requests.
+    async fn note_payout(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
+        self.report_collected(effects).await?;
+        if effects.removal.is_some() {
+            effects.decisions.extend(self.decided_by_payout()?);
         }
         Ok(())
     }
 
     async fn persist_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         let mut writes = self.writes(effects);
+        writes.append(&mut effects.key_writes);
+        effects.decisions = self.decided_by_states(effects);
+        effects.decided_keys = self.decide_keys(&effects.decisions, &mut writes);
         let receiving = self.note_received(effects, &mut writes);
         if writes.is_empty() {
             return Ok(());
@@ -450,10 +519,9 @@ impl ChannelTask {
             messages.extend(self.messages(id, std::mem::take(&mut step.send)));
         }
         self.payments.0.links.say(self.handle.partner, messages);
-        self.respond(None, ledger.decided);
-        for (id, step) in subs {
-            self.respond(Some(&id), step.decided);
-        }
+        self.handle.undecided.update(&self.pair);
+        drop(effects.decided_keys);
+        self.respond(effects.decisions);
         if ledger.must_close && !std::mem::replace(&mut self.is_closing, true) {
             self.payments.close_soon(self.id.clone());
         }
@@ -464,7 +532,7 @@ impl ChannelTask {
             self.forget_settled().await;
         }
         if self.pair.is_over() || effects.removal.is_some() {
-            self.give_up();
+            self.give_up(effects.removal.is_some());
         }
         if let Some(current) = effects.removal {
             let subs: Vec<_> = self.pair.subs().cloned().collect();
@@ -485,22 +553,6 @@ impl ChannelTask {
         kinds.into_iter().map(message).collect()
     }
 
-    /// Sends results to the waiting callers.
-    fn respond(&mut self, sub: Option<&Id>, decided: Vec<Request>) {
-        let callers = match sub {
-            None => Some(&mut self.callers),
-            Some(id) => self.sub_callers.get_mut(id),
-        };
-        let Some(callers) = callers else {
-            return;
-        };
-        let part = self.pair.record().part;
-        for request in decided.into_iter().filter(|request| request.part == part) {
-            let response = PaymentError::from_verdict(request.verdict()).map_or(Ok(()), Err);
-            callers.decide(request.number, response);
-        }
-    }
-
     /// Removes settled sub-channels. A guard has the state that settles them.
     async fn forget_settled(&mut self) {
         let settled = self.pair.forget_settled();
@@ -508,27 +560,26 @@ impl ChannelTask {
             return;
         }
         self.handle.guarded.settled(&settled).await;
-        let records = settled.iter().map(|sub| (sub_key(&self.id, sub), None));
-        if let Err(error) = self.payments.0.store.write(records.collect()).await {
+        // A restored record may lack the states that decided its open requests.
+        let why = if self.pair.record().is_restored {
+            PaymentError::Undecided
+        } else {
+            RequestError::NoSub.into()
+        };
+        let (mut writes, mut keys) = (Writes::new(), Vec::new());
+        for sub in &settled {
+            writes.insert(sub_key(&self.id, sub), None);
+            keys.extend(self.end_keys(&key(&[&slot_prefix(&self.id), sub]), &why, &mut writes));
+        }
+        if let Err(error) = self.payments.0.store.write(writes).await {
             tracing::warn!("cannot delete a settled sub-channel (retrying at the next start): {error}");
         }
+        drop(keys);
+        self.handle.undecided.update(&self.pair);
         for sub in settled {
             if let Some(mut callers) = self.sub_callers.remove(&sub) {
-                callers.give_up(&RequestError::NoSub.into());
+                callers.give_up(&why);
             }
         }
-    }
-
-    /// Fails all pending requests, because signing has stopped.
-    fn give_up(&mut self) {
-        let why = if self.pair.complete().r#final {
-            RequestError::Over.into()
-        } else {
-            PaymentError::Undecided
-        };
-        self.callers.give_up(&why);
-        self.sub_callers
-            .values_mut()
-            .for_each(|callers| callers.give_up(&why));
     }
 }

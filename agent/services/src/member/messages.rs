@@ -92,9 +92,14 @@ impl Member {
 
     /// Returns the size limit. A message that the orderers reject for its size would be resent forever.
     fn message_bytes_max(&self) -> usize {
+        MESSAGE_BYTES_MAX.min(self.orderable_bytes_max())
+    }
+
+    /// Returns the size of the largest message that the orderers accept.
+    pub(super) fn orderable_bytes_max(&self) -> usize {
         let position = self.0.replica.position();
         let envelope = position.borrow().config.orderer().batch_size.absolute_max_bytes;
-        MESSAGE_BYTES_MAX.min((envelope as usize).saturating_sub(ENVELOPE_BYTES))
+        (envelope as usize).saturating_sub(ENVELOPE_BYTES)
     }
 
     /// Returns whether a module with this name is active for the next block, or was active earlier and left records.

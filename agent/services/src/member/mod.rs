@@ -7,11 +7,12 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
-mod cancelled;
+mod days;
 mod messages;
 mod money;
 mod options;
 mod orders;
+mod queue;
 mod rejections;
 mod statement;
 #[cfg(test)]
@@ -52,6 +53,8 @@ use votes::Listeners;
 #[allow(deprecated, reason = "the old names remain exported")]
 pub use crate::payments::Received;
 pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
+#[doc(hidden)]
+pub use money::AssetOrder;
 pub use options::MemberOptions;
 pub use orders::OpenOrder;
 pub use payments::{
@@ -118,13 +121,13 @@ pub enum MemberError {
     /// The address of another member's agent is invalid.
     #[error(transparent)]
     Address(#[from] sdk::connection::AddressError),
-    /// The order timed out before reaching an orderer, and was cancelled.
-    #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
+    /// The order was cancelled, by a user or after a timeout. It has never left the agent.
+    #[error("the agent cancelled the order before sending it: {0}; try again later")]
     TakenBack(String),
     /// The order's result is unknown, usually because the order was not in a block before the timeout.
     #[error(
-        "the order may have been executed or may still be executed: {0}; do not repeat it until `statement` \
-         shows its outcome"
+        "the order may have been executed or may still be executed: {0}; repeat it only with its key, or after \
+         `statement` shows its outcome"
     )]
     Open(String),
     /// An earlier order has been pending for a long time.
@@ -159,6 +162,7 @@ struct Shared {
     tasks: TaskGroup,
     /// Serializes the account's orders, because each needs the next sequence number.
     orders: tokio::sync::Mutex<()>,
+    queue: parking_lot::Mutex<queue::Queue>,
     event_dates: statement::EventDates,
 }
 
@@ -236,9 +240,11 @@ impl Member {
             arbitrator,
             tasks: tasks.clone(),
             orders: tokio::sync::Mutex::default(),
+            queue: parking_lot::Mutex::default(),
             event_dates: statement::EventDates::default(),
         }));
         tasks.spawn(member.clone().void_loop());
+        tasks.spawn(member.clone().mark_days());
         Ok(member)
     }
 

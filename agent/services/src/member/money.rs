@@ -1,49 +1,52 @@
 //! A member's funds on the ordering channel: issuing, transferring and redeeming.
 
+use std::convert::Infallible;
+
+use futures::future::BoxFuture;
 use prost::Message as _;
 
-use super::orders::ISSUE;
+use super::queue::Ticket;
 use super::rejections::replayable;
-use super::{Member, MemberError};
+use super::{Member, MemberError, OpenOrder};
 use state::account::{Account, Purpose};
 use state::fold::Code;
 use state::modules::asset::{self, REDEEM, TRANSFER};
 use state::modules::setup;
+use state::operations::Key;
 use state::store::StoreError;
-use state::submit::ORDER;
+use state::submit::{ISSUE, ORDER};
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
+
+/// An order for the `asset` module, before it has a number.
+#[derive(Clone, Copy, Debug)]
+pub enum AssetOrder<'a> {
+    Issue { to: Account },
+    Transfer { to: Account, note: &'a str },
+    Redeem { to: &'a str },
+}
+
+impl AssetOrder<'_> {
+    fn describe(self, asset: &str, amount: u64) -> OpenOrder {
+        let (kind, to, note) = match self {
+            Self::Issue { to } => ("issue", to.to_string(), ""),
+            Self::Transfer { to, note } => ("transfer", to.to_string(), note),
+            Self::Redeem { to } => ("redeem", to.to_owned(), ""),
+        };
+        OpenOrder {
+            asset: asset.to_owned(),
+            amount,
+            to,
+            note: note.to_owned(),
+            ..OpenOrder::of_kind(kind)
+        }
+    }
+}
 
 impl Member {
     /// Issues an amount of an asset whose issuer is this member's organisation.
     pub async fn issue(&self, asset: &str, to: Account, amount: u64) -> Result<Code, MemberError> {
-        let _turn = self.turn().await?;
-        let begin = format!("{ISSUE}{asset}/");
-        self.wait_for_earlier(&begin).await?;
-        let number = self.0.replica.read(|state| asset::next_issue(state, asset))?;
-        let issue = Issue {
-            asset: asset.to_owned(),
-            number,
-            account: to.to_bytes(),
-            amount,
-        };
-        let (key, message) = (format!("{begin}{number}"), message(Kind::Issue(issue)));
-        if !self.rejections_are_final(asset::NAME)
-            && let Some(code) = self
-                .foresee_rejection(asset::NAME, message.encode_to_vec().into())
-                .await?
-        {
-            return Ok(code);
-        }
-        let sending = async {
-            match self.submit_order(&key, asset::NAME, &message).await? {
-                code @ (Code::Ok | Code::OldNumber) => Ok(code),
-                code if self.rejections_are_final(asset::NAME) => Ok(code),
-                // Only a successful issuance consumes a number.
-                code => Err(replayable(code)),
-            }
-        };
-        self.unless_repeated((&begin, number), asset::NAME, sending).await
+        self.send(AssetOrder::Issue { to }, asset, amount).await
     }
 
     /// Transfers funds from this member's account.
@@ -54,27 +57,12 @@ impl Member {
         amount: u64,
         note: &str,
     ) -> Result<Code, MemberError> {
-        let transfer = |number| Transfer {
-            number,
-            to: to.to_bytes(),
-            asset: asset.to_owned(),
-            amount,
-            note: note.to_owned(),
-        };
-        self.order(TRANSFER, transfer, |order| message(Kind::Transfer(order)))
-            .await
+        self.send(AssetOrder::Transfer { to, note }, asset, amount).await
     }
 
     /// Redeems funds from the channel. The issuer pays them out to `to`.
     pub async fn redeem(&self, asset: &str, amount: u64, to: &str) -> Result<Code, MemberError> {
-        let redemption = |number| Redemption {
-            number,
-            asset: asset.to_owned(),
-            amount,
-            to: to.to_owned(),
-        };
-        self.order(REDEEM, redemption, |order| message(Kind::Redeem(order)))
-            .await
+        self.send(AssetOrder::Redeem { to }, asset, amount).await
     }
 
     /// Submits an order from this member's account to the module that `purpose` names. `body` builds the order from its
@@ -85,30 +73,124 @@ impl Member {
         body: impl FnOnce(u64) -> B,
         message: impl FnOnce(Order) -> M,
     ) -> Result<Code, MemberError> {
-        let _turn = self.turn().await?;
-        // Wait for earlier orders, even those whose callers are gone: two orders with the same number would collide.
-        self.wait_for_earlier(ORDER).await?;
+        let order = OpenOrder::of_kind(purpose.module);
+        let ticket = Ticket::new(self, &mut self.0.queue.lock(), order, None);
+        self.send_signed(ticket, purpose, body, message).await
+    }
+
+    /// Queues an order if `check` accepts it, given the new order and all pending orders. No other order is queued in
+    /// between. The returned future sends the order, and its outcome is stored under `key`.
+    #[doc(hidden)]
+    pub fn queue<'a, E>(
+        &'a self,
+        order: AssetOrder<'a>,
+        (asset, amount): (&'a str, u64),
+        key: Option<Key>,
+        check: impl FnOnce(&OpenOrder, Vec<OpenOrder>) -> Result<(), E>,
+    ) -> Result<BoxFuture<'a, Result<Code, MemberError>>, E> {
+        let described = order.describe(asset, amount);
+        let mut queue = self.0.queue.lock();
+        check(&described, self.open_orders_with(&queue))?;
+        let ticket = Ticket::new(self, &mut queue, described, key);
+        drop(queue);
+        Ok(match order {
+            AssetOrder::Issue { to } => Box::pin(self.send_issue(ticket, asset, to, amount)),
+            AssetOrder::Transfer { to, note } => {
+                let transfer = move |number| Transfer {
+                    number,
+                    to: to.to_bytes(),
+                    asset: asset.to_owned(),
+                    amount,
+                    note: note.to_owned(),
+                };
+                Box::pin(self.send_signed(ticket, TRANSFER, transfer, |order| message(Kind::Transfer(order))))
+            }
+            AssetOrder::Redeem { to } => {
+                let redemption = move |number| Redemption {
+                    number,
+                    asset: asset.to_owned(),
+                    amount,
+                    to: to.to_owned(),
+                };
+                Box::pin(self.send_signed(ticket, REDEEM, redemption, |order| message(Kind::Redeem(order))))
+            }
+        })
+    }
+
+    async fn send(&self, order: AssetOrder<'_>, asset: &str, amount: u64) -> Result<Code, MemberError> {
+        let Ok(sending) = self.queue(order, (asset, amount), None, |_, _| Ok::<_, Infallible>(()));
+        sending.await
+    }
+
+    async fn send_issue(
+        &self,
+        mut ticket: Ticket<'_>,
+        asset: &str,
+        to: Account,
+        amount: u64,
+    ) -> Result<Code, MemberError> {
+        let prefix = format!("{ISSUE}{asset}/");
+        let _turn = ticket.turn(&prefix).await?;
+        let number = self.0.replica.read(|state| asset::next_issue(state, asset))?;
+        let issue = Issue {
+            asset: asset.to_owned(),
+            number,
+            account: to.to_bytes(),
+            amount,
+        };
+        let message = message(Kind::Issue(issue));
+        if let Some(code) = self.reject_unsent(asset::NAME, message.encode_to_vec()).await? {
+            return Ok(code);
+        }
+        let key = format!("{prefix}{number}");
+        match self
+            .wait_for_order(&key, ticket.submit(&key, asset::NAME, &message)?)
+            .await?
+        {
+            code @ (Code::Ok | Code::OldNumber) => Ok(code),
+            code if self.rejections_are_final(asset::NAME) => Ok(code),
+            // Only a successful issuance consumes a number.
+            code => Err(replayable(code)),
+        }
+    }
+
+    async fn send_signed<B: prost::Message, M: prost::Message>(
+        &self,
+        mut ticket: Ticket<'_>,
+        purpose: Purpose,
+        body: impl FnOnce(u64) -> B,
+        message: impl FnOnce(Order) -> M,
+    ) -> Result<Code, MemberError> {
+        let _turn = ticket.turn(ORDER).await?;
         let (number, module) = (self.next_order()?, purpose.module);
         let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
-        if is_exposed
-            && let Some(code) = self
-                .foresee_rejection(module, message.encode_to_vec().into())
-                .await?
-        {
+        if let Some(code) = self.reject_unsent(module, message.encode_to_vec()).await? {
             return Ok(code);
         }
-        let sending = async {
-            if is_exposed {
-                self.set_exposed(Some(number)).await?;
-            }
-            let key = format!("{ORDER}{number}");
-            match self.submit_order(&key, module, &message).await? {
-                code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
-                code => Ok(code),
-            }
-        };
-        self.unless_repeated((ORDER, number), module, sending).await
+        if is_exposed {
+            self.set_exposed(Some(number)).await?;
+        }
+        let key = format!("{ORDER}{number}");
+        match self
+            .wait_for_order(&key, ticket.submit(&key, module, &message)?)
+            .await?
+        {
+            code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
+            code => Ok(code),
+        }
+    }
+
+    /// Returns a code for an order that must not be sent, because nothing would make its rejection final.
+    async fn reject_unsent(&self, module: &str, data: Vec<u8>) -> Result<Option<Code>, StoreError> {
+        // An order that the orderers reject cannot be cancelled, and would block the account.
+        if data.len() > self.orderable_bytes_max() {
+            return Ok(Some(Code::Bad));
+        }
+        if self.rejections_are_final(module) {
+            return Ok(None);
+        }
+        self.foresee_rejection(module, data.into()).await
     }
 
     pub(super) fn next_order(&self) -> Result<u64, StoreError> {

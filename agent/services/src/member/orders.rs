@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use prost::Message as _;
 use tokio::sync::MutexGuard;
 use tokio::time::timeout;
 
+use super::queue::{Queue, Withdrawal, cancelled};
 use super::rejections::VOID;
 use super::{Member, MemberError};
 use state::account::Account;
 use state::fold::Code;
 use state::modules::asset;
-use state::submit::{ORDER, OpenMessage};
+use state::operations::{KEY_ID, Outcome};
+use state::submit::{End, ISSUE, ORDER, OpenMessage};
 use state::wire::asset::asset_message::Kind;
 use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
-/// Key prefix for issuances.
-pub(super) const ISSUE: &str = "issue/";
 
 /// An order that is not in a block yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,10 +43,23 @@ pub struct OpenOrder {
 }
 
 impl OpenOrder {
+    pub(super) fn of_kind(kind: &str) -> Self {
+        Self {
+            id: String::new(),
+            kind: kind.to_owned(),
+            asset: String::new(),
+            amount: 0,
+            to: String::new(),
+            note: String::new(),
+            may_be_ordered: false,
+            waits_for: String::new(),
+        }
+    }
+
     /// Returns `None` if the message is not an order.
     fn from_message(open: &OpenMessage, last_error: Option<&str>) -> Option<Self> {
         let id = std::str::from_utf8(&open.key).ok()?;
-        if ![ORDER, ISSUE].iter().any(|begin| id.starts_with(begin)) {
+        if !is_order(id) {
             return None;
         }
         let waits_for = match (&open.refusal, last_error) {
@@ -56,13 +70,9 @@ impl OpenOrder {
         };
         let other = Self {
             id: id.to_owned(),
-            kind: open.module.clone(),
-            asset: String::new(),
-            amount: 0,
-            to: String::new(),
-            note: String::new(),
             may_be_ordered: open.may_be_ordered,
             waits_for,
+            ..Self::of_kind(&open.module)
         };
         let message = AssetMessage::decode(open.data.clone()).ok();
         let kind = message.filter(|_| open.module == asset::NAME);
@@ -113,6 +123,10 @@ impl OpenOrder {
     }
 }
 
+fn is_order(id: &str) -> bool {
+    id.starts_with(ORDER) || id.starts_with(ISSUE)
+}
+
 fn written(account: &[u8]) -> String {
     Account::from_bytes(account).map_or_else(|_| String::new(), |account| account.to_string())
 }
@@ -124,29 +138,46 @@ fn body<B: prost::Message + Default>(order: &Order) -> B {
 impl Member {
     /// Returns the orders that are not in a block yet, oldest first, including those whose callers are gone.
     pub fn open_orders(&self) -> Vec<OpenOrder> {
+        self.open_orders_with(&self.0.queue.lock())
+    }
+
+    pub(super) fn open_orders_with(&self, queue: &Queue) -> Vec<OpenOrder> {
         let last_error = self.0.replica.position().borrow().trouble.clone();
         let open = self.0.submitter.open_messages();
         let orders = open
             .iter()
             .filter_map(|open| OpenOrder::from_message(open, last_error.as_deref()));
-        orders.collect()
+        orders.chain(queue.waiting()).collect()
     }
 
-    /// Cancels an order that no orderer has received. Returns false if it is in a block or may still be ordered.
+    /// Cancels an order that has never left the agent. Returns false if it is in a block or may still be ordered, even
+    /// by an orderer that has rejected it.
     pub async fn take_back(&self, id: &str) -> bool {
-        let is_order = [ORDER, ISSUE].iter().any(|begin| id.starts_with(begin));
-        let mut open = self.0.submitter.open_messages().into_iter();
-        let Some(order) = open.find(|open| is_order && open.key == id.as_bytes()) else {
-            return false;
+        let (name, keys) = (id.strip_prefix(KEY_ID), self.0.submitter.keys());
+        let queued = self.0.queue.lock().withdraw(id, name);
+        let submission = match (queued, name) {
+            (Some(Withdrawal::Removed(entry)), _) => {
+                let Some(key) = &entry.key else {
+                    return true;
+                };
+                return key.finish(&Outcome::cancelled()).await.is_ok();
+            }
+            (Some(Withdrawal::Submitted(submission)), _) => submission,
+            (None, Some(name)) => match keys.slot(name) {
+                Some(slot) => String::from_utf8_lossy(&slot).into_owned(),
+                None => return keys.cancel_unused(name).await.unwrap_or(false),
+            },
+            (None, None) => id.to_owned(),
         };
-        let is_taken = self.0.submitter.take_back(id.as_bytes()).await;
-        if !is_taken || id.ends_with(VOID) {
-            return is_taken;
-        }
-        if id.starts_with(ORDER) {
+        self.take_back_submitted(&submission).await
+    }
+
+    async fn take_back_submitted(&self, id: &str) -> bool {
+        let is_taken = is_order(id) && self.0.submitter.take_back(id.as_bytes()).await;
+        if is_taken && id.starts_with(ORDER) && !id.ends_with(VOID) {
             let _ = self.set_exposed(None).await; // on failure, the order's number is merely voided later
         }
-        self.note_cancelled(id, order.module).await.is_ok()
+        is_taken
     }
 
     /// Returns whether this account has appeared on the channel or as a partner. An unseen account may have no owner.
@@ -171,24 +202,30 @@ impl Member {
         })
     }
 
-    /// Submits an order and waits for its result code. On timeout, cancels the order if no orderer has received it.
-    pub(super) async fn submit_order(
+    /// Waits for the result code of the order with this key. On timeout, cancels the order if it has never left the
+    /// agent.
+    pub(super) async fn wait_for_order(
         &self,
         key: &str,
-        module: &str,
-        message: &impl prost::Message,
+        submitted: BoxFuture<'_, End>,
     ) -> Result<Code, MemberError> {
-        let submitted = self.0.submitter.submit_order(key, module, message);
-        if let Ok(code) = timeout(RESULT_TIMEOUT, submitted).await {
-            let unknown = "its number is consumed, and the agent cannot determine by which order";
-            return code?.ok_or_else(|| MemberError::Open(unknown.to_owned()));
-        }
-        let open = self.open_orders().into_iter().find(|open| open.id == key);
-        let why = open.map_or_else(String::new, |open| open.waits_for);
-        if self.take_back(key).await {
-            Err(MemberError::TakenBack(why))
-        } else {
-            Err(MemberError::Open(why))
+        match timeout(RESULT_TIMEOUT, submitted).await {
+            Ok(End::InBlock((code, _))) => Ok(code),
+            Ok(End::Undetermined) => {
+                let unknown = "its number is consumed, and the agent cannot determine by which order";
+                Err(MemberError::Open(unknown.to_owned()))
+            }
+            Ok(End::TakenBack) => Err(cancelled()),
+            Ok(End::Interrupted(error)) => Err(error.into()),
+            Err(_) => {
+                let open = self.open_orders().into_iter().find(|open| open.id == key);
+                let why = open.map_or_else(String::new, |open| open.waits_for);
+                if self.take_back_submitted(key).await {
+                    Err(MemberError::TakenBack(format!("it timed out: {why}")))
+                } else {
+                    Err(MemberError::Open(why))
+                }
+            }
         }
     }
 }

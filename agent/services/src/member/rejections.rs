@@ -101,10 +101,16 @@ impl Member {
     /// Consumes `number`. Returns false if another order has used it, or the account has no harmless order to send.
     async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
-        let code = match self.void_order(number)? {
-            Some(Void::Transfer(message)) => self.submit_order(&key, asset::NAME, &message).await?,
-            Some(Void::Offer(message)) => self.submit_order(&key, relay::NAME, &message).await?,
+        let submitter = &self.0.submitter;
+        let submitted = match self.void_order(number)? {
+            Some(Void::Transfer(message)) => submitter.submit_order(&key, asset::NAME, &message, None),
+            Some(Void::Offer(message)) => submitter.submit_order(&key, relay::NAME, &message, None),
             None => return Ok(false),
+        };
+        let code = match self.wait_for_order(&key, submitted).await {
+            // Only the voiding order is cancelled. The rejected order can still be replayed.
+            Err(MemberError::TakenBack(_)) => return Ok(false),
+            code => code?,
         };
         Ok(code != Code::OldNumber && self.next_order()? > number)
     }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use parking_lot::Mutex;
 use prost::Message as _;
 
+use super::days::Days;
 use super::{Member, MemberError};
 use state::account::Account;
 use state::modules::asset;
@@ -21,7 +22,8 @@ const PART_EVENTS: usize = 10_000;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Booking {
     pub block: u64,
-    /// The sender's timestamp, in seconds since the Unix epoch, or 0 for a booking made by the channel itself.
+    /// The sender's timestamp, in seconds since the Unix epoch, unless the agent knows that the block is from another
+    /// day. A booking made by the channel itself has the date of the preceding message.
     pub sent_at: i64,
     pub booked: Booked,
 }
@@ -31,9 +33,11 @@ impl Member {
     pub fn statement(&self, account: Account, from: i64, until: i64) -> Result<Vec<Booking>, MemberError> {
         let mut bookings = Vec::new();
         let read = |first, max| self.0.replica.events(first, max);
+        let days = Days::read(&self.0.store)?;
+        let date = |block, sent_at| days.date(block, sent_at);
         self.0
             .event_dates
-            .read(from..until, PART_EVENTS, read, |sent_at, event| {
+            .read(from..until, PART_EVENTS, read, date, |sent_at, event| {
                 if event.kind != "Booked" || event.module != asset::NAME {
                     return;
                 }
@@ -70,13 +74,15 @@ struct DateSpan {
 }
 
 impl EventDates {
-    /// Calls `found` with each event whose date is in `dates`, in order. `events` reads from a given event number.
+    /// Calls `found` with each event whose date is in `dates`, in order. `events` reads from a given event number,
+    /// and `date` corrects the timestamp of a message in a block.
     /// `part_events` must be the same in all calls.
     fn read<E>(
         &self,
         dates: Range<i64>,
         part_events: usize,
         events: impl Fn(u64, usize) -> Result<Vec<(u64, Event)>, E>,
+        date: impl Fn(u64, i64) -> i64,
         mut found: impl FnMut(i64, Event),
     ) -> Result<(), E> {
         let mut at = Mark::default();
@@ -98,9 +104,12 @@ impl EventDates {
                     at.date = event.sent_at;
                 }
                 at.next_event = number + 1;
-                (earliest, latest) = (earliest.min(at.date), latest.max(at.date));
-                if dates.contains(&at.date) {
-                    found(at.date, event);
+                let corrected = date(event.block, at.date);
+                // The span includes the timestamp, because one that is in the future now may be accepted later.
+                earliest = earliest.min(corrected);
+                latest = latest.max(corrected).max(at.date);
+                if dates.contains(&corrected) {
+                    found(corrected, event);
                 }
             }
             if let Some(part) = known {
@@ -147,7 +156,7 @@ mod tests {
             let events = all.iter().filter(|(number, _)| *number >= first);
             Ok::<_, Infallible>(events.take(max).cloned().collect())
         };
-        let Ok(()) = known.read(dates, 3, some, |date, _| found.push(date));
+        let Ok(()) = known.read(dates, 3, some, |_, date| date, |date, _| found.push(date));
         (found, reads.get())
     }
 

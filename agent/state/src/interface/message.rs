@@ -125,6 +125,12 @@ impl Message {
         found.as_deref()
     }
 
+    /// Whether the creator has signed the envelope, even if the creator is not a valid identity.
+    pub(crate) fn is_signed(&self, config: &Bundle) -> bool {
+        let creator = config.identify(&self.header.creator);
+        creator.is_ok_and(|creator| creator.verify(&self.payload, &self.signature))
+    }
+
     /// Whether the sender satisfies `principal`.
     pub(crate) fn satisfies(&self, principal: &MspPrincipal, config: &Bundle) -> bool {
         let sender = config.identify(&self.header.creator);

@@ -397,7 +397,7 @@ impl BlockApplier {
         batch.writes.extend(folded.writes);
         self.note_changes(block, &folded.events, &folded.codes);
         store_events(block, folded.events, batch, at);
-        self.store_outcomes(block, folded.codes, batch);
+        self.store_outcomes(block, folded.codes, batch, &at.config);
         if begins_hashing {
             batch.include_events();
             at.sum = Some(StateSum::compute(batch)?);
@@ -442,14 +442,22 @@ impl BlockApplier {
         }
     }
 
-    fn store_outcomes(&self, block: &BlockIn, codes: Vec<(usize, Code)>, batch: &mut Batch<'_>) {
+    fn store_outcomes(
+        &self,
+        block: &BlockIn,
+        codes: Vec<(usize, Code)>,
+        batch: &mut Batch<'_>,
+        config: &Bundle,
+    ) {
         for (tx_index, code) in codes {
             let message = message_at(block, tx_index);
             if let Some((key, signed)) = message.filter(|_| code == Code::Ok).and_then(signed_setup) {
                 batch.writes.insert(key, Some(signed));
             }
-            let header = message.map(Message::signature_header);
-            let Some(header) = header.filter(|header| header.creator == self.own) else {
+            let own = message.filter(|message| message.signature_header().creator == self.own);
+            // An orderer can copy the nonce and creator, and so the transaction ID, into an envelope with other content.
+            let own = own.filter(|message| message.is_signed(config));
+            let Some(header) = own.map(Message::signature_header) else {
                 continue;
             };
             let tx_id = TxId::compute(&header.nonce, &header.creator);

@@ -16,17 +16,19 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use prost::Message as _;
 use sdk::envelope::SignedEnvelope;
 use sdk::{Client, SignError};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::fold::{Code, Writes};
 use crate::life::TaskGroup;
+use crate::operations::{Key, Keys};
 use crate::receipt::{self, Receipt};
 use crate::replica::Replica;
 use crate::replica::gate::Gate;
@@ -36,9 +38,10 @@ use crate::wire::replica::Submission;
 /// Key prefix for the orders of the agent's account. The order number follows it.
 #[doc(hidden)]
 pub const ORDER: &str = "order/";
+/// Key prefix for issuances.
+#[doc(hidden)]
+pub const ISSUE: &str = "issue/";
 const KEY_PREFIX: &[u8] = b"out/";
-/// Timeout for deleting a withdrawn message from disk.
-const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Submits the messages of an agent to one channel. Cheap to clone.
 #[derive(Clone)]
@@ -49,6 +52,7 @@ struct Shared {
     task_group: TaskGroup,
     replica: Replica,
     store: Store,
+    keys: Keys,
     /// Pending messages, by key.
     open: Mutex<BTreeMap<Vec<u8>, PendingMessage>>,
     orderer_changed_at: Mutex<Instant>,
@@ -63,18 +67,39 @@ struct Shared {
 struct PendingMessage {
     progress: Arc<Progress>,
     end: watch::Receiver<Option<End>>,
-    /// Asks the message's task to withdraw it.
-    take_back: mpsc::Sender<oneshot::Sender<bool>>,
+    /// Asks the message's task to withdraw it. The task responds only if it refuses.
+    take_back: mpsc::Sender<oneshot::Sender<()>>,
 }
 
 /// The result of a submission.
 #[derive(Clone, Debug)]
-enum End {
+#[doc(hidden)]
+pub enum End {
     InBlock((Code, Receipt)),
     /// The order's number is consumed, possibly by this order.
     Undetermined,
+    /// The message never left the agent, and is deleted from disk.
     TakenBack,
-    NotWritten(StoreError),
+    /// The record could not be changed or the agent is stopping, so the next start may send the message.
+    Interrupted(StoreError),
+}
+
+/// Where a message's task starts.
+enum Origin {
+    /// A message that its sender recreates after a restart.
+    Unrecorded,
+    /// A message that must be stored first, with the key of its operation.
+    New(Option<Key>),
+    /// A message that a previous run has stored, and may have sent.
+    Resumed(Option<Key>),
+}
+
+/// Extends the stored [`Submission`].
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Extension {
+    /// All blocks from before the run that created the message are below this height, if that run had caught up.
+    #[prost(uint64, optional, tag = "6")]
+    start_height: Option<u64>,
 }
 
 /// The progress of a message, as recorded by its task.
@@ -83,6 +108,8 @@ struct Progress {
     data: Bytes,
     /// Whether the message is stored on disk. Other messages are recreated after a restart.
     is_recorded: bool,
+    is_resumed: bool,
+    extension: Extension,
     /// Whether the current attempt has sent the message.
     is_sent: Arc<AtomicBool>,
     /// Whether an orderer may have a copy from an earlier attempt.
@@ -124,6 +151,7 @@ impl Submitter {
             client,
             task_group,
             replica,
+            keys: Keys::open(store.clone())?,
             store,
             open: Mutex::default(),
             orderer_changed_at: Mutex::new(Instant::now()),
@@ -135,9 +163,12 @@ impl Submitter {
             .task_group
             .spawn(submitter.clone().note_start_height());
         let prefix = submitter.record(b"");
-        for (key, value) in submitter.0.store.scan_prefix(&prefix)? {
-            let submission = submitter.0.store.decode(&key, &value)?;
-            submitter.drive(key[prefix.len()..].to_vec(), submission, true, true);
+        for (record, value) in submitter.0.store.scan_prefix(&prefix)? {
+            let key = record[prefix.len()..].to_vec();
+            let submission = submitter.0.store.decode(&record, &value)?;
+            let extension = submitter.0.store.decode(&record, &value)?;
+            let origin = Origin::Resumed(submitter.0.keys.resume_one(&key)?);
+            submitter.drive(key, submission, extension, origin);
         }
         Ok(submitter)
     }
@@ -150,19 +181,27 @@ impl Submitter {
         module: &str,
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
-        self.wait(self.join_or_start(key, module, message, true)).await
+        self.wait(self.join_or_start(key, module, message, Origin::New(None)))
+            .await
     }
 
-    /// Like [`submit`](Self::submit). Returns `None` if an order has ended with an unknown result.
+    /// Like [`submit`](Self::submit), for an order that is pending as soon as this function returns. The order's
+    /// outcome is stored under the key of its `operation`.
     #[doc(hidden)]
-    pub async fn submit_order(
+    pub fn submit_order(
         &self,
         key: &str,
         module: &str,
         message: &impl prost::Message,
-    ) -> Result<Option<Code>, StoreError> {
-        self.wait_for_end(self.join_or_start(key.as_bytes(), module, message, true))
-            .await
+        operation: Option<Key>,
+    ) -> BoxFuture<'_, End> {
+        let end = self.join_or_start(key.as_bytes(), module, message, Origin::New(operation));
+        Box::pin(self.wait_for_end(end))
+    }
+
+    #[doc(hidden)]
+    pub fn keys(&self) -> &Keys {
+        &self.0.keys
     }
 
     /// Like [`submit`](Self::submit), for a message that the sender derives from other records and the state, and can
@@ -173,7 +212,8 @@ impl Submitter {
         module: &str,
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
-        self.wait(self.join_or_start(key, module, message, false)).await
+        self.wait(self.join_or_start(key, module, message, Origin::Unrecorded))
+            .await
     }
 
     /// Returns the replica's freshness gate. After the first call, this submitter sends the gate's probes.
@@ -194,16 +234,18 @@ impl Submitter {
         self.0.client.signer().fault()
     }
 
-    /// Withdraws a submission that no orderer has received. Returns `false` if the message is or may be ordered, does
-    /// not exist, or cannot be deleted because the disk is full.
+    /// Withdraws a submission that has never left the agent, and waits until it is deleted from disk. Returns `false` if
+    /// the message is or may be ordered, or does not exist.
     pub async fn take_back(&self, key: &[u8]) -> bool {
         let open = self.0.open.lock().get(key).cloned();
         let Some(open) = open else {
             return false;
         };
-        let (response, is_taken) = oneshot::channel();
-        let taking = async { open.take_back.send(response).await.is_ok() && is_taken.await.unwrap_or(false) };
-        timeout(WITHDRAW_TIMEOUT, taking).await.unwrap_or(false)
+        let (refusal, refused) = oneshot::channel();
+        if open.take_back.send(refusal).await.is_ok() && refused.await.is_ok() {
+            return false;
+        }
+        matches!(self.wait_for_end(open.end).await, End::TakenBack)
     }
 
     /// Waits until no message whose key starts with `prefix` is pending.
@@ -252,36 +294,35 @@ impl Submitter {
         key: &[u8],
         module: &str,
         message: &impl prost::Message,
-        is_recorded: bool,
+        origin: Origin,
     ) -> watch::Receiver<Option<End>> {
         let pending = self.0.open.lock().get(key).map(|open| open.end.clone());
         pending.unwrap_or_else(|| {
             let submission = self.sign(module.to_owned(), message.encode_to_vec().into());
-            self.drive(key.to_vec(), submission, is_recorded, false)
+            let start_height = self.0.start_height.get().copied();
+            self.drive(key.to_vec(), submission, Extension { start_height }, origin)
         })
     }
 
     async fn wait(&self, end: watch::Receiver<Option<End>>) -> Result<Code, StoreError> {
-        let code = self.wait_for_end(end).await?;
-        code.ok_or_else(|| self.0.store.error("the order's result is unknown".to_owned()))
+        match self.wait_for_end(end).await {
+            End::InBlock((code, _)) => Ok(code),
+            End::Undetermined => Err(self.0.store.error("the order's result is unknown".to_owned())),
+            End::TakenBack => Err(self.0.store.error("the message was withdrawn".to_owned())),
+            End::Interrupted(error) => Err(error),
+        }
     }
 
-    async fn wait_for_end(&self, mut end: watch::Receiver<Option<End>>) -> Result<Option<Code>, StoreError> {
+    async fn wait_for_end(&self, mut end: watch::Receiver<Option<End>>) -> End {
         let end = end
             .wait_for(Option::is_some)
             .await
             .ok()
             .and_then(|end| end.clone());
-        match end {
-            Some(End::InBlock((code, receipt))) => {
-                receipt::note_submission(receipt);
-                Ok(Some(code))
-            }
-            Some(End::Undetermined) => Ok(None),
-            Some(End::TakenBack) => Err(self.0.store.error("the message was withdrawn".to_owned())),
-            Some(End::NotWritten(error)) => Err(error),
-            None => Err(self.0.store.error("the agent is stopping".to_owned())),
+        if let Some(End::InBlock((_, receipt))) = end {
+            receipt::note_submission(receipt);
         }
+        end.unwrap_or_else(|| End::Interrupted(self.0.store.error("the agent is stopping".to_owned())))
     }
 
     fn record(&self, key: &[u8]) -> Vec<u8> {
@@ -289,12 +330,9 @@ impl Submitter {
         crate::fold::key(&[KEY_PREFIX, channel, b"/", key])
     }
 
-    async fn write(&self, key: &[u8], submission: &Submission) -> Result<(), StoreError> {
-        let record = prost::Message::encode_to_vec(submission);
-        self.0
-            .store
-            .write(Writes::from([(self.record(key), Some(record))]))
-            .await
+    fn writes(&self, key: &[u8], submission: &Submission, progress: &Progress) -> Writes {
+        let record = [submission.encode_to_vec(), progress.extension.encode_to_vec()].concat();
+        Writes::from([(self.record(key), Some(record))])
     }
 
     /// While the HSM is failing, the envelope and ID stay empty. The message is stored as usual, and signed before it
@@ -312,14 +350,13 @@ impl Submitter {
         }
     }
 
-    /// Starts the task for a message. The task first stores the message if required. `was_sent` is set if a previous
-    /// run may have sent the message.
+    /// Starts the task for a message.
     fn drive(
         &self,
         key: Vec<u8>,
         submission: Submission,
-        is_recorded: bool,
-        was_sent: bool,
+        extension: Extension,
+        origin: Origin,
     ) -> watch::Receiver<Option<End>> {
         let mut open = self.0.open.lock();
         if let Some(open) = open.get(&key) {
@@ -327,12 +364,15 @@ impl Submitter {
         }
         let (done, end) = watch::channel(None);
         let (take_back, mut wanted_back) = mpsc::channel(1);
+        let is_resumed = matches!(origin, Origin::Resumed(_));
         let progress = Arc::new(Progress {
             module: submission.module.clone(),
             data: submission.data.clone(),
-            is_recorded,
+            is_recorded: !matches!(origin, Origin::Unrecorded),
+            is_resumed,
+            extension,
             is_sent: Arc::default(),
-            was_sent: AtomicBool::new(was_sent),
+            was_sent: AtomicBool::new(is_resumed),
             refusal: Mutex::default(),
         });
         let entry = PendingMessage {
@@ -344,46 +384,57 @@ impl Submitter {
         let submitter = self.clone();
         self.0.task_group.spawn(async move {
             let sending = async {
-                if is_recorded && !was_sent {
-                    submitter.write(&key, &submission).await?;
+                if let Origin::New(operation) = &origin {
+                    let mut writes = submitter.writes(&key, &submission, &progress);
+                    if let Some(operation) = operation {
+                        operation.bind(&key, &mut writes);
+                    }
+                    submitter.0.store.write(writes).await?;
                 }
                 Ok(submitter.send(&key, submission, &progress).await)
             };
-            let (ended, confirm) = or_take_back(sending, &progress, &mut wanted_back).await;
-            if is_recorded {
-                let write = Writes::from([(submitter.record(&key), None)]);
-                if let Err(error) = submitter.0.store.write(write).await {
-                    tracing::warn!(
-                        "{error}; a completed message could not be deleted and will be sent again"
-                    );
-                }
+            let mut ended = or_take_back(sending, &progress, &mut wanted_back).await;
+            if let Origin::New(operation) | Origin::Resumed(operation) = &origin {
+                ended = submitter.delete(&key, ended, operation.as_ref()).await;
             }
             submitter.0.open.lock().remove(&key);
             done.send_replace(Some(ended));
-            if let Some(confirm) = confirm {
-                let _ = confirm.send(true); // the caller may have stopped waiting
-            }
         });
         end
     }
+
+    /// Replaces the record of an ended message with the outcome of its operation.
+    async fn delete(&self, key: &[u8], end: End, operation: Option<&Key>) -> End {
+        let mut writes = Writes::from([(self.record(key), None)]);
+        if let Some(operation) = operation {
+            operation.decide(&self.order_outcome(key, &end), &mut writes);
+        }
+        match (self.0.store.write(writes).await, end) {
+            (Ok(()), end) => end,
+            (Err(error), End::TakenBack) => End::Interrupted(error),
+            (Err(error), end) => {
+                tracing::warn!("{error}; a completed message could not be deleted and will be sent again");
+                end
+            }
+        }
+    }
 }
 
-/// Returns the submission's result. If the message was withdrawn before any orderer could have received it, also
-/// returns the channel on which to respond to the withdrawal request.
+/// Returns the submission's result, unless the message is withdrawn before it has left the agent.
 async fn or_take_back(
     sending: impl Future<Output = Result<End, StoreError>>,
     progress: &Progress,
-    wanted_back: &mut mpsc::Receiver<oneshot::Sender<bool>>,
-) -> (End, Option<oneshot::Sender<bool>>) {
+    wanted_back: &mut mpsc::Receiver<oneshot::Sender<()>>,
+) -> End {
     tokio::pin!(sending);
     loop {
         tokio::select! {
-            end = &mut sending => return (end.unwrap_or_else(End::NotWritten), None),
-            Some(response) = wanted_back.recv() => {
+            end = &mut sending => return end.unwrap_or_else(End::Interrupted),
+            Some(refusal) = wanted_back.recv() => {
                 if !progress.may_be_ordered() {
-                    return (End::TakenBack, Some(response));
+                    return End::TakenBack;
                 }
-                let _ = response.send(false);
+                let _ = refusal.send(()); // the caller may have stopped waiting
             }
         }
     }

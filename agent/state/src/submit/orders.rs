@@ -2,10 +2,11 @@
 
 use protos::TxId;
 
-use super::{End, ORDER, Progress, Submitter};
+use super::{End, ISSUE, ORDER, Progress, Submitter};
 use crate::fold::Code;
 use crate::modules::RulesVersion;
 use crate::modules::rejections::order_in;
+use crate::operations::Outcome;
 use crate::receipt::Receipt;
 use crate::wire::replica::Submission;
 
@@ -20,7 +21,14 @@ impl Submitter {
     pub(super) async fn send(&self, key: &[u8], mut submission: Submission, progress: &Progress) -> End {
         let sending = self.send_until_seen(key, &mut submission, progress);
         let Some(number) = order_number(key) else {
-            return End::InBlock(sending.await);
+            let first = sending.await;
+            // The copies are looked up one by one, so a block with two of them may have arrived in between.
+            let own = self.outcome(&submission).unwrap_or(first);
+            // An import or a restore loses the outcome of the copy that consumed an issuance's number.
+            if key.starts_with(ISSUE.as_bytes()) && progress.is_resumed && own.0 == Code::OldNumber {
+                return End::Undetermined;
+            }
+            return End::InBlock(own);
         };
         tokio::select! {
             biased;
@@ -33,13 +41,33 @@ impl Submitter {
         let own = self.outcome(&submission);
         let executed = own.filter(|(code, _)| *code == Code::Ok);
         let result =
-            executed.or_else(|| self.order_result(number, &submission, own.map(|(_, receipt)| receipt)));
+            executed.or_else(|| self.order_result(number, progress, own.map(|(_, receipt)| receipt)));
         if result.is_none() {
             tracing::warn!(
                 "order {number} has ended with an unknown result; check the balance before repeating it"
             );
         }
         result.map_or(End::Undetermined, End::InBlock)
+    }
+
+    /// Returns what the end of an order or issuance proves about it.
+    pub(super) fn order_outcome(&self, key: &[u8], end: &End) -> Outcome {
+        let is_final = match order_number(key) {
+            Some(number) => self.0.replica.is_consumed(number),
+            None => self.0.replica.position().borrow().rules >= RulesVersion::V3,
+        };
+        match *end {
+            End::InBlock((Code::Ok, receipt)) => Outcome::Done(Some(receipt)),
+            End::InBlock((code, _)) if is_final => Outcome::Failed {
+                code: Some(code),
+                reason: String::new(),
+            },
+            End::TakenBack => Outcome::cancelled(),
+            End::InBlock(_) | End::Undetermined | End::Interrupted(_) => Outcome::Undecided(
+                "the agent cannot determine the order's outcome; check the statement and the balance"
+                    .to_owned(),
+            ),
+        }
     }
 
     async fn until_consumed(&self, number: u64) {
@@ -52,31 +80,26 @@ impl Submitter {
     }
 
     /// Compares an order with the message that consumed its number. `own` is the receipt of the agent's envelope.
-    fn order_result(
-        &self,
-        number: u64,
-        submission: &Submission,
-        own: Option<Receipt>,
-    ) -> Option<(Code, Receipt)> {
+    fn order_result(&self, number: u64, order: &Progress, own: Option<Receipt>) -> Option<(Code, Receipt)> {
         let consumed = self.0.replica.consumed_by(number)?;
         let receipt = Receipt {
             tx_id: TxId::from_bytes(consumed.tx_id.as_ref().try_into().ok()?),
             block: consumed.block,
         };
-        if (&consumed.module, &consumed.data) != (&submission.module, &submission.data) {
+        if (&consumed.module, &consumed.data) != (&order.module, &order.data) {
             // Version 1 and custom modules may accept another encoding of the same order.
-            let order = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
-            let sent = order(&submission.module, &submission.data)?;
-            if Some(sent) != order(&consumed.module, &consumed.data) {
+            let decode = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
+            let sent = decode(&order.module, &order.data)?;
+            if Some(sent) != decode(&consumed.module, &consumed.data) {
                 return Some((Code::OldNumber, receipt));
             }
         }
         // A replica that is still catching up supplies an old number, which an identical earlier order may have had.
-        let is_recent = self
-            .0
+        let start_height = order
+            .extension
             .start_height
-            .get()
-            .is_some_and(|height| consumed.block >= *height);
+            .or(self.0.start_height.get().copied());
+        let is_recent = start_height.is_some_and(|height| consumed.block >= height);
         let code = Code::from_number(consumed.code.try_into().ok()?)?;
         (is_recent || own == Some(receipt)).then_some((code, receipt))
     }

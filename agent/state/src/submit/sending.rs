@@ -32,7 +32,7 @@ impl Submitter {
         submission: &mut Submission,
         progress: &Progress,
     ) -> (Code, Receipt) {
-        let mut is_resumed = progress.may_be_ordered();
+        let mut is_resumed = progress.is_resumed;
         loop {
             let outcome = self.outcome(submission);
             let is_outdated =
@@ -126,7 +126,7 @@ impl Submitter {
             ..self.sign(last.module, last.data)
         };
         if progress.is_recorded
-            && let Err(error) = self.write(key, &submission).await
+            && let Err(error) = self.0.store.write(self.writes(key, &submission, progress)).await
         {
             tracing::warn!("{error}; the message will be signed again after a restart");
         }

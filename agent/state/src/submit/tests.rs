@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use fakeorderer::{CHANNEL, FakeOrderer, Faults};
 use prost::Message as _;
+use protos::wire::common::{Envelope, Payload};
 use redb::{Builder, DatabaseError};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::sending::EARLIER_MAX;
 use super::*;
@@ -143,6 +145,8 @@ async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
         module: asset::NAME.to_owned(),
         data,
         is_recorded: false,
+        is_resumed: false,
+        extension: Extension::default(),
         is_sent: Arc::default(),
         was_sent: AtomicBool::new(true),
         refusal: Mutex::default(),
@@ -219,14 +223,55 @@ async fn message_waiting_for_the_disk_is_listed_and_withdrawable() {
     let issued = bank.submit();
     bank.until(|open| open.key == KEY).await;
     issued.abort();
-    let is_taken = bank.submitter.take_back(KEY).await;
-    assert!(!is_taken, "the disk does not take that either");
+    let mut taking = Box::pin(bank.submitter.take_back(KEY));
+    tokio::time::pause();
+    let stalled = timeout(TIMEOUT, &mut taking).await;
+    stalled.expect_err("the result is known only after the deletion");
+    tokio::time::resume();
     disk.fail(None);
-    let ended = bank.submitter.wait_for_all(KEY);
-    timeout(TIMEOUT, ended)
-        .await
-        .expect("the disk has free space again");
+    assert!(taking.await);
     assert_eq!(bank.record(), None);
     assert_eq!(orderer.blocks().len() as u64, chain.height);
+    bank.task_group.end().await;
+}
+
+/// An orderer that has rejected a message can still order it.
+#[tokio::test]
+async fn rejected_message_cannot_be_withdrawn() {
+    let chain = Chain::new(Rules::default());
+    let faults = Faults {
+        refuse_at: Some(0),
+        ..Faults::default()
+    };
+    let (_orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
+    let bank = Bank::start(address, open(&Disk::default()));
+    bank.follows(&chain).await;
+    let _issued = bank.submit();
+    bank.until(|open| open.refusal.is_some()).await;
+    assert!(!bank.submitter.take_back(KEY).await);
+    bank.task_group.end().await;
+}
+
+#[tokio::test]
+async fn forged_copy_does_not_decide_the_result() {
+    let chain = Chain::new(Rules::default());
+    let faults = Faults {
+        lose: Some(0),
+        silent_from: Some(1),
+        ..Faults::default()
+    };
+    let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, chain.sealed()).await;
+    let bank = Bank::start(address, open(&Disk::default()));
+    bank.follows(&chain).await;
+    let issued = bank.submit();
+    bank.until(|open| open.may_be_ordered).await;
+    let real = bank.record().expect("the message is stored").envelope;
+    let mut forged = Envelope::decode(real.clone()).unwrap();
+    let mut payload = Payload::decode(forged.payload.clone()).unwrap();
+    payload.data = Bytes::new();
+    forged.payload = payload.encode_to_vec().into();
+    orderer.append(vec![forged.encode_to_vec().into(), real]);
+    let code = timeout(TIMEOUT, issued).await.expect("the submission completes");
+    assert_eq!(code.unwrap().unwrap(), Code::Ok);
     bank.task_group.end().await;
 }

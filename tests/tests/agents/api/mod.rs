@@ -8,6 +8,7 @@
 //! | `pruned` | the orderer prunes old blocks, and agents start from snapshots |
 //! | `copies` | a stale copy of an agent's folder replaces the original or runs alongside it |
 //! | `waiting` | the partner is offline or hangs |
+//! | `keys` | commands are repeated with their keys, or cancelled |
 //! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
 //! | `stored` | the node and the agents resume from data stored by the first release |
 //! | `upgrade` | agents of the last release and of this build pay and guard each other |
@@ -20,6 +21,7 @@
 mod backup;
 mod copies;
 mod doctor;
+mod keys;
 mod killed;
 mod modules;
 mod multi_ledger;

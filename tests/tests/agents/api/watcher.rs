@@ -204,6 +204,8 @@ fn published_state_refutes_old_one_after_kill() {
         assert_eq!(pair.publish(&south, pair.state(2, 40)).await, Err(Code::NotFound));
         assert_eq!(pair.start(&south).await, Ok(pair.id()));
         assert_eq!(pair.start(&south).await, Err(Code::AlreadyExists));
+        let unfunded = pair.publish(&south, pair.state(2, 40)).await;
+        assert_eq!(unfunded, Err(Code::FailedPrecondition));
         assert_eq!(pair.open(&south).await, Ok(()));
         check_subs_and_preimages(&pair, &south).await;
         let unsigned = Signed {

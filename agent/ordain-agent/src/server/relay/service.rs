@@ -29,9 +29,9 @@ use crate::api::v1::{
     StakedAmount,
 };
 use crate::config::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig};
-use crate::refusal::{accept, failed};
+use crate::refusal::failed;
 use crate::server::channels::Channels;
-use crate::server::receipts;
+use crate::server::outcomes;
 
 /// Maximum number of services to list, and maximum number of suppliers to list per service.
 const LISTED_MAX: usize = 1000;
@@ -59,9 +59,8 @@ impl Service {
         let message = |order| RelayMessage {
             kind: Some(kind(order)),
         };
-        let (code, receipt) = receipt::of_submission(member.order(purpose, body, message)).await;
-        accept(code.map_err(failed)?)?;
-        Ok(receipts::attach(Response::new(Done {}), member, receipt))
+        let result = receipt::of_submission(member.order(purpose, body, message)).await;
+        outcomes::respond(member, &outcomes::of_order(result, |_| None))
     }
 }
 

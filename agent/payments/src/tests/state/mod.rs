@@ -6,6 +6,7 @@ mod gate;
 mod guarding;
 mod invoices;
 mod offers;
+mod outcomes;
 mod restored;
 mod swaps;
 
@@ -184,7 +185,12 @@ impl Bob {
     async fn is_running(&self, id: &Id) -> bool {
         for _ in 0..2 {
             // The first command may be batched with the one that stops the task.
-            if self.payments.request_changes(id, None, Vec::new()).await.is_err() {
+            if self
+                .payments
+                .request_changes(id, None, Vec::new(), crate::task::Waiting::UntilDispute)
+                .await
+                .is_err()
+            {
                 return false;
             }
         }
@@ -339,9 +345,12 @@ async fn task_survives_failure_to_check_lock_expiries() {
         ..AddLock::default()
     };
     let id = pair.id();
-    let wanted = bob
-        .payments
-        .request_changes(&id, None, vec![Change::AddLock(Box::new(lock))]);
+    let wanted = bob.payments.request_changes(
+        &id,
+        None,
+        vec![Change::AddLock(Box::new(lock))],
+        crate::task::Waiting::UntilDispute,
+    );
     assert!(wanted.now_or_never().is_none(), "Alice is away");
     assert!(bob.is_running(&id).await);
     bob.tasks.end().await;

@@ -27,6 +27,10 @@ pub(super) enum Undefended {
          rely on this state"
     )]
     Ended,
+    #[error(
+        "the payment channel is not open, so no funds back this state; open it, then publish the state again"
+    )]
+    NotOpen,
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -49,6 +53,22 @@ impl Confirmer {
         });
         self.gate.check_within(left?.ok_or(Undefended::Ended)?)?;
         Ok(())
+    }
+
+    /// Like [`confirm_state`](Self::confirm_state), and also checks that the ordering channel holds the deposits. Waits
+    /// briefly for that, because another agent may have seen the opening first.
+    pub(super) async fn confirm_funded_state(&self, params: &Params) -> Result<(), Undefended> {
+        let id = channel_id(params);
+        let is_open = || self.replica.read(|state| payment_channel(state, &id).is_some());
+        let mut position = self.replica.position();
+        let known = position.wait_for(|_| !matches!(is_open(), Ok(false)) || self.has_ended(params));
+        let _ = timeout(GATE_TIMEOUT, known).await; // the checks below decide
+        self.confirm_state(params).await?;
+        if is_open()? {
+            Ok(())
+        } else {
+            Err(Undefended::NotOpen)
+        }
     }
 
     pub(super) fn has_ended(&self, params: &Params) -> bool {

@@ -3,9 +3,9 @@
 use async_trait::async_trait;
 use hoist_futures::hoist_futures;
 
-use super::Watcher;
 use super::confirm::Undefended;
 use super::family::Family;
+use super::{APPLICATIONS, Watcher};
 use crate::watch::{Ct, PaymentChannelId, PublishError, Publisher, Transaction};
 use state::wire::settlement::{Params, ShownSub};
 
@@ -109,6 +109,10 @@ impl Publisher for PublishHandle {
             .change(ct.clone(), move |family| family.publish(&id, state))
             .await?;
         match &self.watcher.confirmer {
+            // A member's agent checks the opening itself.
+            Some(confirmer) if *self.watcher.owner == *APPLICATIONS => {
+                confirmed(&ct, confirmer.confirm_funded_state(&params)).await
+            }
             Some(confirmer) => confirmed(&ct, confirmer.confirm_state(&params)).await,
             None => Ok(()),
         }

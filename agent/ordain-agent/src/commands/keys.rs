@@ -1,0 +1,50 @@
+//! The option `--key`, which makes it safe to repeat a command.
+
+use std::error::Error as _;
+
+use cli::Failure;
+use tonic::{Code, Status};
+
+use crate::api::OUTCOME;
+use crate::refusal::FAILED;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct KeyArg {
+    /// Your own unique name for this operation (at most 64 bytes). Repeating the command with the same key reports the
+    /// first outcome and moves no funds again.
+    #[arg(long, value_name = "KEY")]
+    pub(super) key: Option<String>,
+}
+
+/// Returns the advice for an operation whose outcome the command has not learned.
+pub(super) fn undecided_hint(key: &str) -> String {
+    format!("to learn the outcome, repeat the command with --key {key:?}, which never pays twice")
+}
+
+/// Converts the error of an operation with a key. `is_chosen` is set if the user has given the key.
+pub(super) fn failure(status: Status, key: &str, is_chosen: bool) -> Failure {
+    // A status sent by the agent has no source.
+    if status.source().is_some() {
+        let what = format!(
+            "the connection to the agent was lost before it responded: {}",
+            status.message()
+        );
+        return Failure::new(what).hint(undecided_hint(key));
+    }
+    let is_final = status
+        .metadata()
+        .get(OUTCOME)
+        .is_some_and(|outcome| outcome == FAILED);
+    match status.code() {
+        _ if is_final && is_chosen => {
+            Failure::from(status).hint("no funds were moved; a new attempt needs a new --key")
+        }
+        _ if is_final => status.into(),
+        Code::Unimplemented => {
+            Failure::new("the agent is too old to support --key").hint("restart the agent with this version")
+        }
+        // The agent has refused the key or the channel's name.
+        Code::InvalidArgument | Code::NotFound => status.into(),
+        _ => Failure::from(status).hint(undecided_hint(key)),
+    }
+}

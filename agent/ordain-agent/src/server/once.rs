@@ -1,0 +1,63 @@
+//! The `RunOnce` call, which runs an operation at most once for each key.
+
+use prost::Message as _;
+use services::state::operations::{Claim, KeyError};
+use tonic::{Response, Status};
+
+use super::channels::Channels;
+use super::{orders, outcomes, pay};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::v1::{Done, RunOnceRequest};
+use crate::refusal::failed;
+
+pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<Response<Done>, Status> {
+    let operation = request.operation.ok_or_else(|| {
+        Status::invalid_argument("the operation is missing; set one of issue, transfer, redeem and pay")
+    })?;
+    let (name, arguments) = split(operation.clone());
+    let channel = channels.get(&name)?;
+    let member = &channel.member;
+    // The key is looked up first, because a partner's name or a payment channel may no longer be known.
+    let key = match member.submitter().keys().claim(&request.key, &arguments).await {
+        Ok(Claim::New(key)) => key,
+        Ok(Claim::Repeated(outcome)) => return outcomes::respond(member, &outcome),
+        Err(error @ (KeyError::Length(_) | KeyError::OtherArguments(_))) => {
+            return Err(Status::invalid_argument(error.to_string()));
+        }
+        Err(error) => return Err(failed(error)),
+    };
+    let result = match &operation {
+        Operation::Issue(issue) => orders::issue(member, issue, Some(key.clone())).await,
+        Operation::Transfer(transfer) => orders::transfer(member, transfer, Some(key.clone())).await,
+        Operation::Redeem(redeem) => orders::redeem(member, redeem, Some(key.clone())).await,
+        Operation::Pay(payment) => pay::once(channel, payment, key.clone()).await,
+    };
+    outcomes::finish(member, Some(key), result).await
+}
+
+/// Returns the channel's name, and the arguments that a repeated call must match. These omit the optional checks.
+fn split(mut operation: Operation) -> (String, Vec<u8>) {
+    let channel = match &mut operation {
+        Operation::Issue(issue) => {
+            issue.once = false;
+            issue.known_only = false;
+            &mut issue.channel
+        }
+        Operation::Transfer(transfer) => {
+            transfer.once = false;
+            transfer.known_only = false;
+            &mut transfer.channel
+        }
+        Operation::Redeem(redeem) => {
+            redeem.once = false;
+            &mut redeem.channel
+        }
+        Operation::Pay(payment) => &mut payment.channel,
+    };
+    let channel = std::mem::take(channel);
+    let arguments = RunOnceRequest {
+        key: String::new(),
+        operation: Some(operation),
+    };
+    (channel, arguments.encode_to_vec())
+}

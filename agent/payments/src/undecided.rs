@@ -1,0 +1,161 @@
+//! The list of this member's payments that may still be made. A payment stays in it until a complete state or the payout
+//! decides the payment, whether or not its caller is waiting.
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::Payments;
+use super::pair::Pair;
+use crate::preimages::Hash;
+use crate::wire::payments::request::Change;
+use crate::wire::payments::{Pay, Request};
+use state::modules::settlement::states::Id;
+
+/// Maximum number of payments listed per payment channel, which keeps an API response small.
+const LISTED_MAX: usize = 2000;
+
+/// The undecided payments of one payment channel and its sub-channels.
+pub(super) struct UndecidedPayments(Mutex<Lists>);
+
+#[derive(Default)]
+struct Lists {
+    /// The requests that the payment channel's task has taken.
+    taken: Vec<Listed>,
+    /// The requests that wait for the task.
+    queued: Vec<Weak<Vec<Listed>>>,
+    /// The last request number of the payment channel and of each sub-channel when the agent started.
+    at_start: Vec<(Option<Id>, u64)>,
+}
+
+#[derive(Clone)]
+pub(super) struct Listed {
+    pay: Pay,
+    /// Set for the payment of an invoice.
+    hash: Option<Hash>,
+    is_resumed: bool,
+}
+
+/// Keeps the payments of a request listed until the task takes the request.
+pub(super) type Queued = Arc<Vec<Listed>>;
+
+impl Listed {
+    fn from_change(change: &Change) -> Option<Self> {
+        match change {
+            Change::Pay(pay) => Some(Self {
+                pay: pay.clone(),
+                hash: None,
+                is_resumed: false,
+            }),
+            Change::AddLock(lock) => Self::from_lock(lock.asset, lock.amount, &lock.hash),
+            _ => None,
+        }
+    }
+
+    fn from_lock(asset: u32, amount: u64, hash: &[u8]) -> Option<Self> {
+        let pay = Pay {
+            asset,
+            amount,
+            reference: hex::encode(hash).into(),
+        };
+        Some(Self {
+            pay,
+            hash: Some(hash.try_into().ok()?),
+            is_resumed: false,
+        })
+    }
+}
+
+impl UndecidedPayments {
+    pub(super) fn from_pair(pair: &Pair) -> Self {
+        let at_start = pair
+            .records()
+            .map(|(sub, record)| (sub.cloned(), record.last_number));
+        let payments = Self(Mutex::new(Lists {
+            at_start: at_start.collect(),
+            ..Lists::default()
+        }));
+        payments.update(pair);
+        payments
+    }
+
+    pub(super) fn queue(&self, changes: &[Change]) -> Queued {
+        let listed = changes.iter().filter_map(Listed::from_change);
+        let queued = Arc::new(listed.take(LISTED_MAX).collect());
+        let mut lists = self.0.lock();
+        lists.queued.retain(|queued| queued.strong_count() > 0);
+        lists.queued.push(Arc::downgrade(&queued));
+        queued
+    }
+
+    /// Keeps listing the payments until the next update.
+    pub(super) fn take(&self, queued: Queued) {
+        let mut lists = self.0.lock();
+        let capacity = LISTED_MAX.saturating_sub(lists.taken.len());
+        lists
+            .taken
+            .extend(Arc::unwrap_or_clone(queued).into_iter().take(capacity));
+    }
+
+    /// Call this once the pair's complete states are stored.
+    pub(super) fn update(&self, pair: &Pair) {
+        let mut lists = self.0.lock();
+        let is_resumed = |sub: Option<&Id>, request: &Request| {
+            let mut at_start = lists.at_start.iter();
+            at_start.any(|(id, last)| id.as_ref() == sub && request.number <= *last)
+        };
+        let records = pair.records().filter(|_| !pair.has_failed_open_requests());
+        let open = records.flat_map(|(sub, record)| record.open.iter().map(move |request| (sub, request)));
+        let requests = open.filter_map(|(sub, request)| {
+            Some(Listed {
+                is_resumed: is_resumed(sub, request),
+                ..Listed::from_change(request.change.as_ref()?)?
+            })
+        });
+        let outgoing = pair
+            .complete()
+            .locks
+            .iter()
+            .filter(|lock| lock.from == pair.record().part);
+        let locks = outgoing.filter_map(|lock| Listed::from_lock(lock.asset, lock.amount, &lock.hash));
+        let taken = locks.chain(requests).take(LISTED_MAX).collect();
+        lists.taken = taken;
+    }
+
+    fn all(&self) -> Vec<Listed> {
+        let lists = self.0.lock();
+        let mut all = lists.taken.clone();
+        for queued in lists.queued.iter().filter_map(Weak::upgrade) {
+            all.extend(queued.iter().take(LISTED_MAX.saturating_sub(all.len())).cloned());
+        }
+        all
+    }
+}
+
+impl Payments {
+    /// Returns this member's payments in payment channel `id` that may still be made, up to 2,000. The reference of an
+    /// invoice's payment is the invoice's hash in hexadecimal.
+    pub fn undecided(&self, id: &Id) -> Vec<Pay> {
+        // A lock is paid once its preimage is known, and a forwarded lock is another member's payment.
+        let is_open = |hash: Hash| self.0.preimages.get(&hash).is_none() && !self.has_incoming(&hash);
+        self.listed(id, |listed| listed.hash.is_none_or(is_open))
+    }
+
+    /// Returns the undecided payments in payment channel `id` that were made before the agent started.
+    pub fn resumed(&self, id: &Id) -> Vec<Pay> {
+        self.listed(id, |listed| listed.is_resumed && listed.hash.is_none())
+    }
+
+    /// Returns whether a payment of the invoice with this hash has been made or may still be made.
+    #[doc(hidden)]
+    pub fn may_pay(&self, hash: &Hash) -> bool {
+        let is_listed = |id: &Id| !self.listed(id, |listed| listed.hash == Some(*hash)).is_empty();
+        self.ids().iter().any(is_listed) || self.0.preimages.get(hash).is_some()
+    }
+
+    fn listed(&self, id: &Id, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Pay> {
+        let all = self.handle(id).map(|handle| handle.undecided.all());
+        let wanted = all.unwrap_or_default().into_iter().filter(is_wanted);
+        wanted.map(|listed| listed.pay).collect()
+    }
+}

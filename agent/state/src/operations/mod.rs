@@ -1,0 +1,388 @@
+//! The outcome of an operation that moves money, and the keys that make it safe to repeat the operation.
+//!
+//! ```text
+//! claim ──new──> Key ──bind, in the write that stores the operation──> decide, in the write that removes it
+//!   └──known──> the first call's outcome
+//! ```
+//!
+//! | key | record |
+//! |---|---|
+//! | `key/name/{name}` | the arguments and the outcome |
+//! | `key/slot/{slot}` | the name of the undecided operation that its owner stores under this slot |
+//! | `key/age/{number}{name}` | empty; orders the ended operations, so that the oldest can be deleted |
+//! | `key/next` | the next such number |
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use protos::TxId;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::fold::{Code, Writes, key};
+use crate::receipt::Receipt;
+use crate::store::{Store, StoreError};
+
+/// Followed by a key, this is the id by which its order is cancelled.
+pub const KEY_ID: &str = "key/";
+const NAMES: &[u8] = b"key/name/";
+const SLOTS: &[u8] = b"key/slot/";
+const AGES: &[u8] = b"key/age/";
+const NEXT: &[u8] = b"key/next";
+/// Maximum length of a key. Notes and references have the same limit.
+const NAME_BYTES_MAX: usize = 64;
+/// Longer reasons are truncated, because they can quote the caller's input.
+const REASON_BYTES_MAX: usize = 300;
+/// Number of ended operations whose keys are kept, as for received payments.
+const KEPT: u64 = 1_000_000;
+/// Maximum number of undecided operations with a key. This is the number of payments that fit into one state.
+const RUNNING_MAX: usize = 10_000;
+/// Maximum number of old keys that are deleted with one decision.
+const DELETED_MAX: usize = 64;
+/// How long a repeated call waits for the outcome, which is as long as the first call of an order waits.
+const REPEAT_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// The outcome of an operation that moves money.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The money has moved. A payment in a payment channel has no receipt.
+    Done(Option<Receipt>),
+    /// No party, including an orderer, can still make the money move. `code` is set if the channel rejected an order.
+    Failed { code: Option<Code>, reason: String },
+    /// The money may have moved, or may still move.
+    Undecided(String),
+}
+
+impl Outcome {
+    pub fn failed(reason: impl std::fmt::Display) -> Self {
+        let reason = reason.to_string();
+        Self::Failed { code: None, reason }
+    }
+
+    pub fn cancelled() -> Self {
+        Self::failed("the operation was cancelled before it was sent")
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    #[error("invalid key of {0} bytes: a key must have 1 to {NAME_BYTES_MAX} bytes")]
+    Length(usize),
+    #[error(
+        "the key {0:?} belongs to an operation with other arguments; repeat that operation exactly, or choose a new key"
+    )]
+    OtherArguments(String),
+    #[error("{RUNNING_MAX} operations with a key are undecided; repeat the call later")]
+    TooMany,
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// The result of claiming a key.
+pub enum Claim {
+    /// The key is unused, and the caller must run the operation.
+    New(Key),
+    /// An earlier call has used the key.
+    Repeated(Outcome),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Record {
+    /// SHA-256 of the arguments. Empty if the key was cancelled before its call arrived.
+    #[prost(bytes = "bytes", tag = "1")]
+    arguments: Bytes,
+    /// `None` if the operation is undecided.
+    #[prost(bool, optional, tag = "2")]
+    is_done: Option<bool>,
+    #[prost(uint32, optional, tag = "3")]
+    code: Option<u32>,
+    #[prost(string, tag = "4")]
+    reason: String,
+    #[prost(bytes = "bytes", tag = "5")]
+    tx_id: Bytes,
+    #[prost(uint64, tag = "6")]
+    block: u64,
+}
+
+impl Record {
+    fn new(arguments: Bytes, outcome: &Outcome) -> Self {
+        let (is_done, code, reason, receipt) = match outcome {
+            Outcome::Done(receipt) => (Some(true), None, "", *receipt),
+            Outcome::Failed { code, reason } => (Some(false), *code, reason.as_str(), None),
+            Outcome::Undecided(reason) => (None, None, reason.as_str(), None),
+        };
+        Self {
+            arguments,
+            is_done,
+            code: code.map(|code| code as u32),
+            reason: reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
+            tx_id: receipt.map_or_else(Bytes::new, |receipt| {
+                Bytes::copy_from_slice(receipt.tx_id.as_bytes())
+            }),
+            block: receipt.map_or(0, |receipt| receipt.block),
+        }
+    }
+
+    fn outcome(self) -> Outcome {
+        match self.is_done {
+            Some(true) => {
+                let tx_id = self.tx_id.as_ref().try_into().ok().map(TxId::from_bytes);
+                let block = self.block;
+                Outcome::Done(tx_id.map(|tx_id| Receipt { tx_id, block }))
+            }
+            Some(false) => Outcome::Failed {
+                code: self
+                    .code
+                    .and_then(|code| Code::from_number(code.try_into().ok()?)),
+                reason: self.reason,
+            },
+            None => Outcome::Undecided(self.reason),
+        }
+    }
+}
+
+/// The keys of one member. Cheap to clone.
+#[derive(Clone)]
+pub struct Keys(Arc<Shared>);
+
+struct Shared {
+    store: Store,
+    /// The keys for which a [`Key`] exists.
+    running: Mutex<BTreeMap<String, Running>>,
+    next_age: AtomicU64,
+    kept: u64,
+}
+
+#[derive(Clone)]
+struct Running {
+    arguments: Bytes,
+    slot: Arc<OnceLock<Vec<u8>>>,
+    /// Closed when the last clone of the [`Key`] is dropped.
+    released: watch::Receiver<()>,
+}
+
+/// The right to run the operation of a key. Repeated calls wait until all clones are dropped. A key that is dropped
+/// without having been stored is unused again.
+#[derive(Clone)]
+pub struct Key(Arc<Reservation>);
+
+struct Reservation {
+    keys: Keys,
+    name: String,
+    running: Running,
+    _release: watch::Sender<()>,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.keys.0.running.lock().remove(&self.name);
+    }
+}
+
+/// Returns a key for a caller that has none of its own.
+pub fn random_key() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
+fn in_flight() -> Outcome {
+    Outcome::Undecided("the operation is still in flight".to_owned())
+}
+
+impl Keys {
+    pub(crate) fn open(store: Store) -> Result<Self, StoreError> {
+        Self::keeping(store, KEPT)
+    }
+
+    fn keeping(store: Store, kept: u64) -> Result<Self, StoreError> {
+        Ok(Self(Arc::new(Shared {
+            next_age: AtomicU64::new(store.read(NEXT)?.unwrap_or(0)),
+            running: Mutex::default(),
+            store,
+            kept,
+        })))
+    }
+
+    /// Reserves an unused key. Otherwise waits for the operation that has the key, and returns its outcome.
+    pub async fn claim(&self, name: &str, arguments: &[u8]) -> Result<Claim, KeyError> {
+        let arguments = Bytes::copy_from_slice(&Sha256::digest(arguments));
+        loop {
+            let mut released = match self.try_claim(name, &arguments)? {
+                Ok(claim) => return Ok(claim),
+                Err(released) => released,
+            };
+            if timeout(REPEAT_TIMEOUT, released.changed()).await.is_err() {
+                return Ok(Claim::Repeated(in_flight()));
+            }
+        }
+    }
+
+    /// Makes an unused key fail, in case its call is still in transit. Returns whether the key's operation has failed.
+    pub async fn cancel_unused(&self, name: &str) -> Result<bool, KeyError> {
+        if let Ok(Claim::New(key)) = self.try_claim(name, &Bytes::new())? {
+            key.finish(&Outcome::cancelled()).await?;
+        }
+        Ok(self
+            .read(name)?
+            .is_some_and(|record| record.is_done == Some(false)))
+    }
+
+    /// Returns the slot of a running operation that has been stored.
+    pub fn slot(&self, name: &str) -> Option<Vec<u8>> {
+        self.0.running.lock().get(name)?.slot.get().cloned()
+    }
+
+    /// Returns the keys that a previous run bound to slots with this prefix, by slot.
+    pub fn resume(&self, prefix: &[u8]) -> Result<BTreeMap<Vec<u8>, Key>, StoreError> {
+        let mut keys = BTreeMap::new();
+        for (record_key, name) in self.0.store.scan_prefix(&key(&[SLOTS, prefix]))? {
+            let slot = &record_key[SLOTS.len()..];
+            keys.insert(slot.to_vec(), self.reserve_again(slot, &name)?);
+        }
+        Ok(keys)
+    }
+
+    /// Like [`resume`](Self::resume), for exactly this slot.
+    pub(crate) fn resume_one(&self, slot: &[u8]) -> Result<Option<Key>, StoreError> {
+        let name = self.0.store.get(&key(&[SLOTS, slot]))?;
+        name.map(|name| self.reserve_again(slot, &name)).transpose()
+    }
+
+    fn reserve_again(&self, slot: &[u8], name: &[u8]) -> Result<Key, StoreError> {
+        let name = String::from_utf8_lossy(name);
+        let arguments = self.read(&name)?.unwrap_or_default().arguments;
+        let key = self.reserve(&mut self.0.running.lock(), &name, arguments);
+        key.0.running.slot.get_or_init(|| slot.to_vec());
+        Ok(key)
+    }
+
+    /// The inner error signals when the running operation releases the key. Empty arguments match all arguments.
+    fn try_claim(
+        &self,
+        name: &str,
+        arguments: &Bytes,
+    ) -> Result<Result<Claim, watch::Receiver<()>>, KeyError> {
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+            return Err(KeyError::Length(name.len()));
+        }
+        let check = |first: &Bytes| {
+            if first.is_empty() || arguments.is_empty() || first == arguments {
+                Ok(())
+            } else {
+                Err(KeyError::OtherArguments(name.to_owned()))
+            }
+        };
+        // The record is read under the lock, because an operation writes it before releasing the key.
+        let mut running = self.0.running.lock();
+        if let Some(first) = running.get(name) {
+            check(&first.arguments)?;
+            return Ok(Err(first.released.clone()));
+        }
+        if let Some(record) = self.read(name)? {
+            check(&record.arguments)?;
+            return Ok(Ok(Claim::Repeated(record.outcome())));
+        }
+        if running.len() >= RUNNING_MAX {
+            return Err(KeyError::TooMany);
+        }
+        Ok(Ok(Claim::New(self.reserve(
+            &mut running,
+            name,
+            arguments.clone(),
+        ))))
+    }
+
+    fn reserve(&self, all: &mut BTreeMap<String, Running>, name: &str, arguments: Bytes) -> Key {
+        let (release, released) = watch::channel(());
+        let running = Running {
+            arguments,
+            slot: Arc::default(),
+            released,
+        };
+        all.insert(name.to_owned(), running.clone());
+        Key(Arc::new(Reservation {
+            keys: self.clone(),
+            name: name.to_owned(),
+            running,
+            _release: release,
+        }))
+    }
+
+    fn read(&self, name: &str) -> Result<Option<Record>, StoreError> {
+        self.0.store.read(&key(&[NAMES, name.as_bytes()]))
+    }
+
+    /// Adds a key to the ended ones, and deletes the oldest.
+    fn age(&self, name: &str, writes: &mut Writes) {
+        let age = self.0.next_age.fetch_add(1, Ordering::Relaxed);
+        let first_kept = key(&[AGES, &(age + 1).saturating_sub(self.0.kept).to_be_bytes()]);
+        // After a read error, the next decision deletes these keys.
+        let oldest = self.0.store.scan(AGES, &first_kept, DELETED_MAX);
+        for (old, _) in oldest.unwrap_or_default() {
+            let old_name = old.get(first_kept.len()..).unwrap_or_default();
+            writes.insert(key(&[NAMES, old_name]), None);
+            writes.insert(old, None);
+        }
+        writes.insert(
+            key(&[AGES, &age.to_be_bytes(), name.as_bytes()]),
+            Some(Vec::new()),
+        );
+        writes.insert(NEXT.to_vec(), Some((age + 1).encode_to_vec()));
+    }
+}
+
+impl Key {
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Marks the key as used. `writes` must also store the operation, which `slot` identifies after a restart.
+    pub fn bind(&self, slot: &[u8], writes: &mut Writes) {
+        self.0.running.slot.get_or_init(|| slot.to_vec());
+        writes.insert(key(&[SLOTS, slot]), Some(self.name().into()));
+        self.record(&in_flight(), writes);
+    }
+
+    /// Records the operation's last outcome, which may be undecided. `writes` must also remove the operation.
+    pub fn decide(&self, outcome: &Outcome, writes: &mut Writes) {
+        if let Some(slot) = self.0.running.slot.get() {
+            writes.insert(key(&[SLOTS, slot]), None);
+        }
+        self.0.keys.age(self.name(), writes);
+        self.record(outcome, writes);
+    }
+
+    /// Stores the outcome that is about to be reported, unless it is undecided or a decision is stored already.
+    pub async fn finish(&self, outcome: &Outcome) -> Result<(), StoreError> {
+        let stored = self.0.keys.read(self.name())?;
+        let is_decided = stored.as_ref().is_some_and(|record| record.is_done.is_some());
+        if is_decided || matches!(outcome, Outcome::Undecided(_)) {
+            return Ok(());
+        }
+        let mut writes = Writes::new();
+        if stored.is_none() {
+            self.0.keys.age(self.name(), &mut writes);
+        }
+        self.record(outcome, &mut writes);
+        // The key stays reserved until the write ends, even if the caller stops waiting.
+        let (key, store) = (self.clone(), self.0.keys.0.store.clone());
+        let writing = tokio::spawn(async move { key.0.keys.0.store.write(writes).await });
+        writing.await.map_err(|error| store.error(error.to_string()))?
+    }
+
+    fn record(&self, outcome: &Outcome, writes: &mut Writes) {
+        let record = Record::new(self.0.running.arguments.clone(), outcome);
+        writes.insert(
+            key(&[NAMES, self.name().as_bytes()]),
+            Some(record.encode_to_vec()),
+        );
+    }
+}

@@ -1,0 +1,108 @@
+use futures::FutureExt as _;
+
+use super::*;
+use crate::crash::disk::Disk;
+use crate::crash::open;
+
+const RENT: &[u8] = b"500 to the landlord";
+
+async fn new(keys: &Keys, name: &str) -> Key {
+    match keys.claim(name, RENT).await.unwrap() {
+        Claim::New(key) => key,
+        Claim::Repeated(outcome) => panic!("{name} is used: {outcome:?}"),
+    }
+}
+
+async fn repeated(keys: &Keys, name: &str) -> Outcome {
+    match keys.claim(name, RENT).await.unwrap() {
+        Claim::New(_) => panic!("{name} is unused"),
+        Claim::Repeated(outcome) => outcome,
+    }
+}
+
+async fn write(store: &Store, change: impl FnOnce(&mut Writes)) {
+    let mut writes = Writes::new();
+    change(&mut writes);
+    store.write(writes).await.unwrap();
+}
+
+#[tokio::test]
+async fn concurrent_call_waits_for_the_first_outcome() {
+    let keys = Keys::open(open(&Disk::default())).unwrap();
+    let first = new(&keys, "may").await;
+    let mut second = Box::pin(repeated(&keys, "may"));
+    assert!((&mut second).now_or_never().is_none());
+    let rejected = Outcome::Failed {
+        code: Some(Code::Poor),
+        reason: "the account has 5 eur".to_owned(),
+    };
+    first.finish(&rejected).await.unwrap();
+    drop(first);
+    assert_eq!(second.await, rejected);
+}
+
+#[tokio::test]
+async fn other_arguments_are_refused_during_and_after_the_operation() {
+    let keys = Keys::open(open(&Disk::default())).unwrap();
+    let is_refused = async || matches!(keys.claim("may", b"600").await, Err(KeyError::OtherArguments(_)));
+    let key = new(&keys, "may").await;
+    assert!(is_refused().await);
+    key.finish(&Outcome::Done(None)).await.unwrap();
+    drop(key);
+    assert!(is_refused().await);
+}
+
+#[tokio::test]
+async fn only_a_stored_key_stays_used_after_a_restart() {
+    let store = open(&Disk::default());
+    let keys = Keys::open(store.clone()).unwrap();
+    let _queued = new(&keys, "april").await;
+    let stored = new(&keys, "may").await;
+    write(&store, |writes| stored.bind(b"order/7", writes)).await;
+
+    let keys = Keys::open(store.clone()).unwrap();
+    new(&keys, "april").await;
+    assert_eq!(repeated(&keys, "may").await, in_flight());
+    let (slot, key) = keys.resume(b"order/").unwrap().pop_first().unwrap();
+    assert_eq!((&slot[..], key.name()), (&b"order/7"[..], "may"));
+    let tx_id = TxId::from_bytes([1; 32]);
+    let done = Outcome::Done(Some(Receipt { tx_id, block: 9 }));
+    write(&store, |writes| key.decide(&done, writes)).await;
+    drop(key);
+    assert_eq!(repeated(&keys, "may").await, done);
+    assert!(keys.resume(b"").unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn key_cancelled_before_its_call_never_runs() {
+    let keys = Keys::open(open(&Disk::default())).unwrap();
+    assert!(keys.cancel_unused("may").await.unwrap());
+    assert_eq!(repeated(&keys, "may").await, Outcome::cancelled());
+    let _running = new(&keys, "june").await;
+    assert!(!keys.cancel_unused("june").await.unwrap());
+}
+
+#[tokio::test]
+async fn oldest_ended_keys_are_deleted_and_undecided_ones_kept() {
+    let store = open(&Disk::default());
+    let undecided = new(&Keys::open(store.clone()).unwrap(), "undecided").await;
+    write(&store, |writes| undecided.bind(b"order/0", writes)).await;
+    for number in 0..10 {
+        let keys = Keys::keeping(store.clone(), 3).unwrap();
+        let key = new(&keys, &number.to_string()).await;
+        key.finish(&Outcome::failed("é".repeat(1000))).await.unwrap();
+    }
+    let records = store.scan_prefix(NAMES).unwrap();
+    let names: Vec<_> = records.iter().map(|(key, _)| &key[NAMES.len()..]).collect();
+    assert_eq!(names, [&b"7"[..], b"8", b"9", b"undecided"]);
+    assert_eq!(store.scan_prefix(AGES).unwrap().len(), 3);
+    assert!(records.iter().all(|(_, record)| record.len() < 400));
+}
+
+#[tokio::test]
+async fn empty_and_overlong_keys_are_refused() {
+    let keys = Keys::open(open(&Disk::default())).unwrap();
+    for name in [String::new(), "k".repeat(NAME_BYTES_MAX + 1)] {
+        assert!(matches!(keys.claim(&name, RENT).await, Err(KeyError::Length(_))));
+    }
+}

@@ -1,0 +1,87 @@
+//! Commands with a key, and identical commands that run at the same time.
+
+use tests::fixture::process::Node;
+use tokio::runtime::Runtime;
+
+use super::*;
+
+fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut agents = MEMBERS.map(|name| members.agent(name));
+    agents.iter_mut().for_each(Agent::launch);
+    agents.iter().for_each(Agent::wait_until_ready);
+    let started = runtime.block_on(begin(&members, &agents[0]));
+    started.expect("the setup and the initial funding should succeed");
+    (members, agents)
+}
+
+fn output(agent: &Agent, arguments: &[&str]) -> String {
+    let output = agent.run(arguments);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn restart(agent: &mut Agent) {
+    agent.kill();
+    agent.launch();
+    agent.wait_until_ready();
+}
+
+#[test]
+fn repeated_key_returns_the_first_outcome_after_a_crash() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (members, [_bank, mut north, south]) = start(&runtime);
+    let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    let transfer = |amount, key| ["asset", "transfer", "eur", amount, "--to", "south", "--key", key];
+    let first = output(&north, &transfer("500", "rent"));
+    assert!(north.fail(&transfer("1500000", "house")).contains("POOR"));
+    south.pause();
+    let pay = ["payment", "send", "south", "7", "--key", "coffee"];
+    let waiting = north.spawn_until_waiting(&pay);
+    restart(&mut north);
+    let (_, advice) = waiting.finish();
+    assert!(advice.contains("--key \"coffee\""), "{advice}");
+    south.resume();
+
+    north.succeed(&pay);
+    north.succeed(&["payment", "finish", &id]);
+    north.succeed(&pay);
+    assert_eq!(output(&north, &transfer("500", "rent")), first);
+    assert!(north.fail(&transfer("501", "rent")).contains("other arguments"));
+    // The account has the funds now.
+    assert!(north.fail(&transfer("1500000", "house")).contains("POOR"));
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 507, 507]);
+}
+
+#[test]
+fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (mut members, [_bank, mut north, _south]) = start(&runtime);
+    let south = account(&members, "south");
+    north.succeed(&["asset", "transfer", "eur", "1", "--to", &south, "--new-account"]);
+    // A new agent has no stream to which it could write an order.
+    north.kill();
+    members.nodes().for_each(Node::kill);
+    north.launch();
+    runtime.block_on(until("it serves", async || {
+        transport(north.api()).await.is_some()
+    }));
+    let transfer = |note| vec!["asset", "transfer", "eur", "20", "--to", &south, "--note", note];
+    let first = north.spawn_until_waiting(&transfer("may"));
+    let queued = north.spawn_until_waiting(&transfer("june"));
+    assert!(north.fail(&transfer("june")).contains("--again"));
+    let twin = north.spawn_until_waiting(&[transfer("may"), vec!["--again"]].concat());
+    for command in [twin, queued] {
+        let (status, stderr) = command.interrupt();
+        assert!(status == Some(130) && stderr.contains("cancelled"), "{stderr}");
+    }
+
+    members.nodes().for_each(Node::start);
+    let (status, stderr) = first.finish();
+    assert_eq!(status, Some(0), "{stderr}");
+    assert!(!output(&north, &["payment", "list"]).contains("open:"));
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 21, 21]);
+}
