@@ -79,6 +79,7 @@ pub(super) struct Agent {
 
 struct Process {
     user: User,
+    member: Member,
     channels: Arc<Channels>,
     gateway: Option<Relays>,
     host: Arc<Host>,
@@ -130,7 +131,7 @@ impl Agent {
 
     /// Returns the member of the first ordering channel. The agent must not have crashed.
     pub(super) fn member(&self) -> &Member {
-        &self.process.as_ref().unwrap().user.member
+        &self.process.as_ref().unwrap().member
     }
 
     /// Starts a user's task on the agent's runtime, if the agent is running.
@@ -229,20 +230,22 @@ impl Agent {
             *host.clock.lock() = (Instant::now(), SystemTime::UNIX_EPOCH + now);
             server::start_without_listeners(&config, &key(self.org), &rules()).await
         });
+        let member = channels.get(CHANNELS[0]).unwrap().member.clone();
         let user = User {
             api: Api {
                 routes,
                 coverage: self.around.coverage.clone(),
             },
-            member: channels.get(CHANNELS[0]).unwrap().member.clone(),
+            account: member.account(),
             books: Arc::clone(&self.around.books),
             network: Arc::clone(&self.around.ledgers[0].chain().network),
         };
         let gateway = run(&runtime, &host, async {
-            member::start_gateway(&user.member, &self.config.channels[0].relay)
+            member::start_gateway(&member, &self.config.channels[0].relay)
         });
         self.process = Some(Process {
             user,
+            member,
             channels,
             gateway,
             host,

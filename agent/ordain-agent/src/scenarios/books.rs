@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use services::Account;
-use services::member::ReceivedPayment;
 use services::modules::settlement::states::Id;
 use services::modules::{asset, relay};
 use services::preimages::Hash;
-use services::wire::settlement::Signed;
+use services::wire::settlement::{Params, Signed};
 use tracing::info;
 
 use super::chain::{Chain, DOLLAR, EURO, FRANC, GOLD, YEN};
+use super::intentions::Intentions;
 use super::network::{MEMBER, key};
+use super::partner::Partner;
+use crate::api::v1::ReceivedPayment;
 
 /// The member's initial balance of each asset.
 pub(super) const FUNDS: u64 = 1000;
@@ -27,21 +28,23 @@ pub(super) struct Books {
     duplicate: Option<Bytes>,
     /// The number of the next payment to read from the agent's log.
     pub(super) next_payment: u64,
-    pub(super) orders: Vec<Order>,
+    pub(super) intentions: Intentions,
     /// The confirmed exchanges, by swap channel and preceding version.
     pub(super) exchanges: BTreeSet<(String, u64)>,
     /// Invoices for the partner, with their amounts.
     pub(super) invoices: Vec<(Hash, u64)>,
-    /// The application's channels that the agent has agreed to watch.
-    pub(super) watched: BTreeSet<Id>,
-    /// The payments to the application that the agent has confirmed. They count if their channel is ever opened.
-    pub(super) published_payments: Vec<(Id, u64)>,
+    /// The application's channels that the agent has agreed to watch, with the params of those that are payment channels.
+    pub(super) watched: BTreeMap<Id, Option<Params>>,
     /// The confirmed states of the application's swap channels, on their way to the partner.
     pub(super) published_exchanges: Vec<Signed>,
     /// The number of accounts whose last transfer has succeeded.
     pub(super) unblocked: usize,
     /// Whether the agent's records, including its log of payments, were replaced by an old copy.
     pub(super) was_rolled_back: bool,
+    /// Whether that happened without `restore`. Only the audit knows this.
+    pub(super) was_rolled_back_silently: bool,
+    /// Whether the operator has imported a snapshot, so that statements are incomplete.
+    pub(super) has_imported: bool,
 }
 
 #[derive(Default)]
@@ -50,20 +53,8 @@ pub(super) struct Totals {
     pub(super) income: u64,
     /// Income that may arrive without a report, such as that of a forwarded payment.
     pub(super) uncertain: u64,
-    /// Payments that the member has requested. Each counts once, however often it was retried.
+    /// Invoices and exchanges that the member has requested. Each counts once, however often it was retried.
     pub(super) expenses: u64,
-}
-
-/// A transfer or issuance. Each has its own payee, whose balance shows how often it was executed.
-pub(super) struct Order {
-    pub(super) asset: &'static str,
-    pub(super) amount: u64,
-    /// `None` unless the agent has reported a definite result.
-    pub(super) is_executed: Option<bool>,
-}
-
-pub(super) fn payee(index: usize) -> Account {
-    key(&format!("payee {index}")).account()
 }
 
 impl Books {
@@ -76,9 +67,9 @@ impl Books {
         self.asset(asset).income += amount;
     }
 
-    pub(super) fn receive(&mut self, number: u64, payment: ReceivedPayment) {
+    pub(super) fn receive(&mut self, payment: ReceivedPayment) {
         info!("reports a payment of {}", payment.amount);
-        self.next_payment = number + 1;
+        self.next_payment = payment.number.unwrap() + 1;
         if self.received.insert(payment.reference.clone()) {
             self.asset(EURO).income += payment.amount;
         } else if !self.was_rolled_back {
@@ -86,21 +77,30 @@ impl Books {
         }
     }
 
+    pub(super) fn has_received(&self, reference: &Bytes) -> bool {
+        self.received.contains(reference)
+    }
+
     pub(super) fn payments_received(&self) -> usize {
         self.received.len()
     }
 
     /// Compares the books with the ordering channels, after everything is paid out.
-    pub(super) fn audit(&self, chains: &[&Chain]) -> Result<(), String> {
+    pub(super) fn audit(&self, chains: &[&Chain], partner: &Partner) -> Result<(), String> {
         if let Some(reference) = &self.duplicate {
             return Err(format!("the payment {reference:?} was reported twice"));
         }
-        let transferred = self.audit_orders(chains[0])?;
+        let spent = self.intentions.audit(chains[0], partner, self.was_rolled_back)?;
         let holdings = |name| chains.iter().map(|chain| holdings(chain, name)).sum::<u64>();
         for (&name, totals) in &self.assets {
-            let has = holdings(name) + if name == DOLLAR { transferred } else { 0 };
+            let has = holdings(name);
+            let intended = match name {
+                DOLLAR => spent.dollars,
+                EURO => spent.euros,
+                _ => 0,
+            };
             let (least, most) = (
-                totals.income.saturating_sub(totals.expenses),
+                totals.income.saturating_sub(totals.expenses + intended),
                 totals.income + totals.uncertain,
             );
             if has < least {
@@ -121,32 +121,6 @@ impl Books {
             ));
         }
         Ok(())
-    }
-
-    /// Returns the sum of the executed transfers.
-    fn audit_orders(&self, chain: &Chain) -> Result<u64, String> {
-        let mut transferred = 0;
-        for (
-            index,
-            Order {
-                asset,
-                amount,
-                is_executed,
-            },
-        ) in self.orders.iter().enumerate()
-        {
-            let paid = chain.read(|state| asset::balance(state, payee(index), asset));
-            if paid > *amount {
-                return Err(format!("an order of {amount} {asset} was paid twice"));
-            }
-            if is_executed.is_some_and(|is_executed| is_executed != (paid > 0)) {
-                return Err(format!(
-                    "an order of {amount} {asset} paid {paid}, contrary to the agent's report"
-                ));
-            }
-            transferred += if *asset == DOLLAR { paid } else { 0 };
-        }
-        Ok(transferred)
     }
 }
 

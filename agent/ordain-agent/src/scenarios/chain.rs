@@ -8,12 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use configtx::bft;
 use prost::Message as _;
-use protos::wire::common::{Block, IdentifierHeader, MetadataSignature};
+use protos::wire::common::{
+    Block, ChannelHeader, Envelope, IdentifierHeader, MetadataSignature, Payload, SignatureHeader,
+};
 use protos::{BlockNumber, SealedBlock, block};
 use services::fold::{self, Fold, Writes};
 use services::modules::{Rules, RulesVersion, asset, clock, setup};
-use services::wire::asset::{AssetMessage, Issue, Total, asset_message};
+use services::wire::asset::{AssetMessage, Issue, Redeemed, Total, asset_message};
 use services::wire::clock::{ClockMessage, Tick, clock_message};
+use services::wire::settlement::AdjudicatorEvent;
 use services::wire::setup::asset::Source;
 use services::wire::setup::{
     Asset, Issuer, Module as ModuleEntry, Setup, SetupMessage, SignedSetup, Voter, Windows, setup_message,
@@ -54,6 +57,9 @@ pub(super) struct Chain {
     pub(super) envelopes: Vec<(Bytes, Option<Code>)>,
     /// Envelopes that a faulty node has received without ordering them.
     pub(super) withheld: Vec<Bytes>,
+    /// Envelopes that a faulty node will order later, at most one beat after it has received them.
+    pub(super) delayed: Vec<Bytes>,
+    events: Vec<fold::Event>,
     fold: Fold,
     state: BTreeMap<Vec<u8>, Vec<u8>>,
 }
@@ -66,6 +72,8 @@ impl Chain {
             blocks: vec![network.genesis.clone()],
             envelopes: Vec::new(),
             withheld: Vec::new(),
+            delayed: Vec::new(),
+            events: Vec::new(),
             fold: Fold::new(network.tag(), rules()),
             state: BTreeMap::new(),
         };
@@ -112,7 +120,88 @@ impl Chain {
         self.blocks.push(self.seal(next, signers));
         let code = folded.codes.first().map(|(_, code)| *code);
         self.envelopes.push((envelope, code));
+        self.events
+            .extend(folded.events.into_iter().map(|(_, event)| event));
         code
+    }
+
+    pub(super) fn is_bft(&self) -> bool {
+        self.network.config.orderer().is_bft()
+    }
+
+    /// BFT orders no envelope twice.
+    pub(super) fn accepts(&self, envelope: &Bytes) -> bool {
+        !self.is_bft() || self.envelopes.iter().all(|(ordered, _)| ordered != envelope)
+    }
+
+    pub(super) fn order_delayed(&mut self) {
+        for envelope in std::mem::take(&mut self.delayed) {
+            if self.accepts(&envelope) {
+                self.order(envelope);
+            }
+        }
+    }
+
+    /// Orders the messages to the `asset` module again that were rejected for lack of funds or were never ordered.
+    pub(super) fn replay_failed_orders(&mut self) {
+        let rejected = self
+            .envelopes
+            .iter()
+            .filter(|(_, code)| *code == Some(Code::Poor));
+        let failed = rejected.map(|(envelope, _)| envelope).chain(&self.withheld);
+        let is_order = |envelope: &Bytes| Message::read(envelope.clone()).unwrap().module == asset::NAME;
+        for envelope in failed.cloned().filter(is_order).collect::<Vec<_>>() {
+            if self.accepts(&envelope) {
+                self.order(envelope);
+            } else {
+                self.rewrap(envelope);
+            }
+        }
+    }
+
+    /// Orders a copy with the same nonce and creator, and so without a valid signature. The copy is addressed to another
+    /// module, which either accepts it or does not exist.
+    pub(super) fn forge(&mut self, envelope: Bytes) {
+        let module = if self.height().is_multiple_of(3) {
+            NOTES
+        } else {
+            "nothing"
+        };
+        let extension = format!("{module} {}", hex::encode(self.network.tag().0));
+        let forged = alter(envelope, |header, _| header.extension = extension.into());
+        self.order(forged.encode_to_vec().into());
+    }
+
+    /// Orders the message in an envelope of a node, with a timestamp in the distant past or future.
+    pub(super) fn misdate(&mut self, envelope: Bytes) {
+        let seconds = if self.height().is_multiple_of(3) {
+            4_000_000_000
+        } else {
+            1_000_000_000
+        };
+        let node = &self.network.nodes[0];
+        let mut own = alter(envelope, |header, signer| {
+            header.timestamp.get_or_insert_default().seconds = seconds;
+            signer.creator = node.serialized().clone();
+        });
+        own.signature = node.sign(&own.payload).into();
+        self.order(own.encode_to_vec().into());
+    }
+
+    pub(super) fn redemptions_to(&self, destination: &str) -> u64 {
+        let redeemed = self.events::<Redeemed>("Redeemed");
+        redeemed.filter(|redeemed| redeemed.to == destination).count() as u64
+    }
+
+    /// Returns the events of a payment channel or sub-channel.
+    pub(super) fn disputes(&self, id: &Bytes) -> impl Iterator<Item = AdjudicatorEvent> {
+        let events = self.events::<AdjudicatorEvent>("AdjudicatorEvent");
+        events.filter(move |event| event.id == id)
+    }
+
+    fn events<E: prost::Message + Default>(&self, kind: &'static str) -> impl Iterator<Item = E> {
+        let events = self.events.iter().filter(move |event| event.kind == kind);
+        events.map(|event| E::decode(event.data.clone()).unwrap())
     }
 
     /// Signs a block with the keys of the first `signers` nodes, or with one key on a Raft channel.
@@ -200,6 +289,20 @@ impl Chain {
             Some(Code::Ok)
         );
     }
+}
+
+/// Changes the headers of an envelope, and keeps its signature.
+fn alter(envelope: Bytes, change: impl FnOnce(&mut ChannelHeader, &mut SignatureHeader)) -> Envelope {
+    let mut envelope = Envelope::decode(envelope).unwrap();
+    let mut payload = Payload::decode(envelope.payload.clone()).unwrap();
+    let header = payload.header.as_mut().unwrap();
+    let mut channel = ChannelHeader::decode(header.channel_header.clone()).unwrap();
+    let mut signer = SignatureHeader::decode(header.signature_header.clone()).unwrap();
+    change(&mut channel, &mut signer);
+    header.channel_header = channel.encode_to_vec().into();
+    header.signature_header = signer.encode_to_vec().into();
+    envelope.payload = payload.encode_to_vec().into();
+    envelope
 }
 
 /// Stores each message as a key.

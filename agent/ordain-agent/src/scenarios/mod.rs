@@ -3,28 +3,32 @@
 //!
 //! ```text
 //! seed ──> Plan ──> World ──┬──> the agents of the member and its guards: suspended, restarted, restored, imported, isolated
-//!                           ├──> orderers: down, slow, lagging, pruned, Byzantine
+//!                           ├──> orderers: down, slow, lagging, pruned; withhold, reject, rewrap, backdate, forge
 //!                           └──> partner: closes with any state, forks, stalls, relays, replays and rewraps messages
 //! ```
 //!
 //! The invariants:
 //!
 //! - The member ends with at least the balance that its agent reported, and no exchange is executed by half.
-//! - Nothing is paid twice, although the member retries whenever its agent advises that. Reported results are true.
-//! - Every collected payment is reported once, unless the agent's records are replaced by an old copy.
+//! - Each intention of the member moves money at most once, although the member repeats whatever the manual allows. It
+//!   has moved the money if it was reported as done, and has not if it was reported as failed. This does not hold for an
+//!   intention whose records the agent has lost.
+//! - Every collected payment is reported once, unless the agent's records are replaced by an old copy. The member reads
+//!   every reported payment from its stored position, unless the records are rolled back without `restore`.
 //! - Every account can still transfer at the end, every channel can be closed, and no message stays pending.
 //! - No agent accepts a relayed connection.
 //!
 //! They hold under these assumptions from `docs/services/trust.md`, which the scenarios respect:
 //!
 //! - The channel uses the newest rules, and its clock runs at the configured rate.
-//! - At most one orderer is faulty at a time, and it forges or censors only on a BFT channel. Two orderers have all blocks.
+//! - At most one orderer is faulty at a time, and it forges blocks or censors only on a BFT channel. It withholds an
+//!   envelope for at most one beat, and orders unsigned envelopes only on a Raft channel. Two orderers have all blocks.
 //! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k
 //!   is the number of required confirmations. Claims and the channels of applications need the member's agent.
-//! - An application sends its signature on an exchange only after its agent has confirmed the state. It relies on
-//!   a confirmed payment only if the payment channel is opened.
-//! - Records are rolled back or restored only if the member has a guard, and the guard keeps its own records. If a
-//!   guard may lack the newest state, all guards run when the rolled-back agent starts.
+//! - An application sends its signature on an exchange only after its agent has confirmed the state.
+//! - The member's records are rolled back or restored only if it has a guard. If a guard may lack the newest state, all
+//!   guards run when the rolled-back agent starts.
+//! - After a guard has lost its records, the member's agent reconnects to it before either goes offline.
 //!
 //! A seed determines the plan. Nonces, jitter and the order of ready tasks stay random, so reproducing a failure may
 //! take several runs.
@@ -35,7 +39,7 @@
 //! | `world` | the event loop, the assumptions and the final checks |
 //! | `agent`, `host` | an agent, and its simulated machine |
 //! | `member`, `api` | the honest member's calls to its agent |
-//! | `books` | the agent's reports, and the invariants on funds |
+//! | `books`, `intentions` | the agent's reports, and the invariants on funds |
 //! | `coverage` | the calls and message types that were exercised |
 //! | `partner` | the dishonest partner |
 //! | `orderers`, `chain` | Broadcast and Deliver with their faults; the blocks and their state |
@@ -48,6 +52,7 @@ mod books;
 mod chain;
 mod coverage;
 mod host;
+mod intentions;
 mod member;
 mod network;
 mod orderers;

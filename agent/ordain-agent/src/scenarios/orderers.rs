@@ -45,8 +45,14 @@ pub(super) enum Fault {
     Forging,
     /// Orders each message in an envelope of the partner first.
     Rewrapping,
-    /// Rejects envelopes, and passes them to the partner.
+    /// Orders each message in its own envelope with a false timestamp first.
+    Misdating,
+    /// Rejects envelopes, passes them to the partner, and orders them later.
     Refusing,
+    /// Acknowledges envelopes, and orders them later.
+    Withholding,
+    /// Like `Withholding`, and first orders an unsigned copy with other content, which only Raft permits.
+    Falsifying,
 }
 
 pub(super) struct Orderers {
@@ -163,19 +169,26 @@ impl Route {
         sleep(COMMIT_TIME).await;
         self.reach().await?;
         let (mut chain, fault) = (self.orderers.chain(), self.fault());
-        if matches!(
-            fault,
-            Some(Fault::Censoring(_) | Fault::Forging | Fault::Refusing)
-        ) {
-            chain.withheld.push(envelope);
-        } else if !chain.network.config.orderer().is_bft()
-            || chain.envelopes.iter().all(|(ordered, _)| *ordered != envelope)
-        {
-            if fault == Some(Fault::Rewrapping) {
-                chain.rewrap(envelope.clone());
+        match fault {
+            Some(Fault::Censoring(_) | Fault::Forging) => chain.withheld.push(envelope),
+            Some(Fault::Refusing | Fault::Withholding | Fault::Falsifying) => {
+                if fault == Some(Fault::Falsifying) && !chain.is_bft() {
+                    chain.forge(envelope.clone());
+                    self.orderers.announce();
+                }
+                chain.withheld.push(envelope.clone());
+                chain.delayed.push(envelope);
             }
-            chain.order(envelope);
-            self.orderers.announce();
+            _ if chain.accepts(&envelope) => {
+                match fault {
+                    Some(Fault::Rewrapping) => _ = chain.rewrap(envelope.clone()),
+                    Some(Fault::Misdating) => chain.misdate(envelope.clone()),
+                    _ => {}
+                }
+                chain.order(envelope);
+                self.orderers.announce();
+            }
+            _ => {}
         }
         let status = if fault == Some(Fault::Refusing) {
             Answer::Forbidden

@@ -51,13 +51,14 @@ pub(super) enum Feature {
     Administration,
     Stalls,
     Replays,
-    Rewrapping,
+    Tampering,
     Interception,
     Interruptions,
     Restarts,
     Imports,
     GuardOutages,
     LostRecords,
+    LostGuardRecords,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,10 +74,14 @@ pub(super) enum Event {
     MemberOutage(&'static [Outage]),
     GuardOutage(&'static [Outage]),
     CopyFolder,
+    /// A guard returns with the records of its first start, and does not notify the member.
+    GuardLosesRecords,
     /// Makes a node faulty until the next fault or recovery event. A height in the fault is a percentage of the chain's
     /// height.
     OrdererFault(usize, Fault),
     OrderersRecover,
+    /// A faulty node orders the envelopes that it has rejected or withheld.
+    OrderDelayed,
     Prune,
 }
 
@@ -96,9 +101,24 @@ const RESTARTS: &[Outage] = &[Outage::Crash, Outage::Rebuild];
 const IMPORTS: &[Outage] = &[Outage::Import];
 const LOSSES: &[Outage] = &[Outage::Rollback, Outage::Rollback, Outage::Restore];
 const OPENINGS: &[Event] = &[Member(Action::Open), Partner(Move::Open)];
+const TAMPERINGS: &[Event] = &[
+    Event::OrdererFault(0, Fault::Rewrapping),
+    Event::OrdererFault(0, Fault::Misdating),
+    Event::OrdererFault(0, Fault::Refusing),
+    Event::OrdererFault(0, Fault::Refusing),
+    Event::OrdererFault(0, Fault::Withholding),
+    Event::OrdererFault(0, Fault::Falsifying),
+    Event::OrdererFault(0, Fault::Falsifying),
+];
+const ORDERS: &[Event] = &[
+    Member(Action::Transfer),
+    Member(Action::Transfer),
+    Member(Action::Issue),
+    Member(Action::Redeem),
+];
 
 /// Each feature, with the probability that a seed enables it, and its events.
-const FEATURES: [(Feature, f64, &[Event]); 19] = [
+const FEATURES: [(Feature, f64, &[Event]); 20] = [
     (
         Feature::Payments,
         1.0,
@@ -204,7 +224,12 @@ const FEATURES: [(Feature, f64, &[Event]); 19] = [
     (
         Feature::Stalls,
         0.3,
-        &[Partner(Move::Stall), Partner(Move::Stall), Partner(Move::Resume)],
+        &[
+            Partner(Move::Stall),
+            Partner(Move::Stall),
+            Partner(Move::Resume),
+            Member(Action::Pay),
+        ],
     ),
     (
         Feature::Replays,
@@ -218,11 +243,12 @@ const FEATURES: [(Feature, f64, &[Event]); 19] = [
         ],
     ),
     (
-        Feature::Rewrapping,
-        0.2,
+        Feature::Tampering,
+        0.35,
         &[
-            Event::OrdererFault(0, Fault::Rewrapping),
-            Event::OrdererFault(0, Fault::Refusing),
+            Member(Action::Transfer),
+            Event::OrderDelayed,
+            Event::OrderersRecover,
             Partner(Move::ReplayEnvelope),
         ],
     ),
@@ -244,6 +270,7 @@ const FEATURES: [(Feature, f64, &[Event]); 19] = [
         0.6,
         &[Event::CopyFolder, MemberOutage(LOSSES), MemberOutage(LOSSES)],
     ),
+    (Feature::LostGuardRecords, 0.3, &[Event::GuardLosesRecords]),
 ];
 
 impl Feature {
@@ -271,6 +298,11 @@ impl Feature {
                 &[Event::Application(Custom::OpenSwap)],
                 &[Event::Application(Custom::Exchange)],
             ],
+            Self::Tampering => &[
+                TAMPERINGS,
+                ORDERS,
+                &[Event::OrderDelayed, Member(Action::Transfer)],
+            ],
             _ => &[],
         }
     }
@@ -288,7 +320,7 @@ impl Setting {
     fn allows(&self, feature: Feature) -> bool {
         match feature {
             Feature::CustomSwaps => self.has(Feature::Swaps),
-            Feature::Interception | Feature::GuardOutages => self.guards > 0,
+            Feature::Interception | Feature::GuardOutages | Feature::LostGuardRecords => self.guards > 0,
             // Guards keep no copy of an application's states.
             Feature::LostRecords => self.guards > 0 && !self.has_application(),
             _ => true,
@@ -343,6 +375,9 @@ fn round(random: &mut StdRng, setting: &Setting, groups: &[&[Event]]) -> Vec<(Du
             && random.random_bool(opportunism)
         {
             events.push((short_delay(random), closing(random, setting)));
+        }
+        if matches!(event, Partner(Move::Stall)) && random.random() {
+            events.push((short_delay(random), Member(Action::Pay)));
         }
     }
     if random.random_bool(0.3) {

@@ -90,7 +90,7 @@ fn import_with_pending_messages_blocks_nothing() {
 }
 
 #[test]
-fn cancelled_order_that_an_orderer_submits_is_paid_once() {
+fn rejected_order_that_an_orderer_submits_is_paid_once() {
     run(
         false,
         &[

@@ -4,10 +4,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use services::ChannelTag;
 use services::account::Purpose;
+use services::modules::settlement::nim;
 use services::modules::settlement::states::{self, Id, channel_id};
-use services::modules::settlement::{nim, payment_channel};
 use services::modules::swap_channel::{self, Agreement};
+use services::wire::settlement::adjudicator_event::Kind;
 use services::wire::settlement::{Close, Closer, Params, Part, Signed};
+
+use tonic::Status;
 
 use super::{Done, User, channel};
 use crate::api::v1;
@@ -34,10 +37,11 @@ impl User {
         );
         let start = v1::StartWatchingRequest {
             channel: channel(),
-            params: Some(params),
+            params: Some(params.clone()),
             ..Default::default()
         };
         self.api.run("Watcher/StartWatching", &start).await?;
+        self.books.lock().watched.insert(id.clone(), Some(params));
         self.open_watched(&id, signed).await?;
         let request = v1::PublishPreimageRequest {
             channel: channel(),
@@ -55,11 +59,11 @@ impl User {
         };
         self.api.run("Watcher/StartWatchingMultiLedger", &start).await?;
         let signed = sign(&self.network.tag(), swap_channel::OPEN, agreement.body().clone());
+        self.books.lock().watched.insert(agreement.id().clone(), None);
         self.open_watched(agreement.id(), signed).await
     }
 
     async fn open_watched(&self, id: &Id, Signed { leader, follower, .. }: Signed) -> Done {
-        self.books.lock().watched.insert(id.clone());
         self.api
             .run(
                 "Watcher/OpenWatched",
@@ -77,7 +81,7 @@ impl User {
         self.publish(&id, state).await?;
         let mut books = self.books.lock();
         books.asset(EURO).uncertain -= amount;
-        books.published_payments.push((id, amount));
+        books.asset(EURO).income += amount;
         Ok(())
     }
 
@@ -100,21 +104,16 @@ impl User {
     }
 
     /// Takes the next step towards the payout of a watched channel.
-    pub(in crate::scenarios) async fn close_watched(self, id: Id) -> Done {
-        let found = self
-            .member
-            .replica()
-            .read(|state| (payment_channel(state, &id), swap_channel::find(state, &id)));
+    pub(in crate::scenarios) async fn close_watched(self, id: Id, params: Option<Params>) -> Done {
         let (tag, name) = (self.network.tag(), hex::encode(&id));
-        let signed = match found.unwrap() {
-            (Some(open), _) if open.dispute.is_none() => {
-                sign(&tag, states::CLOSE, Close { id }.encode_to_vec())
-            }
-            (Some(open), _) => return self.win(&open.params.unwrap()).await,
-            (None, None) if self.member.watcher().kept(&id).await.is_some() => {
-                return self.stop_watching(&id).await;
-            }
-            (None, _) => sign(&tag, swap_channel::CLOSE, id),
+        let signed = match params {
+            None => sign(&tag, swap_channel::CLOSE, id),
+            Some(params) => match self.last_event(&id).await? {
+                None => return Ok(()),
+                Some(Kind::Opened(_)) => sign(&tag, states::CLOSE, Close { id }.encode_to_vec()),
+                Some(Kind::Concluded(_) | Kind::LockDecided(_)) => return self.stop_watching(&id).await,
+                Some(_) => return self.win(&params).await,
+            },
         };
         let closer = Some(Closer {
             part: Part::Follower.into(),
@@ -148,26 +147,30 @@ impl User {
         self.api.run("Watcher/MoveWatched", &request).await
     }
 
-    /// Stops watching a payment channel that has been open.
-    async fn stop_watching(&self, id: &Id) -> Done {
-        let events = v1::ReadWatchedEventsRequest {
+    async fn last_event(&self, id: &Id) -> Result<Option<Kind>, Status> {
+        let mut request = v1::ReadWatchedEventsRequest {
             channel: channel(),
             id: hex::encode(id),
             ..Default::default()
         };
-        let first: v1::WatchedEvent = self.api.call("Watcher/ReadWatchedEvents", &events).await?;
-        if first.event.is_some() {
-            self.api
-                .run(
-                    "Watcher/StopWatching",
-                    &v1::WatchedRequest {
-                        channel: channel(),
-                        id: events.id,
-                    },
-                )
-                .await?;
-            self.books.lock().watched.remove(id);
+        let mut last = None;
+        loop {
+            let read: v1::WatchedEvent = self.api.call("Watcher/ReadWatchedEvents", &request).await?;
+            let Some(event) = read.event else {
+                return Ok(last);
+            };
+            last = event.kind;
+            request.first = read.number + 1;
         }
+    }
+
+    async fn stop_watching(&self, id: &Id) -> Done {
+        let request = v1::WatchedRequest {
+            channel: channel(),
+            id: hex::encode(id),
+        };
+        self.api.run("Watcher/StopWatching", &request).await?;
+        self.books.lock().watched.remove(id);
         Ok(())
     }
 }

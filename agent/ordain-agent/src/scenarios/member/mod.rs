@@ -2,6 +2,7 @@
 
 mod admin;
 pub(super) mod application;
+mod intentions;
 mod orders;
 mod payments;
 mod swaps;
@@ -10,11 +11,12 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use services::member::Member;
+use services::Account;
 use tonic::Status;
 
 use super::api::Api;
 use super::books::Books;
+use super::intentions::Kind;
 use super::network::{CHANNELS, Network};
 use crate::api::v1::ChannelRequest;
 
@@ -53,7 +55,7 @@ pub(super) enum Action {
 #[derive(Clone)]
 pub(super) struct User {
     pub(super) api: Api,
-    pub(super) member: Member,
+    pub(super) account: Account,
     pub(super) books: Arc<Mutex<Books>>,
     pub(super) network: Arc<Network>,
 }
@@ -62,12 +64,12 @@ impl User {
     /// `random` determines amounts and choices.
     pub(super) fn act(self, action: Action, random: u64) -> BoxFuture<'static, Done> {
         match action {
-            Action::Transfer => Box::pin(self.transfer(1 + random % 1200)),
-            Action::Issue => Box::pin(self.issue(1 + random % 1200)),
-            Action::Redeem => Box::pin(self.redeem(1 + random % 300)),
+            Action::Transfer => Box::pin(self.intend(Kind::Transfer, random)),
+            Action::Issue => Box::pin(self.intend(Kind::Issue, random)),
+            Action::Redeem => Box::pin(self.intend(Kind::Redeem, random)),
             Action::CancelOrder => Box::pin(self.cancel_order()),
             Action::Open => Box::pin(self.open()),
-            Action::Pay => Box::pin(self.pay(1 + random % 9)),
+            Action::Pay => Box::pin(self.intend(Kind::Pay, random)),
             Action::Finish => Box::pin(self.finish()),
             Action::RequestPayment => Box::pin(self.request_payment(200 + random % 800)),
             Action::OpenSub => Box::pin(self.open_sub()),

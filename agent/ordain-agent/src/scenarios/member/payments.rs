@@ -1,7 +1,7 @@
 //! Payment channels, sub-channels and invoices.
 
 use futures::future::join_all;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{DEPOSIT, Done, User, channel, in_channel};
 use crate::api::v1;
@@ -12,14 +12,24 @@ use crate::scenarios::partner::PARTNER_DEPOSIT;
 impl User {
     /// Reads the agent's log of received payments, as `payment received` does.
     pub(in crate::scenarios) async fn follow(self) -> Done {
-        let payments = self.member.payments();
-        let mut until = payments.received_until();
         loop {
-            let next = self.books.lock().next_payment;
-            for (number, payment) in payments.received_from(next, usize::MAX).unwrap() {
-                self.books.lock().receive(number, payment);
+            let request = v1::ReadPaymentsRequest {
+                channel: channel(),
+                first: self.books.lock().next_payment,
+                follow: true,
+                newest: 0,
+            };
+            let read: v1::ReadPaymentsResponse = match self.api.call("Agent/ReadPayments", &request).await {
+                // The manual advises reading from the start, and skipping known references.
+                Err(status) if status.code() == Code::OutOfRange => {
+                    self.books.lock().next_payment = 0;
+                    continue;
+                }
+                read => read?,
+            };
+            for payment in read.payments {
+                self.books.lock().receive(payment);
             }
-            until.changed().await.unwrap();
         }
     }
 
@@ -33,33 +43,6 @@ impl User {
             window_ms: WINDOW_MS,
         };
         self.api.run("Agent/OpenPaymentChannel", &request).await
-    }
-
-    /// Pays in a sub-channel if there is one and the amount is even.
-    pub(super) async fn pay(self, amount: u64) -> Done {
-        let mut open = self.open_channel().await?;
-        self.books.lock().asset(EURO).expenses += amount;
-        let sub = open
-            .sub_channels
-            .pop()
-            .filter(|_| amount.is_multiple_of(2))
-            .unwrap_or_default()
-            .id;
-        let payments = vec![v1::Payment {
-            amount,
-            ..Default::default()
-        }];
-        self.api
-            .run(
-                "Agent/Pay",
-                &v1::PayRequest {
-                    channel: channel(),
-                    id: open.id,
-                    payments,
-                    sub,
-                },
-            )
-            .await
     }
 
     pub(super) async fn finish(self) -> Done {
@@ -84,9 +67,8 @@ impl User {
     }
 
     /// Repeats the call, which the command advises in order to learn the outcome.
-    pub(in crate::scenarios) async fn pay_invoice(self, invoice: String) -> Done {
-        self.books.lock().asset(EURO).expenses +=
-            self.member.payments().read_invoice(&invoice).unwrap().amount;
+    pub(in crate::scenarios) async fn pay_invoice(self, invoice: String, amount: u64) -> Done {
+        self.books.lock().asset(EURO).expenses += amount;
         let request = v1::PayInvoiceRequest {
             channel: channel(),
             invoice,
@@ -128,18 +110,20 @@ impl User {
             };
             self.api.run("Agent/ClosePaymentChannel", &request).await
         };
-        let ids: Vec<_> = self.member.payments().ids().iter().map(hex::encode).collect();
-        join_all(ids.into_iter().map(close)).await;
+        let ids = self.payment_channels().await?.into_iter().map(|found| found.id);
+        join_all(ids.map(close).collect::<Vec<_>>()).await;
         Ok(())
     }
 
-    async fn open_channel(&self) -> Result<v1::PaymentChannel, Status> {
+    pub(super) async fn payment_channels(&self) -> Result<Vec<v1::PaymentChannel>, Status> {
         let listed: v1::ListPaymentChannelsResponse =
             self.api.call("Agent/ListPaymentChannels", &in_channel()).await?;
-        let best = listed
-            .payment_channels
-            .into_iter()
-            .max_by_key(|found| found.stage == "open");
+        Ok(listed.payment_channels)
+    }
+
+    pub(super) async fn open_channel(&self) -> Result<v1::PaymentChannel, Status> {
+        let listed = self.payment_channels().await?;
+        let best = listed.into_iter().max_by_key(|found| found.stage == "open");
         best.ok_or_else(|| Status::not_found("no payment channel"))
     }
 }

@@ -2,6 +2,7 @@
 //! state. It has no runtime: the world polls it.
 
 mod disputes;
+mod income;
 mod link;
 mod payments;
 mod sessions;

@@ -1,5 +1,7 @@
 //! The partner's side of payment channels, with their sub-channels and locks.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message as _;
 use rand::RngExt as _;
@@ -16,6 +18,7 @@ use services::wire::settlement::{
 };
 use tracing::info;
 
+use super::income::Income;
 use super::{PARTNER_DEPOSIT, Partner, short};
 use crate::scenarios::chain::{EURO, HOP_BEATS, WINDOW_BEATS};
 use crate::scenarios::member::{DEPOSIT, application};
@@ -36,7 +39,9 @@ pub(super) struct Channel {
     pub(super) part: Part,
     /// Whether the partner has agreed on the params with the member's application.
     pub(super) is_custom: bool,
-    pair: Pair,
+    pub(super) pair: Pair,
+    /// The member's payments, by sub-channel and request number.
+    pub(super) income: BTreeMap<(Id, u64), Income>,
     /// All complete states, including those of abandoned forks.
     pub(super) states: Vec<State>,
     /// The pair as it was when the member's folder was last copied.
@@ -115,6 +120,7 @@ impl Partner {
                 ..State::default()
             }],
             saved: pair.clone(),
+            income: BTreeMap::new(),
             params,
             part,
             is_custom,
@@ -203,6 +209,7 @@ impl Partner {
         let (id, mut is_newer) = (self.channels[index].id.clone(), false);
         for (sub, step) in [(Id::new(), steps.ledger)].into_iter().chain(steps.subs) {
             is_newer |= step.is_newer;
+            self.channels[index].note_income(&sub, &step);
             for kind in step.send {
                 self.send(&id, sub.clone(), Some(kind));
             }

@@ -7,8 +7,10 @@ use services::modules::settlement::states::{Id, channel_id};
 use tracing::info;
 
 use super::{Checked, IDLE_STEP, SETTLING_TIME, World};
-use crate::scenarios::chain::{EURO, FRANC};
+use crate::scenarios::books::FUNDS;
+use crate::scenarios::chain::{DOLLAR, EURO, FRANC};
 use crate::scenarios::network::{CHANNELS, MEMBER, key};
+use crate::scenarios::plan::Feature;
 
 /// How long the member waits for the newest states before it closes from its backup.
 const RECOVERY_TIME: Duration = Duration::from_mins(2);
@@ -22,11 +24,13 @@ const PAUSE: Duration = Duration::from_secs(275);
 impl World {
     pub(super) fn end(&mut self) -> Checked {
         self.resume()?;
+        self.wait(self.reconnected_at.saturating_sub(self.now))?;
         // The orderers' fault lasts until the partner's own disputes are decided.
         while !self.partner.threats().is_empty() {
             self.elapse()?;
         }
         self.around.ledgers[0].set_fault(None);
+        self.replay_failed_orders();
         self.check_accounts()?;
         let deadline = self.now + PAYOUT_TIMEOUT;
         loop {
@@ -45,6 +49,10 @@ impl World {
         self.wait_until(
             "the agent keeps a payment channel that is paid out",
             Self::has_seen_payouts,
+        )?;
+        self.wait_until(
+            "the member has missed a reported payment",
+            Self::has_read_payments,
         )?;
         // Both ledgers have the last state, so the agents cannot change the outcome and need not run.
         while self.partner.funded_swaps().any(|half| half.dispute.is_some()) {
@@ -77,6 +85,30 @@ impl World {
             self.wait(IDLE_STEP)?;
         }
         Ok(())
+    }
+
+    /// Gives every failed order the best chance to be executed, before the last transfer takes the next number.
+    fn replay_failed_orders(&mut self) {
+        let mut chain = self.around.ledgers[0].chain();
+        chain.order_delayed();
+        if self.setting.has(Feature::Orders) || self.setting.has(Feature::Tampering) {
+            self.around.books.lock().issue(&mut chain, DOLLAR, 10 * FUNDS);
+            chain.replay_failed_orders();
+        }
+    }
+
+    fn has_read_payments(&self) -> bool {
+        let reported = self
+            .member()
+            .member()
+            .payments()
+            .received_from(0, usize::MAX)
+            .unwrap();
+        let books = self.around.books.lock();
+        books.was_rolled_back_silently
+            || reported
+                .iter()
+                .all(|(_, payment)| books.has_received(&payment.reference))
     }
 
     /// Checks that every account can transfer, and that no message stays pending.
@@ -112,8 +144,9 @@ impl World {
             self.member().spawn(|user| user.close_all(from_backup));
             self.member()
                 .spawn(|user| user.end_swaps("Swaps/CloseSwapChannel"));
-            for id in &self.around.books.lock().watched {
-                self.member().spawn(|user| user.close_watched(id.clone()));
+            for (id, params) in &self.around.books.lock().watched {
+                self.member()
+                    .spawn(|user| user.close_watched(id.clone(), params.clone()));
             }
             self.wait(2 * IDLE_STEP)?;
             let are_swaps_closing = self.partner.funded_swaps().all(|half| half.dispute.is_some());
@@ -156,12 +189,7 @@ impl World {
         for connection in self.around.switch.transcripts() {
             self.around.coverage.note_connection(&connection);
         }
-        let mut books = self.around.books.lock();
-        for (id, amount) in std::mem::take(&mut books.published_payments) {
-            if self.was_opened(&id) {
-                books.asset(EURO).income += amount;
-            }
-        }
-        books.audit(&chains.iter().map(|chain| &**chain).collect::<Vec<_>>())
+        let chains: Vec<_> = chains.iter().map(|chain| &**chain).collect();
+        self.around.books.lock().audit(&chains, &self.partner)
     }
 }

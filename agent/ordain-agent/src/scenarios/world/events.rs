@@ -9,12 +9,15 @@ use services::wire::settlement::{Params, Part};
 use tracing::info;
 
 use super::World;
-use crate::scenarios::agent::Outage;
+use crate::scenarios::agent::{Agent, Outage};
 use crate::scenarios::books::RATE;
 use crate::scenarios::chain::{DOLLAR, EURO, FRANC, YEN};
 use crate::scenarios::member::DEPOSIT;
 use crate::scenarios::orderers::Fault;
 use crate::scenarios::plan::{Custom, Event, Feature, outage_time};
+
+/// How long an agent may take to reconnect to a restarted guard and to send it the newest states.
+const RECONNECT_TIME: Duration = Duration::from_secs(15);
 
 impl World {
     pub(super) fn apply(&mut self, event: Event) {
@@ -33,8 +36,9 @@ impl World {
             }
             Event::MemberBuys => self.member().request_session(),
             Event::MemberPaysInvoice => {
-                let invoice = self.partner.invoice(DEPOSIT / 4);
-                self.member().spawn(|user| user.pay_invoice(invoice));
+                let amount = DEPOSIT / 4;
+                let invoice = self.partner.invoice(amount);
+                self.member().spawn(|user| user.pay_invoice(invoice, amount));
             }
             Event::MemberForwards => {
                 self.around.books.lock().asset(EURO).uncertain += DEPOSIT / 2;
@@ -48,12 +52,15 @@ impl World {
             Event::CopyFolder if self.setting.has(Feature::LostRecords) && self.member().is_healthy() => {
                 self.agents[0].copy_folder();
                 self.partner.save();
+                self.around.books.lock().intentions.note_copy();
             }
             Event::CopyFolder => {}
+            Event::GuardLosesRecords => self.lose_guard_records(),
             Event::OrdererFault(node, fault) => {
                 orderers.set_fault(Some((node, self.at_current_height(fault))));
             }
             Event::OrderersRecover => orderers.set_fault(None),
+            Event::OrderDelayed => orderers.chain().order_delayed(),
             Event::Prune => orderers.prune(0),
         }
     }
@@ -79,13 +86,16 @@ impl World {
             Custom::Pay | Custom::Exchange if !member.is_healthy() => {}
             Custom::Pay => {
                 let amount = self.random.random_range(200..1000);
-                if let Some(state) = self.partner.pay_custom(|id| books.watched.contains(id), amount) {
+                if let Some(state) = self
+                    .partner
+                    .pay_custom(|id| books.watched.contains_key(id), amount)
+                {
                     books.asset(EURO).uncertain += amount;
                     member.spawn(|user| user.publish_payment(state, amount));
                 }
             }
             Custom::Exchange => {
-                if let Some(state) = self.partner.exchange_custom(|id| books.watched.contains(id)) {
+                if let Some(state) = self.partner.exchange_custom(|id| books.watched.contains_key(id)) {
                     books.asset(YEN).expenses += 1;
                     books.asset(FRANC).uncertain += RATE;
                     member.spawn(|user| user.publish_exchange(state));
@@ -99,14 +109,44 @@ impl World {
             *outages.choose(&mut self.random).unwrap(),
             outage_time(&mut self.random),
         );
-        if self.is_defending || !self.agents[index].is_healthy() {
+        if self.is_defending || self.now < self.reconnected_at || !self.agents[index].is_healthy() {
             return;
         }
         info!("{outage:?} of the {} for {time:?}", self.agents[index].org());
         self.agents[index].begin_outage(outage, self.now, self.now + time);
+        if index == 0 {
+            self.note_member_outage(outage);
+        }
+    }
+
+    /// The member's agent must have the newest states, and time to reconnect before the next outage.
+    fn lose_guard_records(&mut self) {
+        let has_states =
+            self.agents.iter().all(Agent::is_healthy) && !self.around.books.lock().was_rolled_back;
+        if !has_states || !self.partner.threats().is_empty() {
+            return;
+        }
+        let index = self.random.random_range(1..self.agents.len());
+        let outage = *[Outage::Rollback, Outage::Restore]
+            .choose(&mut self.random)
+            .unwrap();
+        info!("{outage:?} of the {}", self.agents[index].org());
+        self.agents[index].begin_outage(outage, self.now, self.now);
+        self.reconnected_at = self.now + RECONNECT_TIME;
+    }
+
+    /// The member knows about a restore and an import, because its operator runs these commands.
+    fn note_member_outage(&mut self, outage: Outage) {
+        let mut books = self.around.books.lock();
+        match outage {
+            Outage::Import => books.has_imported = true,
+            Outage::Restore => books.intentions.abandon(),
+            Outage::Rollback => books.was_rolled_back_silently = true,
+            _ => {}
+        }
         if matches!(outage, Outage::Rollback | Outage::Restore) {
-            let mut books = self.around.books.lock();
-            (books.was_rolled_back, books.next_payment) = (true, 0);
+            books.was_rolled_back = true;
+            books.intentions.note_lost_records();
             self.partner.rewind();
         }
     }

@@ -55,6 +55,8 @@ pub(super) struct World {
     is_defending: bool,
     /// The partner resends its messages until this time.
     pressure_until: Duration,
+    /// No outage may begin before this time, because a guard has lost its records.
+    reconnected_at: Duration,
 }
 
 impl World {
@@ -99,6 +101,7 @@ impl World {
             agreed: None,
             is_defending: false,
             pressure_until: Duration::ZERO,
+            reconnected_at: Duration::ZERO,
         }
     }
 
@@ -107,6 +110,9 @@ impl World {
         self.member().spawn(User::follow);
         self.wait(SETTLING_TIME)?;
         self.apply(Event::CopyFolder);
+        if self.setting.has(Feature::LostGuardRecords) {
+            self.agents[1..].iter_mut().for_each(Agent::copy_folder);
+        }
         for round in &plan.rounds {
             for (delay, event) in round {
                 self.wait(*delay)?;
@@ -175,6 +181,7 @@ impl World {
     fn tick(&mut self) {
         self.next_tick = self.now + INTERVAL;
         for ledger in &self.around.ledgers {
+            ledger.chain().order_delayed();
             ledger.chain().tick();
         }
         self.partner.pursue();
@@ -244,6 +251,7 @@ impl World {
             }
             if is_new {
                 agent.spawn(User::follow);
+                agent.spawn(User::resume);
             }
             // An agent is most likely to have a stale view now.
             self.partner.pay_in_all();
@@ -258,6 +266,7 @@ fn fund(chains: &mut [Chain], setting: &Setting) -> Books {
     let assets = [
         (Feature::Payments, 0, EURO),
         (Feature::Orders, 0, DOLLAR),
+        (Feature::Tampering, 0, DOLLAR),
         (Feature::Sessions, 0, POUND),
         (Feature::Sessions, 0, GOLD),
         (Feature::Swaps, 0, YEN),

@@ -1,0 +1,197 @@
+//! The member's intentions to move money. Each must move it at most once, must have moved it if the agent reported it as
+//! done, and must not have moved it if the agent reported every attempt as failed.
+
+use std::time::Duration;
+
+use services::Account;
+use services::modules::asset;
+
+use super::chain::{Chain, DOLLAR, POINTS};
+use super::network::key;
+use super::partner::Partner;
+use crate::api::v1::run_once_request::Operation;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Transfer,
+    Issue,
+    Redeem,
+    /// Uses a sub-channel if there is one and the amount is even.
+    Pay,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Intention {
+    pub(super) kind: Kind,
+    pub(super) amount: u64,
+    pub(super) has_key: bool,
+    /// When the member stops waiting, and cancels the order or closes the payment channel.
+    pub(super) timeout: Option<Duration>,
+    /// The request of the latest attempt. `None` if the next step is a new attempt.
+    pub(super) request: Option<Operation>,
+    pub(super) calls: u64,
+    /// A contradiction that the member has noticed.
+    pub(super) problem: Option<String>,
+    attempts_left: u64,
+    /// Whether the money has moved, once the member has finished.
+    is_done: Option<bool>,
+    is_abandoned: bool,
+    /// Whether the member had finished when the agent's folder was last copied.
+    is_in_copy: bool,
+    /// Whether the agent's records of this intention were lost. Only the audit knows this.
+    is_forgotten: bool,
+}
+
+impl Intention {
+    pub(super) fn new(kind: Kind, random: u64) -> Self {
+        let amount_max = match kind {
+            Kind::Transfer | Kind::Issue => 1200,
+            Kind::Redeem => 300,
+            Kind::Pay => 9,
+        };
+        let [style, timeout, attempts, ..] = random.to_be_bytes();
+        let timeouts = [
+            None,
+            None,
+            None,
+            Some(1),
+            Some(10),
+            Some(100),
+            Some(1000),
+            Some(1000),
+        ];
+        Self {
+            kind,
+            amount: 1 + random % amount_max,
+            has_key: style.is_multiple_of(2),
+            timeout: timeouts[usize::from(timeout) % timeouts.len()].map(Duration::from_millis),
+            request: None,
+            calls: 0,
+            problem: None,
+            attempts_left: u64::from(attempts % 2),
+            is_done: None,
+            is_abandoned: false,
+            is_in_copy: false,
+            is_forgotten: false,
+        }
+    }
+
+    /// Returns the key of the current attempt.
+    pub(super) fn key(&self, index: usize) -> Option<String> {
+        self.has_key.then(|| format!("{index}.{}", self.attempts_left))
+    }
+
+    /// Returns true, because the member has finished.
+    pub(super) fn note_done(&mut self) -> bool {
+        self.is_done = Some(true);
+        true
+    }
+
+    /// Returns whether the member gives up.
+    pub(super) fn note_failure(&mut self) -> bool {
+        if self.attempts_left == 0 {
+            self.is_done = Some(false);
+            return true;
+        }
+        self.attempts_left -= 1;
+        self.request = None;
+        false
+    }
+
+    fn check(&self, was_moved: bool, times: u64) -> Result<(), String> {
+        match (&self.problem, self.is_done) {
+            (Some(problem), _) => Err(problem.clone()),
+            _ if times > 1 => Err(format!("the money has moved {times} times")),
+            (_, Some(true)) if !was_moved => {
+                Err("it was reported as done, but no money has moved".to_owned())
+            }
+            (_, Some(false)) if times > 0 => {
+                Err("it was reported as failed, but the money has moved".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Each transfer and issuance has its own payee, whose balance shows how often it was executed.
+pub(super) fn payee(index: usize) -> Account {
+    key(&format!("payee {index}")).account()
+}
+
+/// Returns the destination of a redemption, or the reference of a payment.
+pub(super) fn label(index: usize) -> String {
+    format!("intention {index}")
+}
+
+#[derive(Default)]
+pub(super) struct Intentions(Vec<Intention>);
+
+/// The most that the intentions may have taken from the member.
+#[derive(Default)]
+pub(super) struct Spent {
+    pub(super) dollars: u64,
+    pub(super) euros: u64,
+}
+
+impl Intentions {
+    pub(super) fn add(&mut self, intention: Intention) -> usize {
+        self.0.push(intention);
+        self.0.len() - 1
+    }
+
+    pub(super) fn get(&mut self, index: usize) -> &mut Intention {
+        &mut self.0[index]
+    }
+
+    pub(super) fn unfinished(&self) -> Vec<usize> {
+        let is_unfinished = |index: &usize| self.0[*index].is_done.is_none() && !self.0[*index].is_abandoned;
+        (0..self.0.len()).filter(is_unfinished).collect()
+    }
+
+    /// The manual forbids repeating a key after a restore.
+    pub(super) fn abandon(&mut self) {
+        for intention in &mut self.0 {
+            intention.is_abandoned = true;
+        }
+    }
+
+    pub(super) fn note_copy(&mut self) {
+        for intention in &mut self.0 {
+            intention.is_in_copy = intention.is_done.is_some();
+        }
+    }
+
+    pub(super) fn note_lost_records(&mut self) {
+        for intention in &mut self.0 {
+            intention.is_forgotten |= !intention.is_in_copy;
+        }
+    }
+
+    /// `has_forked` is set if the partner has signed conflicting states, so that versions do not identify payments.
+    pub(super) fn audit(&self, chain: &Chain, partner: &Partner, has_forked: bool) -> Result<Spent, String> {
+        let mut spent = Spent::default();
+        for (index, intention) in self.0.iter().enumerate() {
+            let Intention { kind, amount, .. } = *intention;
+            let received = |name| chain.read(|state| asset::balance(state, payee(index), name)) / amount;
+            // The partner may let an old state stand, and so give up a payment that it has.
+            let (was_signed, times) = match kind {
+                Kind::Transfer => (false, received(DOLLAR)),
+                Kind::Issue => (false, received(POINTS)),
+                Kind::Redeem => (false, chain.redemptions_to(&label(index))),
+                Kind::Pay => partner.collected(chain, &label(index)),
+            };
+            match kind {
+                Kind::Transfer | Kind::Redeem => spent.dollars += amount * times,
+                Kind::Pay if intention.is_forgotten => spent.euros += amount * intention.calls,
+                Kind::Pay if intention.is_done != Some(false) => spent.euros += amount,
+                Kind::Pay | Kind::Issue => {}
+            }
+            if intention.is_forgotten || (kind == Kind::Pay && has_forked) {
+                continue;
+            }
+            let checked = intention.check(was_signed || times > 0, times);
+            checked.map_err(|problem| format!("intention {index} ({kind:?} of {amount}): {problem}"))?;
+        }
+        Ok(spent)
+    }
+}

@@ -1,0 +1,287 @@
+//! Pursues the member's intentions to move money. The member knows only what the API returns, and repeats whatever the
+//! manual allows it to repeat.
+
+use std::time::{Duration, SystemTime};
+
+use futures::future::{join, join_all};
+use tokio::time::sleep;
+use tonic::Status;
+use tracing::info;
+
+use super::{Done, User, channel, in_channel};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::{OUTCOME, v1};
+use crate::refusal::FAILED;
+use crate::scenarios::chain::{DOLLAR, POINTS};
+use crate::scenarios::intentions::{Intention, Kind, label, payee};
+
+/// The time that the member takes to repeat a command.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// Maximum number of attempts and inquiries for one intention in one run of the agent.
+const STEPS_MAX: usize = 6;
+/// How long an impatient member waits for a payment before it closes the payment channel.
+const PAYMENT_TIMEOUT: Duration = Duration::from_secs(3);
+const DAY_SECONDS: i64 = 24 * 60 * 60;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Report {
+    Done,
+    Failed,
+    Undecided,
+}
+
+impl Report {
+    fn of_call(response: &Result<(), Status>) -> Self {
+        match response {
+            Ok(()) => Self::Done,
+            Err(status)
+                if status
+                    .metadata()
+                    .get(OUTCOME)
+                    .is_some_and(|outcome| outcome == FAILED) =>
+            {
+                Self::Failed
+            }
+            Err(_) => Self::Undecided,
+        }
+    }
+}
+
+impl User {
+    pub(super) async fn intend(self, kind: Kind, random: u64) -> Done {
+        let index = self.books.lock().intentions.add(Intention::new(kind, random));
+        self.pursue(index).await
+    }
+
+    /// Continues after a restart of the agent.
+    pub(in crate::scenarios) async fn resume(self) -> Done {
+        let unfinished = self.books.lock().intentions.unfinished();
+        join_all(unfinished.into_iter().map(|index| self.pursue(index))).await;
+        Ok(())
+    }
+
+    async fn pursue(&self, index: usize) -> Done {
+        for _ in 0..STEPS_MAX {
+            let intention = self.intention(index, |intention| intention.clone());
+            let report = match intention.request {
+                None => self.attempt(index).await?,
+                Some(request) if intention.has_key => self.call(index, request).await,
+                Some(_) if intention.kind == Kind::Transfer => self.look_up_transfer(index).await?,
+                Some(_) => return Ok(()),
+            };
+            info!(
+                "intention {index} ({:?} of {}): {report:?}",
+                intention.kind, intention.amount
+            );
+            let is_finished = self.intention(index, |intention| match report {
+                Report::Done => intention.note_done(),
+                Report::Failed => intention.note_failure(),
+                Report::Undecided => false,
+            });
+            if is_finished {
+                return self.repeat_finished(index, report).await;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    /// Repeats the last call if it has a key, as a member does that has lost the response.
+    async fn repeat_finished(&self, index: usize, first: Report) -> Done {
+        let intention = self.intention(index, |intention| intention.clone());
+        if let (true, Some(request)) = (intention.has_key, intention.request) {
+            let repeated = self.call(index, request).await;
+            if repeated != first {
+                let problem = format!("a call was {first:?}, and its repetition {repeated:?}");
+                self.intention(index, |intention| intention.problem = Some(problem));
+            }
+        }
+        Ok(())
+    }
+
+    fn intention<T>(&self, index: usize, access: impl FnOnce(&mut Intention) -> T) -> T {
+        access(self.books.lock().intentions.get(index))
+    }
+
+    async fn attempt(&self, index: usize) -> Result<Report, Status> {
+        let request = self.request(index).await?;
+        let timeout = self.intention(index, |intention| {
+            intention.request = Some(request.clone());
+            intention.timeout
+        });
+        let interruption = async {
+            match (timeout, &request) {
+                (None, _) => {}
+                (Some(_), Operation::Pay(payment)) => {
+                    sleep(PAYMENT_TIMEOUT).await;
+                    self.close_during_payment(index, &payment.to).await.ok();
+                }
+                (Some(timeout), _) => {
+                    sleep(timeout).await;
+                    return self.cancel(index).await.unwrap_or(Report::Undecided);
+                }
+            }
+            std::future::pending().await
+        };
+        Ok(tokio::select! {
+            biased;
+            report = self.call(index, request.clone()) => report,
+            report = interruption => report,
+        })
+    }
+
+    async fn request(&self, index: usize) -> Result<Operation, Status> {
+        let Intention { kind, amount, .. } = self.intention(index, |intention| intention.clone());
+        Ok(match kind {
+            Kind::Transfer => Operation::Transfer(v1::TransferRequest {
+                channel: channel(),
+                asset: DOLLAR.to_owned(),
+                to: payee(index).to_string(),
+                amount,
+                ..Default::default()
+            }),
+            Kind::Issue => Operation::Issue(v1::IssueRequest {
+                channel: channel(),
+                asset: POINTS.to_owned(),
+                account: payee(index).to_string(),
+                amount,
+                ..Default::default()
+            }),
+            Kind::Redeem => Operation::Redeem(v1::RedeemRequest {
+                channel: channel(),
+                asset: DOLLAR.to_owned(),
+                amount,
+                to: label(index),
+                once: false,
+            }),
+            Kind::Pay => {
+                let mut open = self.open_channel().await?;
+                let sub = open.sub_channels.pop().filter(|_| amount.is_multiple_of(2));
+                Operation::Pay(v1::SinglePayment {
+                    channel: channel(),
+                    to: open.id,
+                    sub: sub.unwrap_or_default().id,
+                    payment: Some(v1::Payment {
+                        amount,
+                        reference: label(index).into(),
+                        ..Default::default()
+                    }),
+                })
+            }
+        })
+    }
+
+    /// Makes the call of the current attempt. With a key, it makes the call twice concurrently.
+    async fn call(&self, index: usize, request: Operation) -> Report {
+        let key = self.intention(index, |intention| {
+            intention.calls += 1;
+            intention.key(index)
+        });
+        let Some(key) = key else {
+            return self.call_without_key(request).await;
+        };
+        let request = v1::RunOnceRequest {
+            key,
+            operation: Some(request),
+        };
+        let run = || self.api.run("Agent/RunOnce", &request);
+        let (first, second) = join(run(), run()).await;
+        match (Report::of_call(&first), Report::of_call(&second)) {
+            (Report::Undecided, report) | (report, _) => report,
+        }
+    }
+
+    async fn call_without_key(&self, request: Operation) -> Report {
+        Report::of_call(&match request {
+            Operation::Issue(issue) => self.api.run("Agent/Issue", &issue).await,
+            Operation::Transfer(transfer) => self.api.run("Agent/Transfer", &transfer).await,
+            Operation::Redeem(redeem) => self.api.run("Agent/Redeem", &redeem).await,
+            Operation::Pay(payment) => {
+                let request = v1::PayRequest {
+                    channel: payment.channel,
+                    id: payment.to,
+                    payments: Vec::from_iter(payment.payment),
+                    sub: payment.sub,
+                };
+                match self.api.call::<v1::PayResponse>("Agent/Pay", &request).await {
+                    Ok(response) if !response.results[0].error.is_empty() => return Report::Failed,
+                    response => response.map(drop),
+                }
+            }
+        })
+    }
+
+    /// Does what Ctrl-C does.
+    async fn cancel(&self, index: usize) -> Result<Report, Status> {
+        let id = match self.intention(index, |intention| intention.key(index)) {
+            Some(key) => format!("key/{key}"),
+            None => self.open_order(index).await?.unwrap_or_default().id,
+        };
+        let request = v1::TakeBackOrderRequest {
+            channel: channel(),
+            id,
+        };
+        let response: v1::TakeBackOrderResponse = self.api.call("Agent/TakeBackOrder", &request).await?;
+        Ok(if response.is_taken_back {
+            Report::Failed
+        } else {
+            Report::Undecided
+        })
+    }
+
+    async fn open_order(&self, index: usize) -> Result<Option<v1::OpenOrder>, Status> {
+        let open: v1::ListOpenOrdersResponse = self.api.call("Agent/ListOpenOrders", &in_channel()).await?;
+        let recipients = [payee(index).to_string(), label(index)];
+        Ok(open
+            .orders
+            .into_iter()
+            .find(|order| recipients.contains(&order.to)))
+    }
+
+    /// Looks for a transfer without a key among the open orders, and then in today's statement.
+    async fn look_up_transfer(&self, index: usize) -> Result<Report, Status> {
+        let stale: v1::ListStaleChannelsResponse = self.api.call("Freshness/ListStaleChannels", &()).await?;
+        if !stale.channels.is_empty() || self.open_order(index).await?.is_some() {
+            return Ok(Report::Undecided);
+        }
+        let now = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
+        let request = v1::ReadStatementRequest {
+            channel: channel(),
+            account: String::new(),
+            from: now - 2 * DAY_SECONDS,
+            until: now + DAY_SECONDS,
+        };
+        let statement: v1::ReadStatementResponse = self.api.call("Agent/ReadStatement", &request).await?;
+        let payee = payee(index).to_string();
+        Ok(
+            if statement.bookings.iter().any(|booking| booking.other == payee) {
+                Report::Done
+            } else if self.books.lock().has_imported {
+                Report::Undecided
+            } else {
+                Report::Failed
+            },
+        )
+    }
+
+    /// Closes the payment channel of a payment that has no result. The caller drops this future once it has one.
+    async fn close_during_payment(&self, index: usize, id: &str) -> Done {
+        let request = v1::PaymentChannelRequest {
+            channel: channel(),
+            id: id.to_owned(),
+            from_backup: false,
+        };
+        self.api.run("Agent/ClosePaymentChannel", &request).await?;
+        let channels = self.payment_channels().await?;
+        let mut pending = channels.iter().flat_map(|found| &found.pending);
+        if !pending.any(|payment| payment.reference == label(index)) {
+            // The result may be in flight, even if the agent is paused during one of these delays.
+            for _ in 0..2 {
+                sleep(RETRY_DELAY).await;
+            }
+            let problem = "the payment has no result, and is not listed".to_owned();
+            self.intention(index, |intention| intention.problem = Some(problem));
+        }
+        Ok(())
+    }
+}
