@@ -122,6 +122,11 @@ impl UndecidedPayments {
         lists.taken = taken;
     }
 
+    /// Call this once the payout has decided all payments.
+    pub(super) fn clear(&self) {
+        self.0.lock().taken.clear();
+    }
+
     fn all(&self) -> Vec<Listed> {
         let lists = self.0.lock();
         let mut all = lists.taken.clone();

@@ -519,7 +519,11 @@ impl ChannelTask {
             messages.extend(self.messages(id, std::mem::take(&mut step.send)));
         }
         self.payments.0.links.say(self.handle.partner, messages);
-        self.handle.undecided.update(&self.pair);
+        if effects.removal.is_some() {
+            self.handle.undecided.clear();
+        } else {
+            self.handle.undecided.update(&self.pair);
+        }
         drop(effects.decided_keys);
         self.respond(effects.decisions);
         if ledger.must_close && !std::mem::replace(&mut self.is_closing, true) {
