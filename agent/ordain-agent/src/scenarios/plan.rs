@@ -58,6 +58,7 @@ pub(super) enum Feature {
     Imports,
     GuardOutages,
     LostRecords,
+    Restores,
     LostGuardRecords,
 }
 
@@ -118,7 +119,7 @@ const ORDERS: &[Event] = &[
 ];
 
 /// Each feature, with the probability that a seed enables it, and its events.
-const FEATURES: [(Feature, f64, &[Event]); 20] = [
+const FEATURES: [(Feature, f64, &[Event]); 21] = [
     (
         Feature::Payments,
         1.0,
@@ -270,6 +271,7 @@ const FEATURES: [(Feature, f64, &[Event]); 20] = [
         0.6,
         &[Event::CopyFolder, MemberOutage(LOSSES), MemberOutage(LOSSES)],
     ),
+    (Feature::Restores, 0.8, &[MemberOutage(&[Outage::Restore])]),
     (Feature::LostGuardRecords, 0.3, &[Event::GuardLosesRecords]),
 ];
 
@@ -317,12 +319,18 @@ impl Setting {
         self.has(Feature::CustomProtocol) || self.has(Feature::CustomSwaps)
     }
 
+    pub(super) fn loses_records(&self) -> bool {
+        self.has(Feature::LostRecords) || self.has(Feature::Restores)
+    }
+
     fn allows(&self, feature: Feature) -> bool {
         match feature {
             Feature::CustomSwaps => self.has(Feature::Swaps),
             Feature::Interception | Feature::GuardOutages | Feature::LostGuardRecords => self.guards > 0,
             // Guards keep no copy of an application's states.
             Feature::LostRecords => self.guards > 0 && !self.has_application(),
+            // A silent rollback excuses a missed payment, and would hide one that a restore causes.
+            Feature::Restores => self.allows(Feature::LostRecords) && !self.has(Feature::LostRecords),
             _ => true,
         }
     }

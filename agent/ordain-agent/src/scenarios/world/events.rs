@@ -14,7 +14,7 @@ use crate::scenarios::books::RATE;
 use crate::scenarios::chain::{DOLLAR, EURO, FRANC, YEN};
 use crate::scenarios::member::DEPOSIT;
 use crate::scenarios::orderers::Fault;
-use crate::scenarios::plan::{Custom, Event, Feature, outage_time};
+use crate::scenarios::plan::{Custom, Event, outage_time};
 
 /// How long an agent may take to reconnect to a restarted guard and to send it the newest states.
 const RECONNECT_TIME: Duration = Duration::from_secs(15);
@@ -49,7 +49,7 @@ impl World {
                 let guard = self.random.random_range(1..self.agents.len());
                 self.begin_outage(guard, outages);
             }
-            Event::CopyFolder if self.setting.has(Feature::LostRecords) && self.member().is_healthy() => {
+            Event::CopyFolder if self.setting.loses_records() && self.member().is_healthy() => {
                 self.agents[0].copy_folder();
                 self.partner.save();
                 self.around.books.lock().intentions.note_copy();
