@@ -146,7 +146,7 @@ impl Policy {
         named.filter(|msp_id| !self.msps.contains(msp_id)).collect()
     }
 
-    /// Returns the number of rules, without those of sub-policies. A long principal counts as several.
+    /// Returns the number of rules, not counting sub-policies. A long principal counts as several.
     pub(crate) fn rules(&self) -> usize {
         match &self.rule {
             Rule::Signature(rule) => rule.rules(),

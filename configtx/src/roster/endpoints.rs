@@ -122,7 +122,7 @@ pub(super) fn distinct<'a>(
             }
             None => found.push(Endpoint {
                 address: address.clone(),
-                msp_ids: Vec::from_iter(msp_id),
+                msp_ids: msp_id.into_iter().collect(),
             }),
         }
     }
