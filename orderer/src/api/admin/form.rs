@@ -9,10 +9,15 @@ use axum::http::{HeaderMap, Request};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use protos::status::BODY_TOO_LARGE;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{Instant, timeout_at};
 
 use crate::cause::{BoxedError, Cause, cause};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Only one request with a larger body is served at a time, so that concurrent requests cannot exhaust memory.
+const CONCURRENT_BYTES_MAX: usize = 1 << 20;
 
 /// Number of excess bytes to drain from an oversized body so that the client can read the error response. Larger than
 /// any real join block.
@@ -41,19 +46,69 @@ pub enum FormError {
     TooManyParts,
 }
 
-/// Reads the file part `key`, which must be the only part of the form.
-pub(super) async fn file_part(
-    request: Request<Body>,
-    key: &'static str,
+/// Reads the forms of one listener.
+pub(super) struct FormReader {
     body_bytes_max: usize,
-) -> Result<Bytes, FormError> {
-    let (head, body) = request.into_parts();
-    // Read the body first: a client that is still sending might miss the error response.
-    let content = read(body, body_bytes_max).await;
-    check_content_type(&head.headers)?;
-    let whole = Request::from_parts(head, Body::from(content?));
-    let form = Multipart::from_request(whole, &()).await.map_err(unreadable)?;
-    only_file(form, key).await
+    large_body_turn: Mutex<()>,
+}
+
+/// Set for a large body. Hold it until the request is complete.
+type Turn<'a> = Option<MutexGuard<'a, ()>>;
+
+impl FormReader {
+    pub(super) fn new(body_bytes_max: usize) -> Self {
+        Self {
+            body_bytes_max,
+            large_body_turn: Mutex::new(()),
+        }
+    }
+
+    /// Reads the file part `key`, which must be the only part of the form.
+    pub(super) async fn file_part(
+        &self,
+        request: Request<Body>,
+        key: &'static str,
+    ) -> Result<(Bytes, Turn<'_>), FormError> {
+        let (head, body) = request.into_parts();
+        // Read the body first: a client that is still sending might miss the error response.
+        let read = self.read(body).await;
+        check_content_type(&head.headers)?;
+        let (content, turn) = read?;
+        let whole = Request::from_parts(head, Body::from(content));
+        let form = Multipart::from_request(whole, &()).await.map_err(unreadable)?;
+        Ok((only_file(form, key).await?, turn))
+    }
+
+    /// Buffers the body up to the size limit, then discards up to [`DISCARDED_BYTES_MAX`] more.
+    async fn read(&self, mut body: Body) -> Result<(Bytes, Turn<'_>), FormError> {
+        let bytes_max = self.body_bytes_max;
+        let mut deadline = Instant::now() + BODY_TIMEOUT;
+        let mut kept = BytesMut::new();
+        let mut bytes: usize = 0;
+        let mut turn = None;
+        while let Some(frame) = timeout_at(deadline, body.frame())
+            .await
+            .map_err(|_| unreadable("i/o timeout"))?
+        {
+            let Ok(data) = frame.map_err(unreadable)?.into_data() else {
+                continue; // trailers
+            };
+            bytes = bytes.saturating_add(data.len());
+            if bytes <= bytes_max {
+                if bytes > CONCURRENT_BYTES_MAX && turn.is_none() {
+                    turn = Some(self.large_body_turn.lock().await);
+                    deadline = Instant::now() + BODY_TIMEOUT;
+                }
+                kept.extend_from_slice(&data);
+            } else if bytes - bytes_max > DISCARDED_BYTES_MAX {
+                break;
+            }
+        }
+        if bytes > bytes_max {
+            return Err(FormError::TooLarge { bytes_max });
+        }
+        Ok((kept.freeze(), turn))
+    }
 }
 
 fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
@@ -70,37 +125,6 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), FormError> {
     } else {
         Err(FormError::ContentType(given.to_owned()))
     }
-}
-
-/// Reads the whole body, enforcing the size limit and the timeout.
-async fn read(body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
-    match tokio::time::timeout(BODY_TIMEOUT, collect(body, body_bytes_max)).await {
-        Ok(collected) => collected,
-        Err(_) => Err(unreadable("i/o timeout")),
-    }
-}
-
-/// Buffers up to `body_bytes_max` bytes, then discards up to [`DISCARDED_BYTES_MAX`] more.
-async fn collect(mut body: Body, body_bytes_max: usize) -> Result<Bytes, FormError> {
-    let mut kept = BytesMut::new();
-    let mut bytes: usize = 0;
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(unreadable)?.into_data() else {
-            continue; // trailers
-        };
-        bytes = bytes.saturating_add(data.len());
-        if bytes <= body_bytes_max {
-            kept.extend_from_slice(&data);
-        } else if bytes - body_bytes_max > DISCARDED_BYTES_MAX {
-            break;
-        }
-    }
-    if bytes > body_bytes_max {
-        return Err(FormError::TooLarge {
-            bytes_max: body_bytes_max,
-        });
-    }
-    Ok(kept.freeze())
 }
 
 async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, FormError> {
@@ -125,4 +149,27 @@ async fn only_file(mut form: Multipart, key: &'static str) -> Result<Bytes, Form
 
 fn unreadable(error: impl Into<BoxedError>) -> FormError {
     FormError::Unreadable(cause(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn large_body_waits_until_the_previous_one_is_served() {
+        let reader = FormReader::new(100 << 20);
+        let read = |bytes: usize| reader.read(Body::from(vec![0; bytes]));
+        let first = read(CONCURRENT_BYTES_MAX + 1).await.unwrap();
+        let mut second = Box::pin(read(CONCURRENT_BYTES_MAX + 1));
+        assert!(
+            timeout_at(Instant::now() + 2 * BODY_TIMEOUT, &mut second)
+                .await
+                .is_err()
+        );
+        assert!(read(CONCURRENT_BYTES_MAX).now_or_never().unwrap().is_ok());
+        drop(first);
+        assert_eq!(second.await.unwrap().0.len(), CONCURRENT_BYTES_MAX + 1);
+    }
 }

@@ -16,7 +16,7 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
 use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 
-use super::form::{self, FormError};
+use super::form::{FormError, FormReader};
 use super::registrar::{BlockChoice, ChannelInfo, Registrar};
 use super::reply::{self, CHANNELS_PATH};
 use super::{archive, prune};
@@ -29,14 +29,14 @@ const UPDATE_KEY: &str = "config-update-envelope";
 
 struct Api<R> {
     registrar: Arc<R>,
-    body_bytes_max: usize,
+    forms: Arc<FormReader>,
 }
 
 impl<R> Clone for Api<R> {
     fn clone(&self) -> Self {
         Self {
             registrar: Arc::clone(&self.registrar),
-            body_bytes_max: self.body_bytes_max,
+            forms: Arc::clone(&self.forms),
         }
     }
 }
@@ -45,7 +45,7 @@ impl<R> Clone for Api<R> {
 pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router {
     let api = Api {
         registrar,
-        body_bytes_max,
+        forms: Arc::new(FormReader::new(body_bytes_max)),
     };
     let channels = async |State(api), request| all_channels::<R>(api, request).await;
     let channel = async |State(api), Path(name), method, headers| {
@@ -132,8 +132,8 @@ async fn join<'a, R: Registrar>(
     request: Request,
     join_with: impl FnOnce(Block) -> BoxFuture<'a, Result<ChannelInfo, JoinError>>,
 ) -> Response<Body> {
-    let content = match form::file_part(request, JOIN_KEY, api.body_bytes_max).await {
-        Ok(content) => content,
+    let (content, _turn) = match api.forms.file_part(request, JOIN_KEY).await {
+        Ok(read) => read,
         Err(error) => return refuse_form(&error),
     };
     let block = match protos::limits::decode(content) {
@@ -157,8 +157,8 @@ async fn join<'a, R: Registrar>(
 }
 
 async fn update<R: Registrar>(api: &Api<R>, request: Request) -> Response<Body> {
-    let envelope = match form::file_part(request, UPDATE_KEY, api.body_bytes_max).await {
-        Ok(envelope) => envelope,
+    let (envelope, _turn) = match api.forms.file_part(request, UPDATE_KEY).await {
+        Ok(read) => read,
         Err(error) => return refuse_form(&error),
     };
     match api.registrar.update(envelope).await {

@@ -222,10 +222,12 @@ impl BlockSource for ChannelSource {
 }
 
 async fn query_heights(links: &[Link], time: Duration) -> Vec<Height> {
-    let requests = links
-        .iter()
-        .map(|link| with_timeout(time, link.height_and_certificate()));
-    let responses = join_all(requests).await.into_iter().filter_map(Result::ok);
+    let requests = links.iter().map(|link| async move {
+        let (height, certificate) = with_timeout(time, link.height_and_certificate()).await.ok()?;
+        // Any endpoint can reveal blocks, but only a counted one adds to the majority that reports a new channel.
+        (link.endpoint().is_counted || height > Height(1)).then_some((height, certificate))
+    });
+    let responses = join_all(requests).await.into_iter().flatten();
     // Count a node with two addresses only once, because the count may decide a majority.
     let mut seen = BTreeSet::new();
     responses

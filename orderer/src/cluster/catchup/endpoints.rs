@@ -17,11 +17,32 @@ pub struct Endpoint {
     pub address: Address,
     /// DER-encoded TLS CA certificates of the organisations that list the address.
     pub root_cas: Vec<Bytes>,
+    /// Whether the consenter list has this address.
+    pub is_consenter: bool,
+    /// Whether this is a client endpoint whose responses count. An organisation can add others at will.
+    pub is_counted: bool,
 }
 
-/// Returns the client endpoints to fetch blocks from. On BFT, each consenter has at most one.
+/// Returns the number of votes that `sources` have. The two kinds of addresses are counted separately, since one node
+/// may have one of each.
+pub fn votes<'a>(sources: impl IntoIterator<Item = &'a Endpoint>) -> usize {
+    let (mut consenters, mut endpoints) = (0, 0);
+    for source in sources {
+        consenters += usize::from(source.is_consenter);
+        endpoints += usize::from(source.is_counted);
+    }
+    consenters.max(endpoints)
+}
+
+/// Returns the client endpoints to fetch blocks from. On BFT, each consenter has at most one. A channel without
+/// consenters relies on all of them.
 pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
+    let roster = config.roster();
+    let counted = roster.endpoints(&[]);
     let with_cas = |source: roster::Endpoint| Endpoint {
+        is_consenter: false,
+        is_counted: roster.entries().is_empty()
+            || counted.iter().any(|one| one.address.is_same(&source.address)),
         root_cas: if source.msp_ids.is_empty() {
             all_cas(config)
         } else {
@@ -29,7 +50,7 @@ pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
         },
         address: source.address.into(),
     };
-    config.roster().sources().into_iter().map(with_cas).collect()
+    roster.sources().into_iter().map(with_cas).collect()
 }
 
 /// All sources of the channel's blocks, without duplicates: [`endpoints`], then the consenters.
@@ -53,8 +74,12 @@ pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
         }
         _ => all_cas(config),
     };
-    let address = member.address().parse().ok()?;
-    Some(Endpoint { address, root_cas })
+    Some(Endpoint {
+        address: member.address().parse().ok()?,
+        root_cas,
+        is_consenter: true,
+        is_counted: false,
+    })
 }
 
 fn all_cas(config: &Bundle) -> Vec<Bytes> {
@@ -69,6 +94,8 @@ pub(super) fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
             let trusted: BTreeSet<_> = known.root_cas.iter().collect();
             endpoint.root_cas.retain(|ca| !trusted.contains(ca));
             known.root_cas.extend(endpoint.root_cas);
+            known.is_consenter |= endpoint.is_consenter;
+            known.is_counted |= endpoint.is_counted;
         }
         None => found.push(endpoint),
     }
@@ -92,6 +119,8 @@ mod tests {
             let endpoint = Endpoint {
                 address: address.parse().unwrap(),
                 root_cas: cas.to_vec(),
+                is_consenter: false,
+                is_counted: true,
             };
             merge(&mut found, endpoint);
         }

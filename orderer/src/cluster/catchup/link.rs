@@ -21,9 +21,9 @@ use crate::cause::cause;
 /// Ranges shorter than this use the shared connection, so that a consenter that lags by a few blocks does not wait for
 /// a handshake.
 const SHORT_RANGE_BLOCKS: u64 = 16;
-/// Headers are requested from all sources concurrently, and the response may be a whole block: a config block, or any
-/// block of Fabric 2.5. A channel receives only one response above this size at a time.
-const HEADER_BYTES_MAX: usize = 16 << 20;
+/// Single blocks and headers are requested from all sources concurrently, and an organisation can add many endpoints. A
+/// channel receives only one response above this size from them at a time.
+const CONCURRENT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
 pub struct Link {
@@ -31,7 +31,7 @@ pub struct Link {
     endpoint: Endpoint,
     channel: ChannelId,
     pub(super) block_bytes_max: usize,
-    header_bytes_max: usize,
+    concurrent_bytes_max: usize,
     /// Used for longer ranges of blocks.
     own: Mutex<Option<Connection>>,
 }
@@ -41,7 +41,12 @@ impl Link {
     pub fn new(puller: Arc<Puller>, endpoint: Endpoint, channel: ChannelId) -> Self {
         Self {
             block_bytes_max: puller.limits().block_bytes_max,
-            header_bytes_max: HEADER_BYTES_MAX,
+            // A consenter never waits, because a faulty endpoint can keep the turn until all requests time out.
+            concurrent_bytes_max: if endpoint.is_consenter {
+                usize::MAX
+            } else {
+                CONCURRENT_BYTES_MAX
+            },
             puller,
             endpoint,
             channel,
@@ -108,9 +113,7 @@ impl Link {
 
     /// Fetches block `number` without verifying it.
     pub async fn block(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
-        let connection = self.puller.connect_shared(&self.endpoint).await?;
-        let mut stream = self.stream(&connection, Seek::one(Position::Number(number)));
-        required(stream.next().await)
+        self.fetch_one(Seek::one(Position::Number(number))).await
     }
 
     /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.
@@ -187,13 +190,18 @@ impl Link {
             headers_only: true,
             ..Seek::one(position)
         };
+        self.fetch_one(seek).await
+    }
+
+    async fn fetch_one(&self, seek: Seek) -> Result<SealedBlock, SourceError> {
         let connection = self.puller.connect_shared(&self.endpoint).await?;
-        let bytes_max = self.header_bytes_max.min(self.block_bytes_max);
+        let bytes_max = self.concurrent_bytes_max.min(self.block_bytes_max);
         let response = self.stream_within(&connection, seek, bytes_max).next().await;
-        if !matches!(&response, Err(DeliverError::Broken { source }) if is_too_large(source)) {
+        let is_large = matches!(&response, Err(DeliverError::Broken { source }) if is_too_large(source));
+        if !is_large || bytes_max == self.block_bytes_max {
             return required(response);
         }
-        let turn = self.puller.large_header_turn(&self.channel);
+        let turn = self.puller.large_response_turn(&self.channel);
         let _receiving = turn.lock().await;
         let mut stream = self.stream(&connection, seek);
         required(stream.next().await)
@@ -265,21 +273,40 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn only_a_large_header_waits_for_the_channels_turn() {
+    async fn only_large_responses_wait_for_the_channels_turn() {
         let (chain, _orderers) = orderers(3, &[Fault::None]).await;
         let (puller, config) = (puller(crate::testing::orderer()), chain.bundle());
         let endpoint = puller.sources(&config).remove(0);
         let mut link = Link::new(Arc::clone(&puller), endpoint, config.channel_id().clone());
-        link.header_bytes_max = chain.genesis().bytes().len() / 2;
-        let turn = puller.large_header_turn(config.channel_id());
+        link.concurrent_bytes_max = chain.genesis().bytes().len() / 2;
+        let turn = puller.large_response_turn(config.channel_id());
         let held = turn.lock().await;
         assert_eq!(in_time(link.height()).await.unwrap(), Height(3));
 
-        let large = tokio::spawn(async move { link.header(BlockNumber::GENESIS).await });
-        crate::testing::until(|| Arc::strong_count(&turn) > 2).await;
+        let first = BlockNumber::GENESIS;
+        let large = tokio::spawn(async move { tokio::try_join!(link.header(first), link.block(first)) });
+        crate::testing::until(|| Arc::strong_count(&turn) > 3).await;
         assert!(!large.is_finished());
         drop(held);
-        assert_eq!(in_time(large).await.unwrap().unwrap(), chain.genesis());
+        let expected = (chain.genesis(), chain.genesis());
+        assert_eq!(in_time(large).await.unwrap().unwrap(), expected);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn consenter_does_not_wait_for_the_channels_turn() {
+        let (chain, _orderers) = orderers(1, &[Fault::None]).await;
+        chain.append(vec![vec![0; CONCURRENT_BYTES_MAX].into()]);
+        let (puller, config) = (puller(crate::testing::orderer()), chain.bundle());
+        let endpoint = Endpoint {
+            is_consenter: true,
+            ..puller.sources(&config).remove(0)
+        };
+        let mut link = Link::new(Arc::clone(&puller), endpoint, config.channel_id().clone());
+        link.block_bytes_max = 2 * CONCURRENT_BYTES_MAX;
+        let turn = puller.large_response_turn(config.channel_id());
+        let _held = turn.lock().await;
+        let block = in_time(link.block(BlockNumber(1))).await.unwrap();
+        assert_eq!(block.hash(), chain.blocks()[1].hash());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Connects to other orderers to fetch blocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,8 @@ use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
 
 /// Interval at which the other sources' heights are polled while one source is being followed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of shared connections. Each change to an organisation's endpoints or TLS CAs leads to new ones.
+const SHARED_MAX: usize = 512;
 
 /// Connects to other orderers to fetch blocks. Shared by all channels of a node.
 #[derive(Debug)]
@@ -36,9 +38,11 @@ pub struct Puller {
     limits: Limits,
     system_config: ArcSwapOption<Bundle>,
     /// Connections shared by height probes, short block ranges and streams that follow a channel. Long ranges use
-    /// dedicated connections, so that a channel with a slow disk does not delay other channels.
-    shared: Mutex<BTreeMap<String, Connection>>,
-    large_header_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
+    /// dedicated connections, so that a channel with a slow disk does not delay other channels. The least recently used
+    /// connection comes first.
+    shared: Mutex<VecDeque<(String, Connection)>>,
+    shared_max: usize,
+    large_response_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(Debug)]
@@ -93,7 +97,8 @@ impl Puller {
             limits,
             system_config: ArcSwapOption::empty(),
             shared: Mutex::default(),
-            large_header_turns: Mutex::default(),
+            shared_max: SHARED_MAX,
+            large_response_turns: Mutex::default(),
         }
     }
 
@@ -182,25 +187,38 @@ impl Puller {
     /// Returns a connection that may be shared with other channels.
     pub(super) async fn connect_shared(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
         let key = key(endpoint);
-        let known = self.shared.lock().get(&key).cloned();
-        if let Some(connection) = known {
+        if let Some(connection) = self.reuse_shared(&key) {
             return Ok(connection);
         }
         let connection = self.connect(endpoint).await?;
-        self.shared.lock().insert(key, connection.clone());
+        let mut shared = self.shared.lock();
+        shared.retain(|(known, _)| *known != key);
+        if shared.len() >= self.shared_max {
+            shared.pop_front();
+        }
+        shared.push_back((key, connection.clone()));
         Ok(connection)
     }
 
-    /// Returns the lock under which `channel` receives an unusually large response to a header request.
-    pub(super) fn large_header_turn(&self, channel: &ChannelId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.large_header_turns.lock();
+    fn reuse_shared(&self, key: &str) -> Option<Connection> {
+        let mut shared = self.shared.lock();
+        let index = shared.iter().position(|(known, _)| known == key)?;
+        let (key, connection) = shared.remove(index)?;
+        shared.push_back((key, connection.clone()));
+        Some(connection)
+    }
+
+    /// Returns the lock under which `channel` receives an unusually large block from a client endpoint.
+    pub(super) fn large_response_turn(&self, channel: &ChannelId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.large_response_turns.lock();
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         Arc::clone(turns.entry(channel.clone()).or_default())
     }
 
     /// Drops a broken shared connection; it is re-established on next use.
     pub(super) fn forget_shared(&self, endpoint: &Endpoint) {
-        self.shared.lock().remove(&key(endpoint));
+        let key = key(endpoint);
+        self.shared.lock().retain(|(known, _)| *known != key);
     }
 }
 
@@ -238,5 +256,30 @@ impl PullTls {
         trusted.extend(endpoint.root_cas.iter().map(|der| der.to_vec().into()));
         let tls = ClientTls::showing(self.own_pair.shown(), Authorities::new(&trusted))?;
         Ok(tls.looking_back(self.shift))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{Fault, limits, orderers};
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn changing_cas_do_not_accumulate_connections() {
+        let (chain, _orderers) = orderers(1, &[Fault::None]).await;
+        let puller = Puller {
+            shared_max: 2,
+            ..Puller::plain(Arc::new(crate::testing::orderer()), limits())
+        };
+        let source = puller.sources(&chain.bundle()).remove(0);
+        let with_ca = |ca: u8| Endpoint {
+            root_cas: vec![vec![ca].into()],
+            ..source.clone()
+        };
+        for ca in [0, 1, 0, 2, 0, 3] {
+            puller.connect_shared(&with_ca(ca)).await.unwrap();
+        }
+        let kept: Vec<_> = puller.shared.lock().iter().map(|(key, _)| key.clone()).collect();
+        assert_eq!(kept, [0, 3].map(|ca| key(&with_ca(ca))));
     }
 }

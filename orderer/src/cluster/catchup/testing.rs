@@ -16,7 +16,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use ledger::ReadError;
 use parking_lot::Mutex;
 use protos::wire::common::Status as WireStatus;
-use protos::wire::orderer::BatchTimeout;
+use protos::wire::etcdraft::{ConfigMetadata, Consenter, Options};
+use protos::wire::orderer::{BatchTimeout, ConsensusType};
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -238,6 +239,35 @@ pub(crate) async fn orderers(blocks: usize, faults: &[Fault]) -> (Arc<Chain>, Ve
     let orderers = listeners.into_iter().zip(faults.iter().copied()).map(serve);
     let orderers = orderers.collect();
     (chain, orderers)
+}
+
+/// Returns a Raft genesis block that lists all `orderers` as endpoints, and the first three as consenters.
+pub(crate) fn raft_genesis(orderers: &[TestOrderer]) -> SealedBlock {
+    let consenter = |orderer: &TestOrderer| Consenter {
+        host: orderer.address.ip().to_string(),
+        port: orderer.address.port().into(),
+        ..Consenter::default()
+    };
+    let metadata = ConfigMetadata {
+        consenters: orderers[..3].iter().map(consenter).collect(),
+        options: Some(Options {
+            tick_interval: "500ms".to_owned(),
+            election_tick: 10,
+            heartbeat_tick: 1,
+            max_inflight_blocks: 5,
+            ..Options::default()
+        }),
+    };
+    let genesis = Genesis {
+        consensus: ConsensusType {
+            r#type: "etcdraft".to_owned(),
+            metadata: prost::Message::encode_to_vec(&metadata).into(),
+            ..ConsensusType::default()
+        },
+        endpoints: orderers.iter().map(|one| one.address.to_string()).collect(),
+        ..Genesis::solo("ch")
+    };
+    SealedBlock::seal(&genesis.block()).unwrap()
 }
 
 /// Panics if `work` times out.

@@ -21,7 +21,7 @@ use super::driver::{Job, NoWatcher, Watcher, drive};
 use super::endpoints::Endpoint;
 use super::plan::Goal;
 use super::testing::{
-    Chain, Fault, MemoryLedger, TestOrderer, in_time, orderers, puller, puller_without_timeout,
+    Chain, Fault, MemoryLedger, TestOrderer, in_time, orderers, puller, puller_without_timeout, raft_genesis,
 };
 use super::{ChannelSource, Puller};
 use crate::config::Config;
@@ -79,6 +79,16 @@ async fn cancelled_search_keeps_received_blocks() {
     let enough = async move { testing::until(|| growing.blocks().len() == 60).await };
     in_time(source.catch_up_to_newest(enough.boxed())).await.unwrap();
     assert_eq!(ledger.blocks(), chain.blocks());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn extra_endpoints_can_reveal_blocks_but_not_report_a_new_channel() {
+    let (chain, orderers) = orderers(1, &[Fault::None; 5]).await;
+    let ledger = MemoryLedger::with_blocks(&[raft_genesis(&orderers)]);
+    let source = ChannelSource::new(puller_without_timeout(testing::orderer()), ledger);
+    assert_eq!(in_time(source.heights(Vec::new())).await.endpoints.len(), 3);
+    chain.grow(1, 10);
+    assert_eq!(in_time(source.heights(Vec::new())).await.endpoints.len(), 5);
 }
 
 /// Describes the orderer as a consenter, for ledger comparison.
@@ -289,6 +299,8 @@ async fn mutual_tls_fetch_skips_own_endpoint_by_certificate() {
         endpoints: Some(vec![Endpoint {
             address: orderer.address.to_string().parse().unwrap(),
             root_cas: vec![pem::parse(ca.pem()).unwrap().into_contents().into()],
+            is_consenter: false,
+            is_counted: true,
         }]),
         anchor: None,
         has_quorum: false,

@@ -1,8 +1,8 @@
 //! Fetches block 0 for a node that joins with a later block.
 //!
 //! Block 0 is unsigned, and its config defines who may sign later blocks. The join block verifies it only after all
-//! intermediate blocks have been fetched. All orderers are therefore queried and the most common block is used, so that
-//! a single Byzantine orderer cannot corrupt the ledger.
+//! intermediate blocks have been fetched. All orderers are therefore queried and the block with the most [`votes`] is
+//! used, so that one organisation cannot corrupt the ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
+use crate::cluster::catchup::endpoints::votes;
 use crate::cluster::catchup::link::{Link, with_timeout};
 use crate::cluster::catchup::plan::SourceError;
 
@@ -31,24 +32,25 @@ pub(super) struct Round {
     pub(super) errors: Vec<(usize, SourceError)>,
 }
 
-/// Asks every source once, and stops as soon as more than half of them agree.
+/// Asks every source once, and stops as soon as one block has more than half of the votes.
 pub(super) async fn query_sources(links: &[Link], channel: &ChannelId, time: Duration) -> Round {
     let ask = |(at, link)| async move {
         let response = with_timeout(time, Link::block(link, BlockNumber::GENESIS)).await;
         (at, response.and_then(|block| check(block, channel)))
     };
     let mut requests: FuturesUnordered<_> = links.iter().enumerate().map(ask).collect();
-    let (mut votes, mut errors) = (Votes::default(), Vec::new());
+    let nodes = votes(links.iter().map(Link::endpoint));
+    let (mut candidates, mut errors) = (Candidates::default(), Vec::new());
     while let Some((at, response)) = requests.next().await {
         match response {
-            Ok(genesis) => votes.cast(at, genesis),
+            Ok(genesis) => candidates.add(at, genesis),
             Err(error) => errors.push((at, error)),
         }
-        if votes.largest_count() * 2 > links.len() {
+        if candidates.best(links).votes * 2 > nodes {
             break;
         }
     }
-    let (chosen, outvoted) = votes.count();
+    let (chosen, outvoted) = candidates.choose(links);
     let bad_block = || {
         SourceError::bad_block(
             "the source's block 0 differs from the version returned by the largest number of orderers",
@@ -80,10 +82,29 @@ fn check(block: SealedBlock, channel: &ChannelId) -> Result<Genesis, SourceError
 
 /// Each block, with the sources that have it.
 #[derive(Default)]
-struct Votes(Vec<(Genesis, Vec<usize>)>);
+struct Candidates(Vec<(Genesis, Vec<usize>)>);
 
-impl Votes {
-    fn cast(&mut self, voter: usize, genesis: Genesis) {
+/// The support for a block. The later fields break ties.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Support {
+    votes: usize,
+    consenters: usize,
+    sources: usize,
+}
+
+impl Support {
+    fn new(voters: &[usize], links: &[Link]) -> Self {
+        let sources = voters.iter().map(|at| links[*at].endpoint());
+        Self {
+            votes: votes(sources.clone()),
+            consenters: sources.filter(|source| source.is_consenter).count(),
+            sources: voters.len(),
+        }
+    }
+}
+
+impl Candidates {
+    fn add(&mut self, voter: usize, genesis: Genesis) {
         let same = |(known, _): &&mut (Genesis, Vec<usize>)| known.block.hash() == genesis.block.hash();
         match self.0.iter_mut().find(same) {
             Some((_, voters)) => voters.push(voter),
@@ -91,16 +112,17 @@ impl Votes {
         }
     }
 
-    fn largest_count(&self) -> usize {
-        self.0.iter().map(|(_, voters)| voters.len()).max().unwrap_or(0)
+    fn best(&self, links: &[Link]) -> Support {
+        let support = self.0.iter().map(|(_, voters)| Support::new(voters, links));
+        support.max().unwrap_or_default()
     }
 
-    /// Returns the block with the most votes (the first in a tie) and the sources that disagree.
-    fn count(self) -> (Option<Genesis>, Vec<usize>) {
-        let most = self.largest_count();
+    /// Returns the block with the most support (the first in a tie) and the sources that disagree.
+    fn choose(self, links: &[Link]) -> (Option<Genesis>, Vec<usize>) {
+        let most = self.best(links);
         let (mut chosen, mut outvoted) = (None, Vec::new());
         for (genesis, voters) in self.0 {
-            if chosen.is_none() && voters.len() == most {
+            if chosen.is_none() && Support::new(&voters, links) == most {
                 chosen = Some(genesis);
             } else {
                 outvoted.extend(voters);

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use protos::{BlockNumber, Height, SealedBlock};
 
 use super::*;
-use crate::cluster::catchup::testing::{Chain, Fault, MemoryLedger, in_time, orderers, puller};
+use crate::cluster::catchup::link::Link;
+use crate::cluster::catchup::testing::{Chain, Fault, MemoryLedger, in_time, orderers, puller, raft_genesis};
 use crate::testing;
 
 /// Records the reported config blocks and stops the follower at a chosen block.
@@ -68,6 +69,20 @@ async fn join_with_later_block_fetches_history_and_follows() {
     );
     in_time(follower.stop()).await;
     assert_eq!(in_time(follower.ended()).await, FollowerEnd::Stopped);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn extra_endpoints_do_not_outvote_the_consenters_on_block_0() {
+    let mut faults = [Fault::Byzantine; 9];
+    faults[..2].fill(Fault::None);
+    let (chain, served) = orderers(1, &faults).await;
+    let config = Bundle::from_block(&raft_genesis(&served).decode().unwrap()).unwrap();
+    let puller = puller(testing::orderer());
+    let link = |source| Link::new(Arc::clone(&puller), source, config.channel_id().clone());
+    let links: Vec<_> = puller.sources(&config).into_iter().map(link).collect();
+    assert_eq!(links.len(), faults.len());
+    let round = genesis::query_sources(&links, config.channel_id(), Duration::from_mins(1)).await;
+    assert_eq!(round.chosen.unwrap().block, chain.genesis());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ use protos::{BlockNumber, SealedBlock};
 use sdk::history::{Ancestry, advance};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::endpoints::votes;
 use super::link::{Link, redundancy, with_timeout};
 use super::plan::{Limits, SourceError};
 use super::report;
@@ -28,13 +29,16 @@ pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits:
     for link in links {
         requests.push(async move { (link, with_timeout(limits.pull_timeout, link.newest()).await) });
     }
-    let (start, mut proving, mut responses) = (Instant::now(), FuturesUnordered::new(), 0);
+    let (start, mut proving) = (Instant::now(), FuturesUnordered::new());
+    let nodes = votes(links.iter().map(|link| link.endpoint()));
+    let mut responders = Vec::new();
     loop {
+        let responses = votes(responders.iter().copied());
         let timeout = if !proving.is_empty() {
             PROOF_TIMEOUT
-        } else if requests.is_empty() || 2 * responses > links.len() {
+        } else if requests.is_empty() || 2 * responses > nodes {
             return None;
-        } else if responses > bft::faulty_max(links.len()) {
+        } else if responses > bft::faulty_max(nodes) {
             LATE_RESPONSE_TIMEOUT
         } else {
             limits.pull_timeout
@@ -44,7 +48,7 @@ pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits:
                 Ok(newest) if looks_like_bft(&newest) => {
                     proving.push(first_quorum_block(link, chain.clone(), newest.number()));
                 }
-                Ok(_) => responses += 1,
+                Ok(_) => responders.push(link.endpoint()),
                 Err(_) => {}
             },
             Some(proven) = proving.next() => {

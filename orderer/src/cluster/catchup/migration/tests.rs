@@ -14,6 +14,7 @@ use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::catchup::driver::{Job, NoWatcher, drive};
+use crate::cluster::catchup::endpoints::Endpoint;
 use crate::cluster::catchup::holder::{self, BlockRange};
 use crate::cluster::catchup::link::Link;
 use crate::cluster::catchup::plan::{Goal, Limits};
@@ -156,6 +157,31 @@ async fn queried_former_consenters_cannot_hide_a_migration() {
     let fetched = in_time(source.catch_up(BlockNumber(42))).await;
     assert_eq!(ledger.blocks()[1].hash(), members.real[1].hash());
     fetched.unwrap();
+    assert_eq!(ledger.blocks(), members.real);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn extra_endpoints_cannot_hide_a_migration() {
+    let members = Members::start_with_delay(Some(Duration::from_millis(100))).await;
+    members.serve(0..1, &members.forged);
+    let config = Bundle::from_block(&members.real[0].decode().unwrap()).unwrap();
+    let mut sources = puller().sources(&config);
+    let extra = Endpoint {
+        is_consenter: false,
+        is_counted: false,
+        ..sources[0].clone()
+    };
+    sources.extend(vec![extra; 8]);
+    let ledger = MemoryLedger::with_blocks(&members.real[..1]);
+    let job = Job {
+        puller: puller(),
+        appender: ledger.clone(),
+        goal: Goal::Through(BlockNumber(42)),
+        endpoints: Some(sources),
+        anchor: None,
+        has_quorum: false,
+    };
+    in_time(drive(job, &mut NoWatcher)).await.unwrap();
     assert_eq!(ledger.blocks(), members.real);
 }
 
