@@ -40,7 +40,7 @@ pub struct Entry {
     /// The address of its cluster listener, or `None` if that address is invalid.
     pub address: Option<Address>,
     /// The identity whose block signatures count. `None` on Raft, and if the identity is invalid or does not count
-    /// towards the `BlockValidation` policy.
+    /// towards the `BlockValidation` policy. Fabric's rules decide its validity while they accept a quorum.
     pub signer: Option<Arc<Identity>>,
     /// Its address for clients. A Raft consenter has one only if its own address is listed as an endpoint.
     pub endpoint: Option<Address>,
@@ -86,6 +86,7 @@ impl Roster {
             consenter,
         };
         let mut entries: Vec<_> = consenters.into_iter().map(entry).collect();
+        disable_legacy_signers(&mut entries);
         let offers = Offers::read(config);
         offers.assign(&mut entries);
         let signers = entries
@@ -132,6 +133,19 @@ impl Roster {
         } else {
             self.offers.all()
         }
+    }
+}
+
+/// Disables the signers that only the legacy certificate rules accept, because Fabric's peers and orderers would reject
+/// a block that needs their signature. Keeps them if the channel has no quorum without them.
+fn disable_legacy_signers(entries: &mut [Entry]) {
+    let is_valid_in_fabric = |signer: &Arc<Identity>| signer.check_as_fabric().is_ok();
+    let signers = entries.iter().filter_map(|entry| entry.signer.as_ref());
+    if signers.filter(|signer| is_valid_in_fabric(signer)).count() < bft::quorum(entries.len()) {
+        return;
+    }
+    for entry in entries {
+        entry.signer = entry.signer.take().filter(is_valid_in_fabric);
     }
 }
 

@@ -1,9 +1,10 @@
 use proptest::prelude::*;
 use prost::Message as _;
-use protos::wire::common::OrdererAddresses;
+use protos::wire::common::{OrdererAddresses, Orderers};
 
 use super::endpoints::{ORG_ENDPOINTS_MAX, Offer};
 use super::*;
+use crate::identity::testing::{self, Issuer, Spec, p256};
 use crate::policy_rule::parse_policy;
 use crate::testing::{channel, edited, group};
 
@@ -123,6 +124,34 @@ fn only_bft_entries_have_a_signer_and_an_organisation() {
     assert_eq!(raft.roster().entries().len(), 3);
     assert_eq!(signers(&raft), [0_u32; 0]);
     assert_eq!(raft.roster().entries()[0].organization(), None);
+}
+
+#[test]
+fn signer_that_fabric_rejects_counts_only_if_the_quorum_needs_it() {
+    let ca = Issuer::root(&Spec::ca("root"), p256());
+    let config = channel("bft-four");
+    for (legacy, expected) in [(0, &[1, 2, 3, 4][..]), (1, &[2, 3, 4]), (2, &[1, 2, 3, 4])] {
+        let mut consenter_mapping = config.orderer().consenters.clone();
+        for (index, consenter) in consenter_mapping.iter_mut().enumerate() {
+            let spec = Spec {
+                raw_serial: (index < legacy).then_some(&[0x80]),
+                ..Spec::leaf("node")
+            };
+            consenter.msp_id = "Org".to_owned();
+            consenter.identity = ca.issue_pem(&spec, &p256());
+        }
+        let changed = edited(&config, |root| {
+            let msp = testing::config(&testing::settings(&[&ca], &[]));
+            let values = &mut group(root, "Orderer/OrdererOrg").values;
+            values.get_mut("MSP").unwrap().value = msp.encode_to_vec().into();
+            let orderer = group(root, "Orderer");
+            let policy = bft::block_validation_policy(&consenter_mapping);
+            orderer.policies.get_mut("BlockValidation").unwrap().policy = Some(policy);
+            orderer.values.get_mut("Orderers").unwrap().value =
+                Orderers { consenter_mapping }.encode_to_vec().into();
+        });
+        assert_eq!(signers(&changed), expected, "{legacy}");
+    }
 }
 
 #[test]

@@ -13,7 +13,11 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest as _, Sha256};
 
 use super::Authorities;
-use super::presented::Presented;
+use super::presented::{Names, Presented};
+
+/// Maximum number of CAs with one subject that a node uses from one channel. A handshake may have to try them all, and
+/// the administrators of one channel can add any number of organisations.
+pub(super) const NAMESAKES_MAX: usize = 256;
 
 /// The TLS CAs of named organisations. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +53,9 @@ impl OrganisationCas {
     /// Names each organisation by channel and MSP ID, because an MSP ID may have different owners in two channels.
     pub fn from_channels<'a>(configs: impl IntoIterator<Item = &'a Bundle>) -> Self {
         Self::new(configs.into_iter().flat_map(|config| {
-            listed(config).map(move |(msp_id, cas)| (format!("{}/{msp_id}", config.channel_id()), cas))
+            let (msp_ids, cas): (Vec<_>, Vec<_>) = listed(config).unzip();
+            let name = move |msp_id| format!("{}/{msp_id}", config.channel_id());
+            msp_ids.into_iter().map(name).zip(limit_namesakes(&cas))
         }))
     }
 
@@ -102,6 +108,29 @@ impl OrganisationCas {
         }
         hash.finalize().into()
     }
+}
+
+/// Takes the CAs of each organisation in a channel, and keeps up to [`NAMESAKES_MAX`] for each subject. The organisations
+/// take turns, so that none displaces another's CAs.
+pub(super) fn limit_namesakes(organisations: &[Vec<Bytes>]) -> Vec<Vec<Bytes>> {
+    let mut by_subject: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (owner, cas) in organisations.iter().enumerate() {
+        let mut turns = BTreeMap::new();
+        for der in cas {
+            let subject = Names::read(der).map(|names| names.subject);
+            let turn = turns.entry(subject).or_insert(0_usize);
+            by_subject.entry(subject).or_default().push((*turn, owner, der));
+            *turn += 1;
+        }
+    }
+    let mut kept = vec![Vec::new(); organisations.len()];
+    for mut namesakes in by_subject.into_values() {
+        namesakes.sort_unstable();
+        for (_, owner, der) in namesakes.into_iter().take(NAMESAKES_MAX) {
+            kept[owner].push(der.clone());
+        }
+    }
+    kept
 }
 
 fn listed(config: &Bundle) -> impl Iterator<Item = (String, Vec<Bytes>)> {

@@ -190,3 +190,16 @@ fn copied_local_ca_keeps_a_separate_quota_key() {
     let key = |ca: &Ca| cas.quota_key(&[ca.issue()], UnixTime::now());
     assert_ne!(key(&local), key(&faulty));
 }
+
+#[test]
+fn namesakes_of_many_organisations_are_limited_without_displacing_a_ca() {
+    use super::organisations::{NAMESAKES_MAX, limit_namesakes};
+    let ca = |name| Bytes::copy_from_slice(&Ca::root(name).der);
+    let namesakes: Vec<_> = (0..16).map(|_| ca("root")).collect();
+    let correct = vec![ca("root"), ca("root"), ca("tail")];
+    let mut listed = vec![namesakes; 100];
+    listed.push(correct.clone());
+    let kept = limit_namesakes(&listed);
+    assert_eq!(kept.concat().len(), NAMESAKES_MAX + 1);
+    assert_eq!(kept[100], correct);
+}
