@@ -117,8 +117,8 @@ func (c *channel) envelope(kind common.HeaderType, data []byte) (txID string, en
 	return txID, &common.Envelope{Payload: payload, Signature: c.sign(payload)}
 }
 
-// submit returns once the envelope is in a block. After an error the envelope may still be ordered, so search the
-// transactions for its ID before you submit the same text again.
+// submit returns once the envelope is in a block. After an error the envelope may still be ordered, so submitting
+// the same text again can repeat it.
 func (c *channel) submit(envelope *common.Envelope) error {
 	committed := metadata.AppendToOutgoingContext(context.Background(), "x-acknowledge", "committed")
 	stream, err := c.orderer.Broadcast(committed)

@@ -160,7 +160,7 @@ public final class Hello {
 
   /**
    * Prints the transaction ID, and returns it once the transaction is in a block. After an error it may still be
-   * ordered, so search the transactions for its ID before you submit the same text again.
+   * ordered, so submitting the same text again can repeat it.
    */
   private String submit(String text) throws GeneralSecurityException {
     ByteString nonce = nonce();

@@ -8,7 +8,7 @@ const { Cursor } = require('./cursor.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
 const { sha256 } = require('./messages.js');
 const { fetchProof } = require('./prover.js');
-const { isSaved, readChannelHeader, restore } = require('./saved.js');
+const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
 const { Call, Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 
@@ -68,7 +68,9 @@ class Client {
   async prepare(data) {
     const bytes = toBytes(data);
     await retry(() => this.#submitter.refreshHeight(), this.#patience);
-    return this.#submitter.sign(bytes);
+    const transaction = this.#submitter.sign(bytes);
+    originOf(transaction).isShared = true;
+    return transaction;
   }
 
   /**
@@ -93,7 +95,7 @@ class Client {
     if (typeof options !== 'number') checkOptions(options, { signal: 'object' });
     const transaction = isData(data) ? this.sign(data) : restore(data);
     if (!transaction) throw wrongType('data', 'a string, a Uint8Array or a signed transaction', data);
-    const channel = readChannelHeader(transaction.envelope).bytes(4).toString();
+    const channel = readChannelHeader(originOf(transaction).envelope).bytes(4).toString();
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }

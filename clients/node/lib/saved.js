@@ -15,7 +15,18 @@ const CHECKSUM_BYTES = 32;
 /** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
 const SETTLE = 65_000;
 
-/** @type {WeakMap<object, { height: number, isShared: boolean }>} The objects that this module has created. */
+/**
+ * Whether other objects may exist for a signed transaction. Copies do not inherit it.
+ * @typedef {object} Origin
+ * @property {Buffer} envelope The envelope, for the package's own use.
+ * @property {number} height A height that the channel had reached at the time of signing.
+ * @property {boolean} isShared False only for a result of `sign` that was not passed to `saveTransaction`.
+ * @property {boolean} isExposed Whether the application has read the envelope, and so may have saved it.
+ * @property {boolean} areCopiesRejected Whether the current call has found only orderers that reject every saved
+ * transaction.
+ */
+
+/** @type {WeakMap<object, Origin>} The objects that this module has created. */
 const origins = new WeakMap();
 
 /**
@@ -27,34 +38,47 @@ const origins = new WeakMap();
  */
 function createTransaction(envelope, height, isShared) {
   const { creator, nonce, data } = readContent(envelope);
+  const origin = { envelope, height: Math.max(height, 1), isShared, isExposed: false, areCopiesRejected: false };
   /** @type {SignedTransaction} */
   const transaction = {
     txId: transactionId(nonce, creator),
     data: Buffer.from(data),
     nonce,
     type: readChannelHeader(envelope).uint32(1),
-    envelope,
+    // Every way to copy the transaction calls this.
+    get envelope() {
+      origin.isExposed = true;
+      return origin.envelope;
+    },
+    set envelope(value) {
+      origin.envelope = value;
+    },
     pendingUntil: 0,
     doubt: '',
     isOrdered: false,
     holders: [],
-    // JSON.stringify, structuredClone and the spread syntax all call this, so no copy goes unnoticed.
     get saved() {
-      return saveTransaction(transaction).toString('base64');
+      return encodeSaved(transaction).toString('base64');
     },
   };
-  origins.set(transaction, { height: Math.max(height, 1), isShared });
+  origins.set(transaction, origin);
   return transaction;
+}
+
+/** @param {SignedTransaction} transaction A result of `createTransaction` or `restore`. */
+function originOf(transaction) {
+  return /** @type {Origin} */ (origins.get(transaction));
 }
 
 /** Whether another object or process may submit the transaction too. @param {SignedTransaction} transaction */
 function isShared(transaction) {
-  return origins.get(transaction)?.isShared ?? true;
+  const origin = originOf(transaction);
+  return origin.isShared || (origin.isExposed && !origin.areCopiesRejected);
 }
 
 /** A height below which no block contains the transaction. @param {SignedTransaction} transaction */
 function absentBelow(transaction) {
-  return transaction.firstBlock ?? origins.get(transaction)?.height ?? 1;
+  return transaction.firstBlock ?? originOf(transaction).height;
 }
 
 /**
@@ -64,11 +88,17 @@ function absentBelow(transaction) {
 function saveTransaction(transaction) {
   const restored = restore(transaction);
   if (!restored) throw new TypeError('transaction must be the result of prepare() or sign()');
-  origins.set(restored, { height: absentBelow(restored), isShared: true });
+  originOf(restored).isShared = true;
+  return encodeSaved(restored);
+}
+
+/** @param {SignedTransaction} transaction */
+function encodeSaved(transaction) {
+  const { envelope, holders, pendingUntil } = transaction;
   const head = Buffer.concat([MAGIC], ENVELOPE_AT);
-  head.writeUInt8(Number(restored.holders.length > 0 && restored.pendingUntil > 0), FLAG_AT);
-  head.writeBigUInt64BE(BigInt(absentBelow(restored)), HEIGHT_AT);
-  return Buffer.concat([head, restored.envelope, sha256(head, restored.envelope)]);
+  head.writeUInt8(Number(holders.length > 0 && pendingUntil > 0), FLAG_AT);
+  head.writeBigUInt64BE(BigInt(absentBelow(transaction)), HEIGHT_AT);
+  return Buffer.concat([head, envelope, sha256(head, envelope)]);
 }
 
 /**
@@ -150,6 +180,7 @@ module.exports = {
   isSaved,
   isShared,
   loadTransaction,
+  originOf,
   readChannelHeader,
   readContent,
   restore,

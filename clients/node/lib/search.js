@@ -4,7 +4,7 @@
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { CONNECT, seek } = require('./orderer.js');
-const { absentBelow, hasContent, readContent } = require('./saved.js');
+const { absentBelow, hasContent, originOf, readContent } = require('./saved.js');
 
 /** @typedef {import('./chain.js').Chain} Chain */
 
@@ -69,20 +69,26 @@ async function height(orderer, request) {
 
 /**
  * Searches the verified blocks below `end`, and raises the transaction's height.
+ *
+ * Progress extends the deadline, because a new call would have to start from the saved height again.
  * @param {Chain} chain
- * @param {{ transaction: import('./transaction.js').SignedTransaction, check: () => void }} call
+ * @param {{ transaction: import('./transaction.js').SignedTransaction, deadline: number, check: () => void }} call
  * @param {number} end
  * @returns {Promise<import('./transaction.js').Receipt | undefined>}
  */
 async function find(chain, call, end) {
   const { transaction } = call;
-  const content = readContent(transaction.envelope);
+  const content = readContent(originOf(transaction).envelope);
+  let readAt = performance.now();
   // A faulty orderer may have reported a block that does not exist, which a stream would wait for.
   const available = Math.min(end, (await chain.newest()).newest.number + 1);
   for await (const block of chain.blocks(absentBelow(transaction), available, 0)) {
     const index = block.entries.findIndex((entry) => hasContent(entry, content));
     if (index >= 0) return { txId: transaction.txId, block: block.number, index };
     transaction.firstBlock = block.number + 1;
+    const now = performance.now();
+    call.deadline += now - readAt;
+    readAt = now;
     call.check();
   }
   if (absentBelow(transaction) < end) {

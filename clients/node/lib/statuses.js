@@ -53,6 +53,8 @@ class Answer {
   block = 0;
   index = 0;
   height = 0;
+  /** Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0. */
+  isUnrecognized = false;
 
   /** @param {number} disposition @param {string} reason */
   constructor(disposition, reason, status = Status.SERVICE_UNAVAILABLE) {
@@ -77,6 +79,7 @@ class Answer {
         block: message.number(13),
         index: message.number(14),
         height: message.number(15),
+        isUnrecognized: !message.number(12),
       });
     }
     if (status === Status.SUCCESS) {

@@ -13,7 +13,7 @@ const { AbortError, ClientError, RefusedError, UnavailableError, UnknownOutcomeE
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
 const { SLOW } = require('./orderer.js');
-const { SETTLE, absentBelow, createTransaction, isShared } = require('./saved.js');
+const { SETTLE, absentBelow, createTransaction, isShared, originOf } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
 
@@ -137,6 +137,8 @@ class Submitter {
       const isUnknown = mayBeOrdered(transaction) && !call.isRuledOut;
       if (error instanceof UnknownOutcomeError || !(error instanceof ClientError) || !isUnknown) throw error;
       throw new UnknownOutcomeError(transaction.txId, error.message);
+    } finally {
+      originOf(transaction).areCopiesRejected = false;
     }
     transaction.isOrdered = true;
     return transaction.receipt;
@@ -197,7 +199,7 @@ class Submitter {
     const { signer } = this.#chain;
     if (transaction.type !== HeaderType.MESSAGE || signer.txId(transaction.nonce) !== transaction.txId) return false;
     // Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
-    if (!signer.hasSigned(transaction.envelope)) return false;
+    if (!signer.hasSigned(originOf(transaction).envelope)) return false;
     this.#needsEndorserType = true;
     transaction.type = HeaderType.ENDORSER_TRANSACTION;
     transaction.envelope = signer.envelope(transaction.type, transaction.data, transaction.nonce);
@@ -220,8 +222,9 @@ class Submitter {
     }
     const ordered = position(answers, faulty);
     if (ordered) {
+      this.#height = Math.max(this.#height, ordered.block + 1);
       // The position of a shared transaction may be days old.
-      if (!isShared(transaction)) this.#remember(Math.max(this.#height, ordered.block + 1));
+      if (!isShared(transaction)) this.#remember(this.#height);
       return { txId: transaction.txId, block: ordered.block, index: ordered.index };
     }
     const isForgotten = this.#learnHeight(answers, faulty);
@@ -230,9 +233,12 @@ class Submitter {
       // An older BFT leader could order a second copy.
       transaction.pendingUntil = Date.now() + SETTLE;
     } else if (isForgotten && isInDoubt(transaction) && !(faulty && unsupported > faulty)) {
-      return this.#catchUp(call);
+      return this.#search(call);
     } else if (unsupported > faulty) {
       this.#plainUntil = performance.now() + CONFIG_TTL;
+      // Programs that log or copy the result of `sign` must still be able to submit it to Fabric.
+      const unrecognized = answers.filter((answer) => answer.isUnrecognized).length;
+      originOf(transaction).areCopiesRejected = unrecognized === this.#chain.orderers.length;
     } else {
       throw new UnavailableError(transaction.doubt);
     }
@@ -335,20 +341,6 @@ class Submitter {
   }
 
   /**
-   * Searches the blocks that the orderers have forgotten. That time does not count towards the timeout.
-   * @param {Call} call
-   */
-  async #catchUp(call) {
-    const started = performance.now();
-    const height = absentBelow(call.transaction);
-    try {
-      return await this.#search(call);
-    } finally {
-      if (absentBelow(call.transaction) > height) call.deadline += performance.now() - started;
-    }
-  }
-
-  /**
    * Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height.
    * @param {Call} call
    */
@@ -425,7 +417,8 @@ class Round {
   #recordCopy(address) {
     this.call.check();
     const [transaction, isPlain] = [this.transaction, this.mode === 'plain'];
-    const { envelope, holders } = transaction;
+    const { holders } = transaction;
+    const { envelope } = originOf(transaction);
     const height = absentBelow(transaction);
     const isHeld = this.isBft ? holders.includes(address) : holders.length;
     if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil)) || (isPlain && isShared(transaction))) {

@@ -17,7 +17,7 @@ const { transactionId } = require('./signer.js');
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
- * @property {Buffer} envelope
+ * @property {Buffer} envelope Reading it counts as saving the transaction.
  * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
  * @property {string} doubt Why the outcome is unknown.

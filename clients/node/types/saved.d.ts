@@ -1,4 +1,30 @@
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
+/**
+ * Whether other objects may exist for a signed transaction. Copies do not inherit it.
+ */
+export type Origin = {
+    /**
+     * The envelope, for the package's own use.
+     */
+    envelope: Buffer;
+    /**
+     * A height that the channel had reached at the time of signing.
+     */
+    height: number;
+    /**
+     * False only for a result of `sign` that was not passed to `saveTransaction`.
+     */
+    isShared: boolean;
+    /**
+     * Whether the application has read the envelope, and so may have saved it.
+     */
+    isExposed: boolean;
+    /**
+     * Whether the current call has found only orderers that reject every saved
+     * transaction.
+     */
+    areCopiesRejected: boolean;
+};
 /** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
 export const SETTLE: 65000;
 /** A height below which no block contains the transaction. @param {SignedTransaction} transaction */
@@ -26,6 +52,8 @@ export function isShared(transaction: SignedTransaction): boolean;
  * @param {Uint8Array} bytes
  */
 export function loadTransaction(bytes: Uint8Array): import("./transaction.js").SignedTransaction;
+/** @param {SignedTransaction} transaction A result of `createTransaction` or `restore`. */
+export function originOf(transaction: SignedTransaction): Origin;
 /** @param {Buffer} envelope */
 export function readChannelHeader(envelope: Buffer): Message;
 /**

@@ -7,13 +7,16 @@ export type Chain = import("./chain.js").Chain;
 export function coveringHeight(chain: Chain, faulty: number): Promise<number>;
 /**
  * Searches the verified blocks below `end`, and raises the transaction's height.
+ *
+ * Progress extends the deadline, because a new call would have to start from the saved height again.
  * @param {Chain} chain
- * @param {{ transaction: import('./transaction.js').SignedTransaction, check: () => void }} call
+ * @param {{ transaction: import('./transaction.js').SignedTransaction, deadline: number, check: () => void }} call
  * @param {number} end
  * @returns {Promise<import('./transaction.js').Receipt | undefined>}
  */
 export function find(chain: Chain, call: {
     transaction: import("./transaction.js").SignedTransaction;
+    deadline: number;
     check: () => void;
 }, end: number): Promise<import("./transaction.js").Receipt | undefined>;
 /** @typedef {import('./chain.js').Chain} Chain */

@@ -12,6 +12,8 @@ export class Answer {
     block: number;
     index: number;
     height: number;
+    /** Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0. */
+    isUnrecognized: boolean;
     disposition: number;
     reason: string;
     status: number;

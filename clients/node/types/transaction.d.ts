@@ -14,6 +14,9 @@ export type SignedTransaction = {
     data: Buffer;
     nonce: Buffer;
     type: number;
+    /**
+     * Reading it counts as saving the transaction.
+     */
     envelope: Buffer;
     /**
      * The earliest block that can contain it. Absent if it was never sent.
@@ -90,7 +93,7 @@ export function statedTime(channelHeader: Message): Date | undefined;
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
- * @property {Buffer} envelope
+ * @property {Buffer} envelope Reading it counts as saving the transaction.
  * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
  * @property {string} doubt Why the outcome is unknown.

@@ -10,6 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Literal, SupportsIndex, TypeVar
 
+from .call import Call
 from .chain import FOR_EVER, Chain, retry
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
@@ -17,7 +18,7 @@ from .errors import RefusedError, UntrustedError
 from .messages import Block
 from .prover import Proof, fetch_proof
 from .saved import is_saved, read_channel_header
-from .submission import Call, Submitter
+from .submission import Submitter
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
@@ -79,7 +80,9 @@ class Client:
         """Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash."""
         data = _to_bytes(data)
         retry(self._submitter.refresh_height, self._patience)
-        return self._submitter.sign(data)
+        transaction = self._submitter.sign(data)
+        transaction._origin.owner = None
+        return transaction
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
         """Submits a transaction and returns its ID once it is in a block. It is ordered only once.
@@ -97,7 +100,7 @@ class Client:
     def _new_call(self, data: bytes | str | SignedTransaction) -> Call:
         signer = self._chain.signer
         transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
-        channel = read_channel_header(transaction.envelope).text(4)
+        channel = read_channel_header(transaction._envelope).text(4)
         if channel != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
         return Call(transaction, signer)

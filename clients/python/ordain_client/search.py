@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import time
 
+from .call import Call
 from .chain import Chain
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather
 from .orderer import CONNECT, Orderer, only_block, seek
 from .saved import Content
-from .transaction import Receipt, SignedTransaction
+from .transaction import Receipt
 
 
 def overlapping_quorum(orderers: int, faulty: int) -> int:
@@ -49,9 +50,14 @@ def _heights(chain: Chain, needed: int) -> list[int]:
     raise UnavailableError(f"too few orderers reported their height: {'; '.join(map(str, errors))}")
 
 
-def find(chain: Chain, transaction: SignedTransaction, end: int, check: Callable[[], None]) -> Receipt | None:
-    """Searches the verified blocks below `end`, and raises the transaction's height. Calls `check` after each block."""
-    content = Content.read(transaction.envelope)
+def find(chain: Chain, call: Call, end: int) -> Receipt | None:
+    """Searches the verified blocks below `end`, and raises the transaction's height.
+
+    Progress extends the deadline, because a new call would have to start from the saved height again.
+    """
+    transaction = call.transaction
+    content = Content.read(transaction._envelope)
+    read_at = time.monotonic()
     # A faulty orderer may have reported a block that does not exist, which a stream would wait for.
     available = min(end, chain.newest()[1].number + 1)
     for block in chain.blocks(transaction.absent_below, available, 0.0):
@@ -59,7 +65,10 @@ def find(chain: Chain, transaction: SignedTransaction, end: int, check: Callable
             if content.matches(entry):
                 return Receipt(transaction.tx_id, block.number, index)
         transaction.first_block = block.number + 1
-        check()
+        now = time.monotonic()
+        call.deadline += now - read_at
+        read_at = now
+        call.check()
     if transaction.absent_below < end:
         raise UnavailableError(f"block {transaction.absent_below} is not available yet")
     return None

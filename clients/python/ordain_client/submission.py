@@ -8,6 +8,7 @@ may be ordered is never resent, but searched for in the blocks.
 from __future__ import annotations
 
 import math
+import os
 import secrets
 import time
 import warnings
@@ -15,17 +16,17 @@ from collections import Counter
 from collections.abc import Iterable
 from enum import Enum
 
+from .call import Call
 from .chain import PAUSE, Chain
 from .config import faulty_max
-from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UnknownOutcomeError
+from .errors import ClientError, RefusedError, UnavailableError, UnknownOutcomeError
 from .gather import gather
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
 from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
 from .search import covering_height, find, overlapping_quorum, reached_height
-from .signer import Signer
 from .statuses import ONLY_TRANSACTIONS, Answer, Disposition
-from .transaction import Receipt, SignedTransaction
+from .transaction import Origin, Receipt, SignedTransaction
 
 CONFIG_TTL = 10.0
 """Lifetime of the knowledge of the consensus type, and that orderers take only plain copies."""
@@ -39,39 +40,6 @@ JUST_NOW = 0.05
 NO_GUARANTEE = "the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel"
 
 Mode = Enum("Mode", ["QUERY", "IDEMPOTENT", "PLAIN"])
-
-
-class Call:
-    """One call that submits a transaction. As a context manager, it stops the sending when the call ends."""
-
-    def __init__(self, transaction: SignedTransaction, signer: Signer) -> None:
-        self.transaction = transaction
-        self.signer = signer
-        """The client's signer at the start of the call."""
-        self.deadline = math.inf
-        self.is_refused_by_config = False
-        """Whether a quorum has refused the last copies under a config that also excludes pending ones."""
-        self.is_ruled_out = False
-        """Whether the blocks up to that config lack the transaction too."""
-        self._is_over = False
-
-    def __enter__(self) -> Call:
-        return self
-
-    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        """Adds the outcome to a cancellation or an interrupt. Its type must not change, because asyncio compares it."""
-        with COPIES:
-            self._is_over = True
-            tx_id, may_be_ordered = self.transaction.tx_id, self.transaction.may_be_ordered
-        if error and not isinstance(error, ClientError):
-            note = f"transaction {tx_id} {'may still be ordered' if may_be_ordered else 'will not be ordered'}"
-            notes = [*getattr(error, "__notes__", ()), note]
-            vars(error).update(tx_id=tx_id, may_be_ordered=may_be_ordered, __notes__=notes)
-
-    def check(self) -> None:
-        """Ends a thread that still works for the call."""
-        if self._is_over:
-            raise ClosedError("the submission was cancelled")
 
 
 class Submitter:
@@ -90,7 +58,9 @@ class Submitter:
         kind = HeaderType.ENDORSER_TRANSACTION if is_bft else HeaderType.MESSAGE
         nonce, signer, height = secrets.token_bytes(24), self._chain.signer, self._height
         envelope = signer.envelope(kind, data, nonce)
-        return SignedTransaction(signer.tx_id(nonce), data, nonce, kind, envelope)._own(height)
+        transaction = SignedTransaction(signer.tx_id(nonce), data, nonce, kind, envelope)
+        transaction._origin = Origin(os.getpid(), max(height, 1))
+        return transaction
 
     def refresh_height(self) -> None:
         """Learns a recent height and the header type for the next transactions."""
@@ -119,6 +89,8 @@ class Submitter:
             if transaction.may_be_ordered and not call.is_ruled_out:
                 raise UnknownOutcomeError(transaction.tx_id, str(error)) from error
             raise
+        finally:
+            transaction._origin.are_copies_rejected = False
         transaction.is_ordered = True
         return transaction.receipt
 
@@ -147,7 +119,7 @@ class Submitter:
             self._send_plain(call)
         if transaction.holders:
             return self._search(call)
-        if receipt := find(self._chain, transaction, self._chain.newest()[1].number + 1, call.check):
+        if receipt := find(self._chain, call, self._chain.newest()[1].number + 1):
             return receipt
         raise UnknownOutcomeError(transaction.tx_id, NO_GUARANTEE)
 
@@ -169,7 +141,7 @@ class Submitter:
         if transaction.kind is not HeaderType.MESSAGE or signer.tx_id(transaction.nonce) != transaction.tx_id:
             return False
         # Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
-        if not signer.has_signed(transaction.envelope):
+        if not signer.has_signed(transaction._envelope):
             return False
         self._needs_endorser_type, transaction.kind = True, HeaderType.ENDORSER_TRANSACTION
         transaction.envelope = signer.envelope(transaction.kind, transaction.data, transaction.nonce)
@@ -185,9 +157,10 @@ class Submitter:
                 raise
             return self._resolve_refusal(call, refusal, faulty)
         if position := _position(answers, faulty):
+            self._height = max(self._height, position[0] + 1)
             # The position of a shared transaction may be days old.
             if not transaction.is_shared:
-                self._remember(max(self._height, position[0] + 1))
+                self._remember(self._height)
             return Receipt(transaction.tx_id, *position)
         is_forgotten = self._learn_height(answers, faulty)
         unsupported = len(_having(answers, Disposition.UNSUPPORTED))
@@ -195,9 +168,12 @@ class Submitter:
             # An older BFT leader could order a second copy.
             transaction.pending_until = time.monotonic() + SETTLE
         elif is_forgotten and _is_in_doubt(transaction) and not (faulty and unsupported > faulty):
-            return self._catch_up(call)
+            return self._search(call)
         elif unsupported > faulty:
             self._plain_until = time.monotonic() + CONFIG_TTL
+            # Programs that log or pickle the result of `sign` must still be able to submit it to Fabric.
+            unrecognized = sum(answer.is_unrecognized for answer in answers)
+            transaction._origin.are_copies_rejected = unrecognized == len(self._chain.orderers)
         else:
             raise UnavailableError(transaction.doubt)
         return None
@@ -221,7 +197,7 @@ class Submitter:
         reason = f"an earlier copy may exist, and this one was {refusal}"
         try:
             end = (covering_height if call.is_refused_by_config else reached_height)(self._chain, faulty)
-            receipt = find(self._chain, transaction, end, call.check)
+            receipt = find(self._chain, call, end)
         except RefusedError as error:
             raise UnknownOutcomeError(transaction.tx_id, f"{reason}; the blocks cannot be searched: {error}") from error
         if receipt:
@@ -278,20 +254,11 @@ class Submitter:
         common = max(invalid, key=invalid.count)
         raise RefusedError(common.explain(), status=common.status)
 
-    def _catch_up(self, call: Call) -> Receipt:
-        """Searches the blocks that the orderers have forgotten. That time does not count towards the timeout."""
-        started, height = time.monotonic(), call.transaction.absent_below
-        try:
-            return self._search(call)
-        finally:
-            if call.transaction.absent_below > height:
-                call.deadline += time.monotonic() - started
-
     def _search(self, call: Call) -> Receipt:
         """Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height."""
         transaction = call.transaction
         waited, newest = time.monotonic() - transaction.pending_until, self._chain.newest()[1]
-        if receipt := find(self._chain, transaction, newest.number + 1, call.check):
+        if receipt := find(self._chain, call, newest.number + 1):
             return receipt
         if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
             raise UnknownOutcomeError(transaction.tx_id, transaction.doubt)
@@ -355,13 +322,13 @@ class Round:
             raise UnavailableError("another copy may be ordered")
         transaction.has_earlier_copy |= self._is_bft or self._faulty > 0
         if self._mode is Mode.QUERY:
-            return encode({15: transaction.envelope})
+            return encode({15: transaction._envelope})
         transaction.holders.append(address)
         transaction.pending_until = time.monotonic() + SETTLE if is_plain else 0.0
         height = transaction.absent_below
         if is_plain:
-            return (height_prefix(height) if self._is_bft else b"") + transaction.envelope
-        return encode({14: height, 15: transaction.envelope})
+            return (height_prefix(height) if self._is_bft else b"") + transaction._envelope
+        return encode({14: height, 15: transaction._envelope})
 
 
 def _is_in_doubt(transaction: SignedTransaction) -> bool:

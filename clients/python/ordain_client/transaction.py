@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from time import monotonic
+from typing import TYPE_CHECKING
 
 from .certificate import subject
 from .cursor import Place
@@ -28,17 +29,35 @@ class Receipt:
 
 
 @dataclass
+class Origin:
+    """Whether other objects may exist for a signed transaction. Copies do not inherit it."""
+
+    owner: int | None = None
+    """The process that got the object from `sign`. None for a copy, and after `prepare` or `to_bytes`."""
+    height: int = 1
+    """A height that the channel had reached at the time of signing."""
+    is_exposed: bool = False
+    """Whether the application has read the envelope, and so may have saved it."""
+    are_copies_rejected: bool = False
+    """Whether the current call has found only orderers that reject every saved transaction."""
+
+
+@dataclass
 class SignedTransaction:
     """A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
 
-    It can be saved with `to_bytes`, pickled or copied. From then on, the original and each copy are in doubt.
+    It can be saved with `to_bytes`, pickled, copied, or rebuilt from its fields. From then on, the original and each
+    copy are in doubt. Reading `envelope` counts as saving.
     """
+
+    # A slot keeps the origin out of `vars()`.
+    __slots__ = ("__dict__", "__weakref__", "_origin")
 
     tx_id: str
     data: bytes = field(repr=False)
     nonce: bytes = field(repr=False)
     kind: HeaderType = field(repr=False)
-    envelope: bytes = field(repr=False)
+    envelope: bytes = field(repr=False, compare=False)
     first_block: int | None = None
     """The earliest block that can contain the transaction. None if it was never sent."""
     pending_until: float = 0.0
@@ -52,20 +71,32 @@ class SignedTransaction:
     """The address of the orderer for each copy that may be ordered."""
     receipt: Receipt | None = None
 
-    def __post_init__(self) -> None:
-        self._owner: int | None = None
-        """The process that has the only object for this transaction."""
-        self._height_at_signing = 1
+    if not TYPE_CHECKING:  # a type checker would accept any attribute
 
-    def _own(self, height: int) -> SignedTransaction:
-        """Marks a new transaction, which is in no block below `height`."""
-        self._owner, self._height_at_signing = os.getpid(), max(height, 1)
-        return self
+        def __getattribute__(self, name: str) -> object:
+            """Every way to copy the transaction reads one of these two attributes."""
+            if name in ("envelope", "__dict__"):
+                with COPIES:
+                    self._origin.is_exposed = True
+            return object.__getattribute__(self, name)
+
+    def __new__(cls, *_: object, **__: object) -> SignedTransaction:
+        """Also runs for objects that are restored without the constructor."""
+        transaction = super().__new__(cls)
+        transaction._origin = Origin()
+        return transaction
+
+    @property
+    def _envelope(self) -> bytes:
+        """The envelope, for the package's own use."""
+        envelope: bytes = object.__getattribute__(self, "envelope")
+        return envelope
 
     @property
     def is_shared(self) -> bool:
         """Whether another object or process may submit the transaction too."""
-        return self._owner != os.getpid()
+        origin = self._origin
+        return origin.owner != os.getpid() or (origin.is_exposed and not origin.are_copies_rejected)
 
     @property
     def may_be_ordered(self) -> bool:
@@ -75,12 +106,12 @@ class SignedTransaction:
     @property
     def absent_below(self) -> int:
         """A height below which no block contains the transaction."""
-        return self.first_block or self._height_at_signing
+        return self.first_block or self._origin.height
 
     def to_bytes(self) -> bytes:
         """Returns the bytes to store before the first submission. Anyone who has them can submit the transaction."""
         with COPIES:
-            self._owner = None
+            self._origin.owner = None
             return Saved(self.envelope, self.absent_below, bool(self.holders and self.pending_until)).encode()
 
     @classmethod
@@ -99,12 +130,11 @@ class SignedTransaction:
 
     def __getstate__(self) -> dict[str, object]:
         with COPIES:
-            self._owner = None
-            return vars(self) | {"holders": list(self.holders)}
+            return vars(self) | {"first_block": self.absent_below, "holders": list(self.holders)}
 
     def __setstate__(self, state: dict[str, object]) -> None:
+        self._origin = Origin()  # pickle protocols 0 and 1 bypass `__new__`
         # The pickles of 0.3.0 and earlier lack some attributes.
-        self.__post_init__()
         self.holders = []
         vars(self).update(state)
         if self.pending_until:

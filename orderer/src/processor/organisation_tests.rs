@@ -187,3 +187,21 @@ fn growth_beyond_the_share_is_refused_only_at_intake() {
     let proposed = update.renew(&proposer).unwrap();
     rules.check_config(proposed.entry(), &proposer).unwrap();
 }
+
+#[test]
+fn idempotent_copy_of_an_expired_signer_reports_a_denial_first() {
+    use protos::idempotent::IdempotentRequest;
+
+    let rules = Arc::new(rules(Bundle::from_block(&Genesis::solo("ch").block()).unwrap()));
+    let later = SystemTime::now() + std::time::Duration::from_hours(1000 * 365 * 24);
+    let error = |request: Bytes| {
+        let opened = IdempotentRequest::open(request).unwrap();
+        rules.prepare(opened, later).unwrap_err()
+    };
+    let copy = |envelope: Bytes| IdempotentRequest::wrap(envelope, protos::Height(1));
+    let invalid = testing::message(&testing::impostor(), "ch", "x");
+    let valid = testing::message(&testing::client(), "ch", "x");
+    assert_eq!(error(copy(invalid.clone())).status(), Status::Forbidden);
+    assert!(matches!(error(invalid), ProcessError::Expired));
+    assert!(matches!(error(copy(valid)), ProcessError::Expired));
+}

@@ -234,6 +234,10 @@ impl Rules {
                 None => configtx::identity::expires_at(creator),
             };
             if expiry::expired_for(expires_at, now).is_some() {
+                // A pending copy survives an expiry but no revocation, so only a denial lets a client rule it out.
+                if known.is_none() && opened.envelope.idempotent_height().is_some() {
+                    writers.authorise(&self.bundle, creator, purpose)?;
+                }
                 return Err(ProcessError::Expired);
             }
         }

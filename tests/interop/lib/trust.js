@@ -290,6 +290,7 @@ const DUPLICATORS = [
   (transaction) => JSON.parse(JSON.stringify(transaction)),
   (transaction) => structuredClone(transaction),
   (transaction) => ({ ...transaction }),
+  ({ envelope, holders, pendingUntil }) => ({ envelope, holders, pendingUntil }),
 ];
 
 test('the shared vector is loaded and saved unchanged', async () => {
@@ -327,9 +328,35 @@ test('the JSON of an earlier release is in doubt', async () => {
 test('a saved transaction never becomes a plain copy', async () => {
   for (const duplicate of DUPLICATORS) {
     const { client, copies } = members([LOST], true);
-    const original = client.sign('x');
-    for (const one of [duplicate(original), original]) await assert.rejects(client.submit(one), /lack idempotent/);
+    const saved = client.sign('x');
+    saveTransaction(saved);
+    for (const one of [duplicate(client.sign('x')), saved, await client.prepare('x')]) {
+      await assert.rejects(client.submit(one), /lack idempotent/);
+    }
     assert.deepEqual(copies, []);
+  }
+});
+
+test('the position of a saved transaction raises the height of signing', async () => {
+  const { client, copies } = members([ordered(5)]);
+  for (let count = 0; count < 2; count += 1) await client.submit({ ...client.sign('x') });
+  assert.equal(copies.map(({ height }) => height).join(), '1,6');
+});
+
+test('a logged original falls back only if all orderers are old', async () => {
+  const submitLogged = (client) => {
+    const original = client.sign('x');
+    JSON.stringify(original);
+    return client.submit(original);
+  };
+  for (const count of [3, 4]) {
+    await assert.rejects(submitLogged(members(Array(count).fill(FORBIDDEN), true).client), RefusedError);
+  }
+  const old = Answer.read(encode({ 1: 400 }), true);
+  for (const other of [new Answer(Disposition.UNSUPPORTED, ''), PAUSED]) {
+    const { client, copies } = members([old, old, other]);
+    await assert.rejects(submitLogged(client), UnknownOutcomeError);
+    assert.ok(copies.every(({ height }) => height));
   }
 });
 

@@ -9,7 +9,7 @@ import threading
 import unittest
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from unittest.mock import patch
@@ -291,7 +291,11 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
 DUPLICATORS: list[Callable[[SignedTransaction], SignedTransaction]] = [
     lambda transaction: SignedTransaction.from_bytes(transaction.to_bytes()),
     lambda transaction: pickle.loads(pickle.dumps(transaction)),
+    lambda transaction: pickle.loads(pickle.dumps(transaction, protocol=0)),
     copy.deepcopy,
+    replace,
+    lambda transaction: SignedTransaction(**asdict(transaction)),
+    lambda transaction: SignedTransaction(**copy.deepcopy(vars(transaction))),
 ]
 
 
@@ -367,10 +371,39 @@ class SavedTest(unittest.TestCase):
     def test_saved_transaction_never_becomes_a_plain_copy(self) -> None:
         for duplicate in DUPLICATORS:
             with members(LOST, is_old=True) as (client, copies):
-                original = client.sign("x")
-                for transaction in (duplicate(original), original):
+                saved = client.sign("x")
+                saved.to_bytes()
+                for transaction in (duplicate(client.sign("x")), saved, client.prepare("x")):
                     self.assertRaisesRegex(UnknownOutcomeError, "lack idempotent", client.submit, transaction)
                 self.assertEqual(copies, [])
+
+    def test_reading_the_envelope_keeps_the_height_of_signing(self) -> None:
+        with members(ordered(5)) as (client, copies):
+            exposed, unexposed = client.sign("x"), client.sign("x")
+            self.assertTrue(exposed.envelope)
+            self.assertNotIn(unexposed, [client.sign(repr(unexposed))])
+            for transaction in ("raises the known height", exposed, unexposed):
+                client.submit(transaction)
+            self.assertEqual(copies[1:], [(0, 1), (0, 6)])
+
+    def test_position_of_a_saved_transaction_raises_the_height_of_signing(self) -> None:
+        with members(ordered(5)) as (client, copies):
+            for _ in range(2):
+                client.submit(copy.copy(client.sign("x")))
+            self.assertEqual(copies, [(0, 1), (0, 6)])
+
+    def test_pickled_original_falls_back_only_if_all_orderers_are_old(self) -> None:
+        old, with_old_leader = Answer.read(encode({1: 400}), True), Answer(Disposition.UNSUPPORTED, "")
+        for count in (3, 4):
+            with members(*[FORBIDDEN] * count, is_old=True) as (client, copies):
+                pickle.dumps(original := client.sign("x"))
+                self.assertRaises(RefusedError, client.submit, original)
+                self.assertTrue(copies and original.is_shared)
+        for other in (with_old_leader, PAUSED):
+            with members(old, old, other) as (client, copies):
+                pickle.dumps(original := client.sign("x"))
+                self.assertRaises(UnknownOutcomeError, client.submit, original)
+                self.assertTrue(all(height for _, height in copies), "a plain copy was sent")
 
     def test_saved_plain_copy_is_not_resent_after_an_upgrade(self) -> None:
         with members(LOST, is_old=True) as (client, _):

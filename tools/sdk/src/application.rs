@@ -206,8 +206,8 @@ impl Client {
         self.discovered().await.send(data.into()).await
     }
 
-    /// Submits a prebuilt envelope. The caller must check whether the envelope was committed, and resend it if
-    /// necessary.
+    /// Submits a prebuilt envelope. It may be lost after it was accepted, but sending it again can order it twice,
+    /// even if it is in no block yet. [`prepare`](Self::prepare) avoids both.
     pub async fn send_envelope(&self, envelope: &SignedEnvelope) -> Result<(), Error> {
         self.discovered().await.send_envelope(envelope, None).await
     }

@@ -155,6 +155,9 @@ def saved_expired(network: Network) -> None:
     file = administrator_file(network)
     assert resubmit(network, sent, file) == first
     assert_all_match(resubmit(network, unsent, file), "unknown: .*expired")
+    (network.folder / "org1.crl").write_bytes(User(network).revocation_list())
+    network.succeed(f"config revoke Org1MSP --crl org1.crl --yes -c {file}")
+    assert_all_match(resubmit(network, unsent, file), "refused: .*FORBIDDEN")
     assert_ordered_once(network, "sent", first, file)
 
 

@@ -45,7 +45,7 @@ const MAY_BE_ORDERED: &str = "the unanswered envelopes may or may not be ordered
 pub(super) struct Args {
     /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,
-    /// Send the files unchanged; they must be signed, serialized envelopes.
+    /// Send the files unchanged; they must be signed, serialized envelopes. Another run can order them again.
     #[arg(long, requires = "files")]
     raw: bool,
     /// When to acknowledge an envelope [default: the node's setting].

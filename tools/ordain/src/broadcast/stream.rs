@@ -155,9 +155,9 @@ impl Stream {
         let Ok(Some(position)) = tokio::time::timeout(POSITION_TIMEOUT, expected.location()).await else {
             self.print_unacknowledged();
             return Err(Failure::new(format!(
-                "{name} is committed, but was not found in the new blocks"
+                "{name} was acknowledged, but was not found in the new blocks"
             ))
-            .hint("do not send it again; ordain find shows its position"));
+            .hint(super::MAY_BE_ORDERED));
         };
         self.active_at = Instant::now();
         self.report.acknowledge(name, Some(position.into()))
@@ -174,7 +174,7 @@ impl Stream {
         error.into()
     }
 
-    /// Prints the ids of envelopes with an unknown outcome, so that the user can search for them.
+    /// Prints the ids of envelopes with an unknown outcome.
     fn print_unacknowledged(&self) {
         for Pending { name, .. } in &self.pending {
             eprintln!("unanswered: {name}");

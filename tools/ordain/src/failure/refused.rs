@@ -28,8 +28,8 @@ fn after_break(text: &str) -> &'static str {
          The node rejects messages larger than General.MaxRecvMsgSize: send smaller envelopes, or raise that \
          limit in the node's orderer.yaml and restart the node"
     } else {
-        "the unacknowledged envelopes may or may not have been ordered; look up their ids with ordain find \
-         before resending them"
+        "the unacknowledged envelopes may or may not have been ordered, and may still be; sending their data \
+         again can repeat it, even if ordain find does not show them yet"
     }
 }
 

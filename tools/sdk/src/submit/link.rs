@@ -100,8 +100,11 @@ impl Links {
         };
         if let Some(Consensus::Bft { consenters }) = self.channel.consensus().await {
             // A receipt is based on the block, so the responses need not prove the commit.
-            let stream = self.channel.group.open_shared(consenters, options);
-            return Arc::new(Link::new(self.channel.clone(), None, stream));
+            let queue = Arc::<Mutex<Queue>>::default();
+            let watched = Arc::clone(&queue);
+            let is_withdrawn = Arc::new(move |index: u64| lock(&watched).is_withdrawn(index));
+            let stream = self.channel.group.open_shared(consenters, options, is_withdrawn);
+            return Arc::new(Link::new(self.channel.clone(), None, queue, stream));
         }
         let mut rotation = Rotation::new(&self.channel, StaleReads::Never);
         if let Some(node) = lock(&self.next).take() {
@@ -112,7 +115,8 @@ impl Links {
                 Ok(connection) => {
                     rotation.succeeded(&self.channel);
                     let stream = broadcast::open(&connection, options);
-                    return Arc::new(Link::new(self.channel.clone(), Some(rotation.node()), stream));
+                    let node = Some(rotation.node());
+                    return Arc::new(Link::new(self.channel.clone(), node, Arc::default(), stream));
                 }
                 // Callers have their own timeout.
                 Err(error) => drop(rotation.failed(&self.channel, error).await),
@@ -134,7 +138,24 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Queue {
     in_flight: VecDeque<PendingResponse>,
+    /// The index on the stream of the oldest in-flight envelope.
+    first: u64,
     has_ended: bool,
+}
+
+impl Queue {
+    fn pop(&mut self) -> Option<PendingResponse> {
+        let oldest = self.in_flight.pop_front()?;
+        self.first += 1;
+        Some(oldest)
+    }
+
+    /// Whether the call that has sent the envelope at `index` has ended without a response.
+    fn is_withdrawn(&self, index: u64) -> bool {
+        let offset = index.checked_sub(self.first);
+        let pending = offset.and_then(|offset| self.in_flight.get(usize::try_from(offset).ok()?));
+        pending.is_some_and(|pending| pending.reply.is_closed())
+    }
 }
 
 #[derive(Debug)]
@@ -152,9 +173,9 @@ impl Link {
     fn new(
         channel: Arc<Channel>,
         node: Option<usize>,
+        queue: Arc<Mutex<Queue>>,
         (sender, responses): (BroadcastSender, BroadcastAnswers),
     ) -> Self {
-        let queue = Arc::new(Mutex::default());
         let reader = Reader {
             channel,
             node,
@@ -237,7 +258,7 @@ impl Reader {
         loop {
             match timeout(POLL_INTERVAL, self.next_outcome()).await {
                 Ok(Ok(outcome)) => {
-                    let responded = lock(&self.queue).in_flight.pop_front();
+                    let responded = lock(&self.queue).pop();
                     if let Some(responded) = responded {
                         let _ = responded.reply.send(outcome);
                     }
@@ -341,5 +362,26 @@ impl Verdicts {
             first: SendOutcome::Lost(info),
             rest: SendOutcome::Lost(skipped.to_owned()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn envelope_is_withdrawn_once_its_caller_is_gone() {
+        let mut queue = Queue::default();
+        let mut callers = Vec::new();
+        for _ in 0..3 {
+            let (reply, response) = oneshot::channel();
+            let sent = Instant::now();
+            queue.in_flight.push_back(PendingResponse { sent, reply });
+            callers.push(response);
+        }
+        queue.pop().unwrap();
+        drop(callers.remove(1));
+        let withdrawn = [0, 1, 2, 3].map(|index| queue.is_withdrawn(index));
+        assert_eq!(withdrawn, [false, true, false, false]);
     }
 }

@@ -11,9 +11,9 @@ use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-use super::Orderer;
 use super::backlog::Backlog;
 use super::tally::NonAcceptance;
+use super::{IsWithdrawn, Orderer};
 use crate::Backoff;
 use crate::broadcast::{self, BroadcastError, BroadcastOptions, OUTCOME_UNKNOWN};
 use crate::connection::Connection;
@@ -39,6 +39,8 @@ pub(super) struct Vote {
 #[derive(Debug)]
 pub(super) enum DeliveryState {
     Sent,
+    /// Not sent, because its submission has ended.
+    Withdrawn,
     Accepted,
     Failed(NonAcceptance),
 }
@@ -48,6 +50,7 @@ pub(super) struct Member {
     pub(super) orderer: Arc<Orderer>,
     pub(super) options: BroadcastOptions,
     pub(super) backlog: watch::Receiver<Backlog>,
+    pub(super) is_withdrawn: IsWithdrawn,
     pub(super) votes: mpsc::Sender<Vote>,
     /// Index of the next envelope to send.
     pub(super) next: u64,
@@ -128,10 +131,16 @@ impl Member {
                     if !has_more {
                         return;
                     }
-                    if let Some((index, envelope)) = self.take() {
-                        in_flight.push_back((index, Instant::now()));
-                        self.vote(index, DeliveryState::Sent).await;
-                        let _ = sender.send(envelope).await; // the response stream reports any error
+                    match self.take() {
+                        Some((index, _)) if (self.is_withdrawn)(index) => {
+                            self.vote(index, DeliveryState::Withdrawn).await;
+                        }
+                        Some((index, envelope)) => {
+                            in_flight.push_back((index, Instant::now()));
+                            self.vote(index, DeliveryState::Sent).await;
+                            let _ = sender.send(envelope).await; // the response stream reports any error
+                        }
+                        None => {}
                     }
                 }
             }

@@ -68,6 +68,9 @@ pub struct BroadcastGroup {
 
 type Orderers = Arc<[Arc<Orderer>]>;
 
+/// Returns whether the submission of the envelope at this index on the stream has ended, so that it must not be sent.
+pub(crate) type IsWithdrawn = Arc<dyn Fn(u64) -> bool + Send + Sync>;
+
 #[derive(Debug)]
 struct Orderer {
     target: Target,
@@ -139,7 +142,7 @@ impl BroadcastGroup {
     /// Must be called within a tokio runtime, which drives the stream.
     pub fn open(&self, consenters: usize, options: BroadcastOptions) -> (BroadcastSender, BroadcastAnswers) {
         let tally = Tally::for_level(self.orderers.len(), consenters, options.acknowledge);
-        self.open_with(tally, consenters, options)
+        self.open_with(tally, consenters, options, Arc::new(|_| false))
     }
 
     /// Like [`open`](Self::open), for callers that verify the blocks. At any level, an acknowledgement might be backed
@@ -149,19 +152,22 @@ impl BroadcastGroup {
         consenters: usize,
         options: BroadcastOptions,
     ) -> (BroadcastSender, BroadcastAnswers) {
-        self.open_with(Tally::new(self.orderers.len(), consenters), consenters, options)
+        let tally = Tally::new(self.orderers.len(), consenters);
+        self.open_with(tally, consenters, options, Arc::new(|_| false))
     }
 
     /// Like [`open_unconfirmed`](Self::open_unconfirmed), for independent submissions. The stream continues after an
-    /// [undecided](is_undecided) envelope, which one faulty orderer can cause by accepting an invalid envelope.
+    /// [undecided](is_undecided) envelope, which one faulty orderer can cause by accepting an invalid envelope. A
+    /// withdrawn envelope is undecided too.
     pub(crate) fn open_shared(
         &self,
         consenters: usize,
         options: BroadcastOptions,
+        is_withdrawn: IsWithdrawn,
     ) -> (BroadcastSender, BroadcastAnswers) {
         let mut tally = Tally::new(self.orderers.len(), consenters);
         tally.is_shared = true;
-        self.open_with(tally, consenters, options)
+        self.open_with(tally, consenters, options, is_withdrawn)
     }
 
     /// Whether the group has enough correct orderers for their responses alone to prove a commit.
@@ -174,6 +180,7 @@ impl BroadcastGroup {
         tally: Tally,
         consenters: usize,
         options: BroadcastOptions,
+        is_withdrawn: IsWithdrawn,
     ) -> (BroadcastSender, BroadcastAnswers) {
         let options = BroadcastOptions {
             in_flight_max: options.window(),
@@ -183,7 +190,7 @@ impl BroadcastGroup {
         relay(options, |envelopes, responses| async move {
             let envelopes =
                 ReceiverStream::new(envelopes).then(|envelope| heights.state(envelope, consenters));
-            run(orderers, tally, options, pin!(envelopes), responses).await;
+            run(orderers, tally, options, is_withdrawn, pin!(envelopes), responses).await;
         })
     }
 }
@@ -193,6 +200,7 @@ async fn run(
     orderers: Orderers,
     mut tally: Tally,
     options: BroadcastOptions,
+    is_withdrawn: IsWithdrawn,
     mut envelopes: impl Stream<Item = Bytes> + Unpin,
     responses: mpsc::Sender<Bytes>,
 ) {
@@ -205,6 +213,7 @@ async fn run(
             orderer: Arc::clone(orderer),
             options,
             backlog: reader.clone(),
+            is_withdrawn: Arc::clone(&is_withdrawn),
             votes: votes.clone(),
             next: 0,
         };
@@ -266,6 +275,7 @@ fn give_up(mut tally: Tally, mut votes: mpsc::Receiver<Vote>, responses: &mpsc::
 fn count(tally: &mut Tally, vote: Vote) {
     match vote.state {
         DeliveryState::Sent => tally.sent(vote.orderer, vote.index),
+        DeliveryState::Withdrawn => tally.withdraw(vote.index),
         DeliveryState::Accepted => tally.accept(vote.orderer, vote.index),
         DeliveryState::Failed(non_acceptance) => tally.object(vote.orderer, vote.index, non_acceptance),
     }

@@ -45,6 +45,7 @@ struct Votes {
     sent_to: Vec<usize>,
     /// At most one objection per orderer.
     objections: Vec<(usize, NonAcceptance)>,
+    is_withdrawn: bool,
 }
 
 impl Votes {
@@ -132,6 +133,13 @@ impl Tally {
         }
     }
 
+    /// Records that the envelope at `index` is no longer sent, so that a quorum may never respond.
+    pub(super) fn withdraw(&mut self, index: u64) {
+        if let Some(votes) = self.votes(index) {
+            votes.is_withdrawn = true;
+        }
+    }
+
     /// Records that an orderer has the envelope at `index`, replacing any earlier objection.
     pub fn accept(&mut self, orderer: usize, index: u64) {
         if let Some(votes) = self.votes(index) {
@@ -166,6 +174,12 @@ impl Tally {
             return Some(BroadcastResponse {
                 status: Status::Success as i32,
                 info: String::new(),
+            });
+        }
+        if votes.is_withdrawn {
+            return Some(BroadcastResponse {
+                status: Status::ServiceUnavailable as i32,
+                info: format!("{OUTCOME_UNKNOWN}: the submission was cancelled"),
             });
         }
         let have_all_voted = votes.accepted + votes.objections.len() == self.orderers;

@@ -207,9 +207,10 @@ async fn refusal_does_not_wait_for_a_member_that_is_down() {
 #[tokio::test]
 async fn accepted_invalid_envelope_does_not_end_a_shared_stream() {
     let (_, faulty) = orderer(Faults::default()).await;
-    let (sender, mut responses) = with_three_refusing(faulty)
-        .await
-        .open_shared(4, BroadcastOptions::default());
+    let (sender, mut responses) =
+        with_three_refusing(faulty)
+            .await
+            .open_shared(4, BroadcastOptions::default(), Arc::new(|_| false));
     for envelope in envelopes().into_iter().take(3) {
         sender.send(envelope).await.unwrap();
     }
@@ -217,5 +218,28 @@ async fn accepted_invalid_envelope_does_not_end_a_shared_stream() {
         let response =
             protos::wire::orderer::BroadcastResponse::decode(responses.next_message().await.unwrap());
         assert_eq!(response.unwrap().status(), status);
+    }
+}
+
+#[tokio::test]
+async fn withdrawn_envelope_is_skipped_and_the_stream_continues() {
+    let mut orderers = Vec::new();
+    for _ in 0..4 {
+        orderers.push(orderer(Faults::default()).await);
+    }
+    let group = BroadcastGroup::new(orderers.iter().map(|(_, address)| target(*address)));
+    let (sender, mut responses) =
+        group.open_shared(4, BroadcastOptions::default(), Arc::new(|index| index == 1));
+    let sent = envelopes();
+    for envelope in &sent[..3] {
+        sender.send(envelope.clone()).await.unwrap();
+    }
+    for status in [Status::Success, Status::ServiceUnavailable, Status::Success] {
+        let response =
+            protos::wire::orderer::BroadcastResponse::decode(responses.next_message().await.unwrap());
+        assert_eq!(response.unwrap().status(), status);
+    }
+    for (orderer, _) in orderers {
+        assert!(!ordered(&orderer).contains(&sent[1]));
     }
 }
