@@ -212,7 +212,7 @@ impl Member {
         match timeout(RESULT_TIMEOUT, submitted).await {
             Ok(End::InBlock((code, _))) => Ok(code),
             Ok(End::Undetermined) => {
-                let unknown = "its number is consumed, and the agent cannot determine by which order";
+                let unknown = "the agent cannot determine the result of every copy that it has sent";
                 Err(MemberError::Open(unknown.to_owned()))
             }
             Ok(End::TakenBack) => Err(cancelled()),

@@ -76,7 +76,7 @@ struct PendingMessage {
 #[doc(hidden)]
 pub enum End {
     InBlock((Code, Receipt)),
-    /// The order's number is consumed, possibly by this order.
+    /// The order may have been executed, or another copy of a rejected issuance may still be executed.
     Undetermined,
     /// The message never left the agent, and is deleted from disk.
     TakenBack,

@@ -4,8 +4,8 @@ use protos::TxId;
 
 use super::{End, ISSUE, ORDER, Progress, Submitter};
 use crate::fold::Code;
-use crate::modules::RulesVersion;
 use crate::modules::rejections::order_in;
+use crate::modules::{RulesVersion, asset};
 use crate::operations::Outcome;
 use crate::receipt::Receipt;
 use crate::wire::replica::Submission;
@@ -16,16 +16,30 @@ fn order_number(key: &[u8]) -> Option<u64> {
     suffix.split('/').next()?.parse().ok()
 }
 
+/// Returns the asset's name and the issue number in a submission key.
+fn issue_number(key: &[u8]) -> Option<(&str, u64)> {
+    let (name, number) = str::from_utf8(key).ok()?.strip_prefix(ISSUE)?.rsplit_once('/')?;
+    Some((name, number.parse().ok()?))
+}
+
 impl Submitter {
     /// Sends a message until it has a result.
     pub(super) async fn send(&self, key: &[u8], mut submission: Submission, progress: &Progress) -> End {
         let sending = self.send_until_seen(key, &mut submission, progress);
         let Some(number) = order_number(key) else {
             let first = sending.await;
+            // Read before the outcome, so that the outcome includes a copy that has consumed the number.
+            let is_consumed = issue_number(key).map(|(name, number)| self.is_issue_consumed(name, number));
             // The copies are looked up one by one, so a block with two of them may have arrived in between.
             let own = self.outcome(&submission).unwrap_or(first);
-            // An import or a restore loses the outcome of the copy that consumed an issuance's number.
-            if key.starts_with(ISSUE.as_bytes()) && progress.is_resumed && own.0 == Code::OldNumber {
+            let holds_for_all_copies = is_consumed.is_none_or(|is_consumed| match own.0 {
+                Code::Ok | Code::Bad => true,
+                // An import or a restore loses the outcome of the copy that consumed the number.
+                Code::OldNumber => !progress.is_resumed,
+                // Otherwise the channel records only the rejected envelope, and a later setup may accept another copy.
+                _ => is_consumed || submission.earlier_tx_ids.is_empty(),
+            });
+            if !holds_for_all_copies {
                 return End::Undetermined;
             }
             return End::InBlock(own);
@@ -68,6 +82,11 @@ impl Submitter {
                     .to_owned(),
             ),
         }
+    }
+
+    fn is_issue_consumed(&self, name: &str, number: u64) -> bool {
+        let next = self.0.replica.read(|state| asset::next_issue(state, name));
+        next.is_ok_and(|next| next > number)
     }
 
     async fn until_consumed(&self, number: u64) {

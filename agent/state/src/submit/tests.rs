@@ -275,3 +275,42 @@ async fn forged_copy_does_not_decide_the_result() {
     assert_eq!(code.unwrap().unwrap(), Code::Ok);
     bank.task_group.end().await;
 }
+
+/// An orderer can keep a copy that it has rejected, and order it once the setup has the asset.
+#[tokio::test]
+async fn rejected_issuance_is_final_only_if_no_other_copy_can_succeed() {
+    for (name, earlier_copies, expected) in [
+        ("usd", 0, Some(Code::Unknown)),
+        ("usd", 1, None),
+        (EURO, 1, Some(Code::Poor)),
+    ] {
+        let chain = Chain::new(Rules::default());
+        let (_orderer, address) =
+            FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
+        let bank = Bank::start(address, open(&Disk::default()));
+        bank.follows(&chain).await;
+        let issue = Issue {
+            asset: name.to_owned(),
+            number: 0,
+            account: key(1).account().to_bytes(),
+            amount: u64::MAX,
+        };
+        let kind = Some(asset_message::Kind::Issue(issue));
+        let data = AssetMessage { kind }.encode_to_vec().into();
+        let submitter = &bank.submitter;
+        let submission = Submission {
+            earlier_tx_ids: vec![Bytes::from_static(&[1; 32]); earlier_copies],
+            ..submitter.sign(asset::NAME.to_owned(), data)
+        };
+        let slot = format!("{ISSUE}{name}/0").into_bytes();
+        let end = submitter.drive(slot, submission, Extension::default(), Origin::New(None));
+        let end = timeout(TIMEOUT, submitter.wait_for_end(end)).await;
+        let code = match end.expect("the submission completes") {
+            End::InBlock((code, _)) => Some(code),
+            End::Undetermined => None,
+            end => panic!("unexpected end: {end:?}"),
+        };
+        assert_eq!(code, expected, "{name} with {earlier_copies} earlier copies");
+        bank.task_group.end().await;
+    }
+}
