@@ -10,6 +10,7 @@ use crate::PaymentError;
 use crate::wire::swaps::Offer;
 use state::modules::settlement::states::Id;
 use state::wire::settlement::Part;
+use state::wire::swap_channel::State;
 
 /// How long an acceptance is valid. The partner's agent responds automatically, so a longer period would only give the
 /// partner more time to back out.
@@ -32,6 +33,25 @@ pub(super) async fn until(
     reached
         .map(|entry| entry.clone())
         .map_err(|_| SwapError::Stopping)
+}
+
+/// Returns the result of the exchange from `before` to `wanted`, given the `newest` complete state. `is_half_signed`
+/// means that the partner can still complete a state that moves funds.
+fn exchange_result(
+    before: &State,
+    wanted: &State,
+    newest: &State,
+    is_half_signed: bool,
+) -> Result<u64, SwapError> {
+    if newest.balances == wanted.balances {
+        Ok(wanted.version)
+    } else if newest.version > wanted.version && newest.balances != before.balances {
+        Err(SwapError::Superseded)
+    } else if is_half_signed {
+        Err(SwapError::Undecided)
+    } else {
+        Err(SwapError::Withdrawn)
+    }
 }
 
 impl Swaps {
@@ -62,21 +82,23 @@ impl Swaps {
                 return Err(PaymentError::NoPartner { name }.into());
             }
             entry.set_offer(offer, ACCEPT_TIME);
-            entry.channel.after(&offer).ok_or(SwapError::Impossible)
+            let wanted = entry.channel.after(&offer).ok_or(SwapError::Impossible)?;
+            Ok((entry.channel.state(), wanted))
         });
-        let wanted = wanted.await?;
+        let (before, wanted) = wanted.await?;
+        // The result is taken before the wait for a guard, during which another call can start the next exchange.
         let is_decided = |entry: &Entry| {
             let record = &entry.channel.record;
-            record.is_closing || (record.offer.is_none() && self.is_guarded(entry))
+            record.is_closing || record.offer.is_none() || entry.channel.state().version >= wanted.version
         };
-        let channel = until(entry, is_decided).await?.channel;
-        if channel.state().balances == wanted.balances {
-            Ok(wanted.version)
-        } else if channel.record.pending.is_some() && channel.part == Part::Leader {
-            Err(SwapError::Undecided)
-        } else {
-            Err(SwapError::Withdrawn)
+        let channel = until(entry.clone(), is_decided).await?.channel;
+        let is_half_signed = channel.record.pending.is_some() && channel.part == Part::Leader;
+        let result = exchange_result(&before, &wanted, &channel.state(), is_half_signed);
+        let is_safe = |entry: &Entry| entry.channel.record.is_closing || self.is_guarded(entry);
+        if until(entry, is_safe).await?.channel.record.is_restored {
+            return Err(SwapError::Undecided); // the records have turned out to be an old copy
         }
+        result
     }
 
     /// Withdraws this member's offer. Returns false if there was no offer or it has already been executed.
@@ -173,5 +195,33 @@ impl Entry {
     fn set_offer(&mut self, offer: Offer, valid_for: Duration) {
         self.channel.record.offer = Some(offer);
         self.channel.record.offer_until_ms = now_ms().saturating_add(millis(valid_for));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use state::wire::settlement::Balances;
+
+    fn state_at(version: u64, paid: u64) -> State {
+        let balances = Balances {
+            leader: vec![9 - paid, paid],
+            follower: vec![paid, 9 - paid],
+        };
+        State {
+            version,
+            balances: Some(balances),
+            ..State::default()
+        }
+    }
+
+    #[test]
+    fn exchange_followed_by_another_is_not_reported_as_withdrawn() {
+        let result = |newest| exchange_result(&state_at(0, 0), &state_at(1, 1), &newest, false);
+        assert!(matches!(result(state_at(1, 1)), Ok(1)));
+        assert!(matches!(result(state_at(2, 3)), Err(SwapError::Superseded)));
+        for not_exchanged in [state_at(0, 0), state_at(2, 0), state_at(1, 3)] {
+            assert!(matches!(result(not_exchanged), Err(SwapError::Withdrawn)));
+        }
     }
 }

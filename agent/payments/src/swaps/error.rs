@@ -51,6 +51,10 @@ pub enum SwapError {
     Unanswered,
     #[error("the swap channel is being closed; the payout will show whether the exchange took effect")]
     Undecided,
+    #[error(
+        "a later exchange has followed; the swap channel's balances show whether this exchange took effect"
+    )]
+    Superseded,
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("the agent is stopping")]
