@@ -110,8 +110,9 @@ impl Args {
             let mut responses = api.pay(stream::iter([request])).await?.into_inner();
             Ok(responses.message().await?.unwrap_or_default())
         };
-        let outcome_hint = "the payment will still be made as soon as possible, unless the payment channel closes first; do \
-             not send it again while ordain-agent payment list shows it as in flight";
+        let outcome_hint = "the payment will still be made as soon as possible, and closing the payment channel does \
+             not cancel it; do not send it again while ordain-agent payment list shows it as in flight, and check \
+             the balance afterwards";
         let response = waiting.work(paying, outcome_hint).await?;
         match response.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),

@@ -70,8 +70,13 @@ impl Args {
             from,
             until,
         };
-        let is_own = request.account.is_empty();
         let mut api = agent.connect().await?;
+        // Read before the bookings, so that an order that is executed in between is listed twice instead of never.
+        let open = if request.account.is_empty() && (from..until).contains(&Timestamp::now().as_second()) {
+            orders::open(&mut api, &agent.channel()).await?
+        } else {
+            Vec::new()
+        };
         let response = api.read_statement(request).await?;
         let complete_from = response.metadata().get(BOOKINGS_FROM);
         if let Some(block) = complete_from
@@ -87,16 +92,11 @@ impl Args {
         while let Some(message) = messages.message().await? {
             report.add(&message.bookings, line, to_json)?;
         }
-        let now = Timestamp::now().as_second();
-        if is_own && (from..until).contains(&now) {
-            let open = orders::open(&mut api, &agent.channel()).await?;
-            report.add(
-                &open,
-                open_line,
-                |order| json!({"open_order": orders::to_json(order)}),
-            )?;
-        }
-        Ok(())
+        report.add(
+            &open,
+            open_line,
+            |order| json!({"open_order": orders::to_json(order)}),
+        )
     }
 }
 

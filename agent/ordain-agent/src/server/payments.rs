@@ -1,6 +1,9 @@
 //! Calls for invoices and sub-channels, and the API representation of payment channels.
 
+use std::collections::BTreeMap;
+
 use services::member::{AssetBalance, PaymentChannelInfo, PaymentError};
+use services::wire::payments::Pay;
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
@@ -74,9 +77,15 @@ pub(super) async fn settle_sub(channels: &Channels, request: &SubChannelRequest)
 /// Lists the open payment channels.
 pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     let payments = channel.member.payments();
+    // Read before the balances, so that a payment that completes in between is not missing from both.
+    let with_undecided = |id| {
+        let undecided = payments.undecided(&id);
+        (id, undecided)
+    };
+    let mut undecided: BTreeMap<_, _> = payments.ids().into_iter().map(with_undecided).collect();
     let channels = payments.list().into_iter();
     let channels = channels.map(|info| {
-        let pending = pending(channel, &info);
+        let pending = pending(undecided.remove(&info.id).unwrap_or_default(), &info);
         let sub_channels = info.subs.into_iter().map(|sub| SubChannel {
             id: hex::encode(&sub.id),
             balances: balances(sub.assets),
@@ -96,8 +105,7 @@ pub(super) fn list(channel: &Channel) -> Vec<PaymentChannel> {
     channels.collect()
 }
 
-fn pending(channel: &Channel, info: &PaymentChannelInfo) -> Vec<Payment> {
-    let undecided = channel.member.payments().undecided(&info.id);
+fn pending(undecided: Vec<Pay>, info: &PaymentChannelInfo) -> Vec<Payment> {
     let listed = undecided.into_iter().map(|pay| {
         let asset = info.assets.get(pay.asset as usize);
         Payment {
