@@ -3,6 +3,7 @@
 
 const { subject } = require('./certificate.js');
 const { HeaderType, Message } = require('./messages.js');
+const { unlessMalformed } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 
 /**
@@ -79,7 +80,8 @@ function readTransaction(entry, place, organisations) {
       get signer() {
         return subject(certificate);
       },
-      claimedMspId: signatureHeader.message(1).bytes(1).toString(),
+      // A policy that needs no signature also admits a malformed creator.
+      claimedMspId: unlessMalformed(() => signatureHeader.message(1).bytes(1).toString()) ?? '',
       time: statedTime(channelHeader),
       block: place.block,
       place,

@@ -180,7 +180,6 @@ def transactions(channel: str, block: Block, organisations: Organisations | None
             payload = envelope.message(1)
             header = payload.embedded(1)
             channel_header, signature_header = header.message(1), header.message(2)
-            creator = signature_header.message(1)
         except ValueError:
             continue  # orderers accept none of these
         if channel_header.uint32(1) != HeaderType.CONFIG:
@@ -192,8 +191,16 @@ def transactions(channel: str, block: Block, organisations: Organisations | None
                 place=Place(channel, block.number, block_hash, index),
                 certificate=signer.certificate.pem if signer else b"",
                 time=stated_time(channel_header),
-                claimed_msp_id=creator.text(1),
+                claimed_msp_id=_claimed_msp_id(signature_header),
             )
+
+
+def _claimed_msp_id(signature_header: Message) -> str:
+    """A policy that needs no signature also admits a malformed creator."""
+    try:
+        return signature_header.message(1).text(1)
+    except ValueError:
+        return ""
 
 
 def stated_time(channel_header: Message) -> datetime | None:

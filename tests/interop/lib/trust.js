@@ -419,6 +419,16 @@ test('follow returns signer and time, and drops repeats', async (context) => {
   assert.ok(found[0].time.getFullYear() > 2020);
 });
 
+test('follow returns a transaction with a malformed creator', async (context) => {
+  const header = encode({ 1: encode({ 1: 3 }), 2: encode({ 1: Buffer.of(0xff) }) });
+  const entries = [encode({ 1: encode({ 1: header, 2: 'x' }), 2: 'forged' })];
+  context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
+  context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
+  const found = [];
+  for await (const { data, claimedMspId } of clientWith().follow(0)) found.push([data.toString(), claimedMspId]);
+  assert.deepEqual(found, [['x', '']]);
+});
+
 test('a block of another channel is not a fork', async (context) => {
   const blocks = [raft[0], altered(raft[1], { previousHash: Buffer.alloc(32) })];
   context.mock.method(Orderer.prototype, 'ping', async () => {});

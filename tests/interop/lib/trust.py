@@ -486,6 +486,16 @@ class InterfaceTest(unittest.TestCase):
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)
 
+    def test_follow_returns_a_transaction_with_a_malformed_creator(self) -> None:
+        header = encode({1: encode({1: 3}), 2: encode({1: b"\xff"})})
+        block = replace(BFT[1], entries=[encode({1: encode({1: header, 2: "x"}), 2: "forged"})])
+        with (
+            client_with() as client,
+            patch.object(Chain, "follow", lambda *_: iter([block])),
+            patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
+        ):
+            self.assertEqual([(one.data, one.claimed_msp_id) for one in client.follow()], [(b"x", "")])
+
     def test_follow_to_a_height_fails_if_the_client_is_closed(self) -> None:
         with client_with() as client:
             self.assertRaisesRegex(TypeError, "until", client.follow, until="newest")

@@ -12,7 +12,7 @@ use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use client::tls::ClientTls;
 use client::tls::expiry::ExpiringCertificate;
 
-use super::channel::verified_config::{config_from_founders, endpoints};
+use super::channel::verified_config::config_from_founders;
 use super::connect::{TlsArgs, connection_file, lenient_client, tls_for};
 use super::{Failure, admin_tls};
 
@@ -47,11 +47,12 @@ pub(super) struct Nodes {
 async fn check_quorum(status: &mut ClusterStatus, file: &ConnectionFile) -> Option<()> {
     let config = config_from_founders(file).await?;
     let tls = tls_for(file, &config).ok()?.map(ClientTls::without_server_name);
-    let targets: Vec<_> = endpoints(&config)
-        .iter()
-        .filter_map(|address| address.parse().ok())
-        .map(|address| Target {
-            address,
+    let targets: Vec<_> = config
+        .roster()
+        .sources()
+        .into_iter()
+        .map(|source| Target {
+            address: source.address,
             tls: tls.clone(),
         })
         .collect();

@@ -220,4 +220,22 @@ async fn config_of_another_chain_is_not_trusted() {
     file.as_object_mut().unwrap().remove("genesis");
     fs::write(folder.join("connection.json"), file.to_string()).unwrap();
     assert!(succeed(folder, "config explain update.pb").contains("UNVERIFIED"));
+    assert!(succeed(folder, "config set-batch --max-messages 7 --dry-run").contains("UNVERIFIED"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn update_is_not_computed_from_an_unconfirmed_config() {
+    let withheld = Faults {
+        pruned: Some(1),
+        ..Faults::default()
+    };
+    let network = Network::with_faults(&[withheld; 4]).await;
+    let folder = network.folder.path();
+    let blocks = network.raft.clone().with_data(1, "data").migrated().blocks;
+    network.serve(&blocks, &blocks);
+    for command in ["set-batch --max-messages 7", "remove-member OrdererMSP"] {
+        let errors = stderr(&ordain(folder, &format!("config {command} --output update.pb")));
+        assert!(errors.contains("nothing was signed"), "{command}: {errors}");
+        assert!(!folder.join("update.pb").exists());
+    }
 }

@@ -13,7 +13,10 @@ use configtx::compute_update::compute_update;
 use configtx::policy_rule::parse_policy;
 use program::{ordain, stderr, succeed};
 use prost::Message as _;
-use protos::wire::common::{Config, ConfigUpdate, ConfigValue, Consortium};
+use protos::wire::common::signature_policy::{NOutOf, Type};
+use protos::wire::common::{
+    Config, ConfigUpdate, ConfigValue, Consortium, SignaturePolicy, SignaturePolicyEnvelope,
+};
 use serde_json::json;
 
 const SIGN: &str = "config sign file --sign-as OrdererMSP=crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
@@ -144,6 +147,43 @@ fn update_and_envelope_for_different_channels_are_not_signed() {
         let errors = stderr(&ordain(channel.folder.path(), SIGN));
         assert!(errors.contains("is for channel \"production\""), "{errors}");
         assert_eq!(fs::read(path).unwrap(), content);
+    }
+}
+
+#[test]
+fn rule_that_is_too_deep_to_show_is_not_signed() {
+    let channel = Channel::new();
+    let mut update = channel.takeover();
+    let orderer = update
+        .write_set
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Orderer")
+        .unwrap();
+    let policy = orderer
+        .policies
+        .get_mut("Admins")
+        .unwrap()
+        .policy
+        .as_mut()
+        .unwrap();
+    let mut envelope = SignaturePolicyEnvelope::decode(policy.value.clone()).unwrap();
+    for _ in 0..60 {
+        let rules = Vec::from_iter(envelope.rule.take());
+        envelope.rule = Some(SignaturePolicy {
+            r#type: Some(Type::NOutOf(NOutOf { n: 1, rules })),
+        });
+    }
+    policy.value = envelope.encode_to_vec().into();
+    for content in channel.files(&update) {
+        for flags in ["", "--channel-config genesis.block"] {
+            let path = channel.folder.path().join("file");
+            fs::write(&path, &content).unwrap();
+            let errors = stderr(&ordain(channel.folder.path(), &format!("{SIGN} {flags}")));
+            assert!(errors.contains("nested too deeply"), "{errors}");
+            assert_eq!(fs::read(path).unwrap(), content);
+        }
     }
 }
 

@@ -35,7 +35,7 @@ use facts::Fact;
 #[doc(hidden)]
 pub use printable::{escaped, printable};
 #[doc(hidden)]
-pub use written::written;
+pub use written::{unreadable_policy, written};
 
 /// A changed element.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -1,6 +1,6 @@
 //! Formats policies in the syntax that operators write. This is the inverse of [`configtx::policy_rule`].
 
-use prost::Message as _;
+use configtx::decode::decode;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType;
@@ -22,16 +22,21 @@ const EXPANDED_BYTES_MAX: usize = 1 << 20;
 /// Formats a policy, for example as `MAJORITY Admins` or `OR('Org1MSP.admin', 'Org2MSP.admin')`. Principals that this
 /// syntax cannot express, such as a single certificate, are described in words.
 pub fn policy(policy: &Policy) -> String {
-    let text = match PolicyType::try_from(policy.r#type) {
+    readable(policy)
+        .unwrap_or_else(|| format!("policy of type {}, {}", policy.r#type, fingerprint(&policy.value)))
+}
+
+/// Returns `None` if the policy is malformed or nested too deeply.
+pub(super) fn readable(policy: &Policy) -> Option<String> {
+    match PolicyType::try_from(policy.r#type) {
         Ok(PolicyType::ImplicitMeta) => implicit(policy),
         Ok(PolicyType::Signature) => signature(policy),
         _ => None,
-    };
-    text.unwrap_or_else(|| format!("policy of type {}, {}", policy.r#type, fingerprint(&policy.value)))
+    }
 }
 
 fn implicit(policy: &Policy) -> Option<String> {
-    let meta = ImplicitMetaPolicy::decode(policy.value.clone()).ok()?;
+    let meta = decode::<ImplicitMetaPolicy>(policy.value.clone()).ok()?;
     let rule = match Rule::try_from(meta.rule).ok()? {
         Rule::Any => "ANY",
         Rule::All => "ALL",
@@ -41,7 +46,7 @@ fn implicit(policy: &Policy) -> Option<String> {
 }
 
 fn signature(policy: &Policy) -> Option<String> {
-    let envelope = SignaturePolicyEnvelope::decode(policy.value.clone()).ok()?;
+    let envelope = decode::<SignaturePolicyEnvelope>(policy.value.clone()).ok()?;
     let root = envelope.rule.as_ref()?;
     let principals: Vec<_> = envelope.identities.iter().map(principal).collect();
     if expanded_bytes(root, &principals)? <= EXPANDED_BYTES_MAX {
@@ -86,18 +91,24 @@ pub fn principal(principal: &MspPrincipal) -> String {
 fn nested_principal(principal: &MspPrincipal, depth: usize) -> String {
     let content = &principal.principal;
     let text = match Classification::try_from(principal.principal_classification) {
-        Ok(Classification::Role) => MspRole::decode(content.clone()).ok().map(|role| role_text(&role)),
-        Ok(Classification::OrganizationUnit) => OrganizationUnit::decode(content.clone()).ok().map(|unit| {
-            let certifiers = hex::encode(&unit.certifiers_identifier);
-            let (msp_id, unit) = (
-                plain(&unit.msp_identifier),
-                plain(&unit.organizational_unit_identifier),
-            );
-            format!("<unit {unit} of {msp_id}, certifiers {certifiers}>")
-        }),
-        Ok(Classification::Identity) => Some(format!("<{}>", certificate::identity(content))),
+        Ok(Classification::Role) => decode::<MspRole>(content.clone())
+            .ok()
+            .map(|role| role_text(&role)),
+        Ok(Classification::OrganizationUnit) => {
+            decode::<OrganizationUnit>(content.clone()).ok().map(|unit| {
+                let certifiers = hex::encode(&unit.certifiers_identifier);
+                let (msp_id, unit) = (
+                    within_principal(&unit.msp_identifier),
+                    within_principal(&unit.organizational_unit_identifier),
+                );
+                format!("<unit {unit} of {msp_id}, certifiers {certifiers}>")
+            })
+        }
+        Ok(Classification::Identity) => {
+            Some(format!("<{}>", within_principal(&certificate::identity(content))))
+        }
         Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
-            CombinedPrincipal::decode(content.clone()).ok().map(|combined| {
+            decode::<CombinedPrincipal>(content.clone()).ok().map(|combined| {
                 let inner: Vec<_> = combined
                     .principals
                     .iter()
@@ -106,7 +117,7 @@ fn nested_principal(principal: &MspPrincipal, depth: usize) -> String {
                 format!("<all of {}>", inner.join(" and "))
             })
         }
-        Ok(Classification::Anonymity) => MspIdentityAnonymity::decode(content.clone())
+        Ok(Classification::Anonymity) => decode::<MspIdentityAnonymity>(content.clone())
             .ok()
             .map(|one| format!("<anonymity type {}>", one.anonymity_type)),
         _ => None,
@@ -125,7 +136,12 @@ fn role_text(role: &MspRole) -> String {
         Ok(role) => role.as_str_name().to_lowercase(),
         Err(_) => format!("role{}", role.role),
     };
-    // A quote in the MSP ID could otherwise imitate further principals.
-    let msp_id = plain(&role.msp_identifier).replace('\'', "\\u{27}");
-    format!("'{msp_id}.{name}'")
+    format!("'{}.{name}'", within_principal(&role.msp_identifier))
+}
+
+/// Escapes the characters that delimit a principal, with which a name could imitate further principals.
+fn within_principal(name: &str) -> String {
+    ['\'', '<', '>'].into_iter().fold(plain(name), |text, delimiter| {
+        text.replace(delimiter, &delimiter.escape_unicode().to_string())
+    })
 }

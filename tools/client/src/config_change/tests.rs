@@ -2,7 +2,8 @@ use bytes::Bytes;
 use configtx::Bundle;
 use configtx::policy_rule::parse_policy;
 use prost::Message as _;
-use protos::wire::common::{Block, Config, ConfigGroup, Policy};
+use protos::wire::common::msp_principal::Classification;
+use protos::wire::common::{Block, Config, ConfigGroup, MspPrincipal, OrganizationUnit, Policy};
 use protos::wire::msp::{FabricMspConfig, KeyInfo, MspConfig, SigningIdentityInfo};
 
 use super::tree::Tree;
@@ -111,6 +112,38 @@ fn rules_round_trip_through_text() {
         let policy = parse_policy(kind, rule).unwrap();
         assert_eq!(policy_text::policy(&policy), rule);
     }
+}
+
+#[test]
+fn name_in_a_principal_cannot_imitate_other_principals() {
+    let unit = OrganizationUnit {
+        msp_identifier: "X".to_owned(),
+        organizational_unit_identifier: "a of X, certifiers 00>, 'B.admin', <unit b".to_owned(),
+        ..OrganizationUnit::default()
+    };
+    let text = policy_text::principal(&MspPrincipal {
+        principal_classification: Classification::OrganizationUnit as i32,
+        principal: unit.encode_to_vec().into(),
+    });
+    assert_eq!(text.matches(['\'', '<', '>']).collect::<String>(), "<>", "{text}");
+}
+
+#[test]
+fn principal_with_a_mistyped_field_is_shown_as_nodes_read_it() {
+    let role = [&b"\x0a\x01X"[..], b"\x08\x00"].concat();
+    let text = policy_text::principal(&MspPrincipal {
+        principal_classification: Classification::Role as i32,
+        principal: role.into(),
+    });
+    assert_eq!(text, "'X.member'");
+}
+
+#[test]
+fn channel_creation_policy_is_shown_as_a_rule() {
+    let rule = "OR('X.member')";
+    let value = parse_policy("Signature", rule).unwrap().encode_to_vec().into();
+    let facts = facts::value("/Channel/Consortiums/Trade/ChannelCreationPolicy", &value);
+    assert_eq!(facts[0].text, rule);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Describes an update without the config that it changes.
 
+use configtx::decode::decode;
 use configtx::keys;
-use configtx::tree::{Content, Element, ROOT, Tree};
-use protos::wire::common::ConfigGroup;
+use configtx::tree::{Content, Element, Key, ROOT, Tree};
+use protos::wire::common::{ConfigGroup, Policy};
 
-use super::{Change, Detail, compare_groups, facts};
+use super::{Change, Detail, compare_groups, facts, policy_text};
 
 /// Returns each element that an update writes, with its whole new content. Only the versions in `read_set` are used,
 /// because nodes ignore its content.
@@ -20,6 +21,19 @@ pub fn written(read_set: &Tree, write_set: &ConfigGroup) -> Result<Vec<Change>, 
         }
     }
     Ok(changes)
+}
+
+/// Returns a policy in `write_set` whose rule cannot be shown. Nodes accept deeper rules than the review can decode.
+pub fn unreadable_policy(write_set: &Tree) -> Option<&Key> {
+    let is_unreadable = |policy: &Policy| !policy.value.is_empty() && policy_text::readable(policy).is_none();
+    let found = write_set.iter().find(|(key, element)| match &element.content {
+        Content::Policy(Some(policy)) => is_unreadable(policy),
+        Content::Value(value) if key.path.ends_with(keys::CHANNEL_CREATION_POLICY) => {
+            decode::<Policy>(value.clone()).is_ok_and(|policy| is_unreadable(&policy))
+        }
+        _ => false,
+    });
+    found.map(|(key, _)| key)
 }
 
 /// Returns the parts that matter only if the element replaces another: a default `mod_policy`, and a group's members.

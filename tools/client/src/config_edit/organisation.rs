@@ -86,6 +86,34 @@ pub fn remove_from_consortium(config: Config, consortium: &str, name: &str) -> R
     remove(config, &[keys::CONSORTIUMS, consortium], name)
 }
 
+/// Returns the consortium, name and MSP ID of each organisation in the consortiums of a system channel.
+pub(crate) fn consortium_members(config: &Config) -> Vec<(&str, &str, String)> {
+    let mut members = Vec::new();
+    for (path, group) in parents(config) {
+        if let [keys::CONSORTIUMS, consortium] = path[..] {
+            for (name, org) in &group.groups {
+                members.push((consortium, name.as_str(), msp_id(name, org).unwrap_or_default()));
+            }
+        }
+    }
+    members
+}
+
+/// Like [`remove_from_consortium`], but removes the whole consortium with its last organisation.
+pub(crate) fn leave_consortium(
+    mut config: Config,
+    consortium: &str,
+    name: &str,
+) -> Result<Config, EditError> {
+    let all = Group::find(&mut config, &[keys::CONSORTIUMS])?.content;
+    let is_last = |group: &ConfigGroup| group.groups.keys().eq([name]);
+    if all.groups.get(consortium).is_some_and(is_last) {
+        all.groups.remove(consortium);
+        return Ok(config);
+    }
+    remove_from_consortium(config, consortium, name)
+}
+
 fn remove(mut config: Config, from: &[&str], name: &str) -> Result<Config, EditError> {
     let parent = Group::find(&mut config, from)?;
     let path = parent.path_of(name);

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{SignError, SigningIdentity};
+use configtx::identity::{HashFamily, SignError, SigningIdentity};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::{OpenError, Opened};
@@ -108,9 +108,15 @@ impl UpdateEnvelope {
         self.content.signatures.len()
     }
 
-    /// Whether `identity` has signed.
+    /// Whether the update has a valid signature of `identity`. Anyone can add an invalid one in its name.
     pub fn is_signed_by(&self, identity: &SigningIdentity) -> bool {
-        self.creators().contains(identity.serialized())
+        let key = identity.certificate().public_key();
+        self.content.signatures.iter().any(|one| {
+            let header = SignatureHeader::decode(one.signature_header.clone());
+            let message = || [&one.signature_header[..], self.config_update()].concat();
+            header.is_ok_and(|header| header.creator == *identity.serialized())
+                && key.verify(HashFamily::Sha2, &message(), &one.signature)
+        })
     }
 
     /// The serialized identities that the signatures name. The signatures are not verified.

@@ -26,7 +26,9 @@ impl ExplainedUpdate {
         let mut explanation = explain(&update, current)?;
         // A self-made certificate can have a correct signature under any MSP ID.
         let signers = update.signers(current.msps())?.accepted;
-        let valid = signers.iter().filter(|signer| signer.validate().is_ok());
+        let valid = signers
+            .iter()
+            .filter(|signer| signer.validate().and(signer.check_pseudonym()).is_ok());
         explanation.counted = valid.map(AnyIdentity::name).collect();
         let after = after(&update, current)?;
         let before = current.config().channel_group.clone().unwrap_or_default();

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use configtx::identity::{Certificate, KeyAlgorithm, PublicKey};
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::authority::Authority;
-use super::{CryptoError, FileTree, KeyType, RenewalError, SubjectSpec};
+use super::{CryptoError, FileTree, KeyType, RenewalError, SubjectSpec, der};
 
 /// The length of a SHA-512 hash.
 const KEY_IDENTIFIER_BYTES_MAX: usize = 64;
@@ -50,18 +50,36 @@ pub(crate) fn cross_certify(
     let root = Authority::create("temporary CA", "member removal", &subject, KeyType::P256, now)?;
     let mut intermediates = BTreeMap::new();
     for (certificate, ca) in issued {
-        let parsed = [certificate, *ca].map(|one| X509Certificate::from_der(one.der()));
-        let [Ok((_, certificate)), Ok((_, parsed_ca))] = parsed else {
+        let parsed = X509Certificate::from_der(certificate.der());
+        let (Ok((_, certificate)), Some(key)) = (parsed, public_key_info(ca.public_key())) else {
             continue;
         };
         let name = certificate.issuer().as_raw();
-        let key = parsed_ca.public_key().raw;
         let identifier = ca.subject_key_id().unwrap_or_default();
         let identifier = &identifier[..identifier.len().min(KEY_IDENTIFIER_BYTES_MAX)];
-        intermediates.insert([name, key].concat(), root.certify_ca(name, key, identifier)?);
+        intermediates.insert([name, &key].concat(), root.certify_ca(name, &key, identifier)?);
     }
     Ok((
         root.certificate().to_owned(),
         intermediates.into_values().collect(),
     ))
+}
+
+/// Encodes a `SubjectPublicKeyInfo` again, because a CA's owner can choose an encoding that only some parsers accept.
+fn public_key_info(key: &PublicKey) -> Option<Vec<u8>> {
+    const NULL: u8 = 0x05;
+    let on_curve = |curve: &[u32]| vec![der::oid(&[1, 2, 840, 10045, 2, 1]), der::oid(curve)];
+    let algorithm = match key.algorithm() {
+        KeyAlgorithm::EcdsaP224 => on_curve(&[1, 3, 132, 0, 33]),
+        KeyAlgorithm::EcdsaP256 => on_curve(&[1, 2, 840, 10045, 3, 1, 7]),
+        KeyAlgorithm::EcdsaP384 => on_curve(&[1, 3, 132, 0, 34]),
+        KeyAlgorithm::EcdsaP521 => on_curve(&[1, 3, 132, 0, 35]),
+        KeyAlgorithm::Ed25519 => vec![der::oid(&[1, 3, 101, 112])],
+        KeyAlgorithm::Rsa => vec![der::oid(&[1, 2, 840, 113_549, 1, 1, 1]), der::element(NULL, &[])],
+        _ => return None,
+    };
+    Some(der::sequence(&[
+        der::sequence(&algorithm),
+        der::bit_string(key.as_bytes()),
+    ]))
 }

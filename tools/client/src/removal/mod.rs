@@ -22,7 +22,9 @@ use protos::wire::common::{Config, Consenter};
 use crate::Address;
 use crate::config_edit::EditError;
 use crate::config_edit::consenter::remove_consenter;
-use crate::config_edit::organisation::{Part, add_organisation, remove_organisation};
+use crate::config_edit::organisation::{
+    Part, add_organisation, consortium_members, leave_consortium, remove_organisation,
+};
 use crate::crypto::CryptoError;
 
 const ORDERER_ADMINS: &str = "/Channel/Orderer/Admins";
@@ -49,7 +51,7 @@ pub enum RemovalError {
 /// may have TLS CAs that the organisation has since dropped.
 pub fn steps(config: &Bundle, msp_id: &str, earlier: Option<&Bundle>) -> Result<Vec<Config>, RemovalError> {
     let removal = Removal::new(config, msp_id);
-    if removal.groups.is_empty() {
+    if removal.groups.is_empty() && removal.consortium_groups.is_empty() {
         return Err(RemovalError::NoMember(msp_id.to_owned()));
     }
     let consenters = removal.consenters();
@@ -87,6 +89,8 @@ struct Removal<'a> {
     msp_id: &'a str,
     placeholder: String,
     groups: Vec<Group<'a>>,
+    /// The consortium and the name of its further groups in a system channel.
+    consortium_groups: Vec<(&'a str, &'a str)>,
     /// The MSP IDs of the remaining orderer organisations.
     remaining: Vec<&'a str>,
 }
@@ -98,11 +102,17 @@ impl<'a> Removal<'a> {
         let (groups, others): (Vec<_>, Vec<_>) = all_groups(config)
             .partition(|group| group.msp_id == msp_id || group.name == msp_id || group.name == placeholder);
         let orderers = others.iter().filter(|group| group.part == Part::Orderer);
+        let consortium_groups = consortium_members(config.config())
+            .into_iter()
+            .filter(|(_, name, id)| id == msp_id || *name == msp_id)
+            .map(|(consortium, name, _)| (consortium, name))
+            .collect();
         Self {
             config,
             msp_id,
             placeholder,
             groups,
+            consortium_groups,
             remaining: orderers.map(|group| group.msp_id).collect(),
         }
     }
@@ -135,7 +145,10 @@ impl<'a> Removal<'a> {
         !tls_certificates(entry).all(is_trusted)
     }
 
-    fn without_groups(&self, config: Config) -> Result<Config, EditError> {
+    fn without_groups(&self, mut config: Config) -> Result<Config, EditError> {
+        for (consortium, name) in &self.consortium_groups {
+            config = leave_consortium(config, consortium, name)?;
+        }
         self.groups.iter().try_fold(config, |config, group| {
             remove_organisation(config, group.part, group.name)
         })

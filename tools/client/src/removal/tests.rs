@@ -9,9 +9,9 @@ use configtx::policy_rule::parse_policy;
 use configtx::validator::consenters::faults;
 use configtx::validator::propose_config_update;
 use prost::Message as _;
-use protos::ChannelId;
 use protos::wire::common::{ConfigGroup, ConfigPolicy};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
+use protos::{ChannelId, der};
 
 use super::*;
 use crate::config_update::UpdateEnvelope;
@@ -199,6 +199,29 @@ fn removal_passes_whatever_the_member_did_to_its_groups() {
 }
 
 #[test]
+fn removal_does_not_copy_the_padding_of_a_ca() {
+    let consortium = Consortium::with_three_leaving(ConsensusKind::Etcdraft);
+    consortium.assert_removes(|group| {
+        change_msp(group, |msp| {
+            let ca = Certificate::from_pem(&msp.tls_root_certs[0]).unwrap();
+            let content = der::Reader::new(ca.der()).read(der::SEQUENCE).unwrap();
+            let mut parts = der::Reader::new(content);
+            let mut signed = parts.sequence().unwrap();
+            let [algorithm, signature] = [parts.element().unwrap(), parts.element().unwrap()];
+            let mut fields: Vec<_> = std::iter::from_fn(|| signed.element()).collect();
+            // Go ignores data after the key, and nodes do not verify the signature of a TLS root.
+            let key_info = der::Reader::new(fields[6]).read(der::SEQUENCE).unwrap();
+            let key_info = der::encode(der::SEQUENCE, &[key_info, &vec![0; 100_000]]);
+            fields[6] = &key_info;
+            let padded = der::encode(der::SEQUENCE, &fields);
+            let twin = der::encode(der::SEQUENCE, &[&padded, algorithm, signature]);
+            msp.tls_root_certs
+                .insert(0, crypto::pem_block("CERTIFICATE", &twin).into());
+        });
+    });
+}
+
+#[test]
 fn single_raft_consenter_leaves_in_one_step() {
     let consortium = Consortium::new(ConsensusKind::Etcdraft, &[("A", 1), ("B", 1), (LEAVING, 1)]);
     let configs = consortium.remove(&consortium.genesis, consortium.changed(|_| {}), 2);
@@ -229,4 +252,32 @@ fn member_that_is_needed_stays_until_the_last_step() {
             .collect();
         assert_eq!(is_member, [true, true, false]);
     }
+}
+
+#[test]
+fn removal_from_a_system_channel_includes_the_consortiums() {
+    let consortium = Consortium::with_three_leaving(ConsensusKind::Etcdraft);
+    let mut config = consortium.genesis.config().clone();
+    let root = config.channel_group.as_mut().unwrap();
+    let application = root.groups.remove(keys::APPLICATION).unwrap();
+    let with_members = |names: &[&str]| {
+        let mut group = ConfigGroup {
+            groups: application.groups.clone(),
+            ..ConfigGroup::default()
+        };
+        group.groups.retain(|name, _| names.contains(&name.as_str()));
+        for org in group.groups.values_mut() {
+            org.values.retain(|key, _| key == keys::MSP);
+        }
+        group
+    };
+    let all = root.groups.entry(keys::CONSORTIUMS.to_owned()).or_default();
+    all.groups
+        .insert("Shared".to_owned(), with_members(&["A", LEAVING]));
+    all.groups.insert("Own".to_owned(), with_members(&[LEAVING]));
+    let system = Bundle::new(consortium.genesis.channel_id().clone(), config).unwrap();
+    let first = steps(&system, LEAVING, None).unwrap().remove(0);
+    let consortiums = &first.channel_group.as_ref().unwrap().groups[keys::CONSORTIUMS];
+    assert!(consortiums.groups.keys().eq(["Shared"]));
+    assert_eq!(consortium_members(&first), [("Shared", "A", "A".to_owned())]);
 }

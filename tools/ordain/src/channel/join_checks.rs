@@ -174,17 +174,16 @@ async fn serving_endpoint(config: &Bundle, file: &ConnectionFile) -> Option<Stri
         config.channel_id().clone(),
     );
     let tls = tls_for(file, config).ok()?;
-    let organisations = config.orderer().organizations.values();
-    for endpoint in organisations.flat_map(|org| &org.endpoints) {
+    for source in config.roster().sources() {
         let serves = async {
             let target = Target {
-                address: endpoint.parse().ok()?,
+                address: source.address.clone(),
                 tls: tls.clone(),
             };
             newest_config(&target.connect().await.ok()?, &signer).await.ok()
         };
         if let Ok(Some(_)) = timeout(TIMEOUT, serves).await {
-            return Some(endpoint.clone());
+            return Some(source.address.to_string());
         }
     }
     None

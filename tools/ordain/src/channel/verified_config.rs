@@ -23,10 +23,14 @@ use crate::{Failure, output};
 /// Time limit for finding and verifying the newest config.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
+#[derive(Clone)]
 pub(crate) enum Verdict {
     Verified,
-    /// The block may be genuine; contains the reason that this is unknown.
-    Unverified(String),
+    /// The connection file has no usable genesis block; contains the reason.
+    NoGenesis(String),
+    /// The nodes did not deliver the blocks that would prove it; contains the reason. A node that forges a config can
+    /// cause this, for example by claiming a block number that the chain has not reached.
+    Unconfirmed(String),
 }
 
 /// Verifies a config block from `node`. Another organisation's node could otherwise hide a change, by reporting it as
@@ -42,11 +46,11 @@ pub(crate) async fn verify(
     }
     if file.genesis.is_none() {
         let cause = format!("the connection file has no genesis block of {}", file.channel);
-        return Ok(Verdict::Unverified(cause));
+        return Ok(Verdict::NoGenesis(cause));
     }
     let client = match sdk_client(file) {
         Ok(client) => client,
-        Err(error) => return Ok(Verdict::Unverified(error.to_string())),
+        Err(error) => return Ok(Verdict::NoGenesis(error.to_string())),
     };
     verify_content(&block.decode()?)?;
     let fetch = Box::pin(async { client.blocks(block.number().0).await?.next().await });
@@ -57,8 +61,8 @@ pub(crate) async fn verify(
         Ok(Err(error @ sdk::Error::Untrusted { .. })) => {
             format!("cannot verify the config from {node}: {error}")
         }
-        Ok(Err(error)) => return Ok(Verdict::Unverified(error.to_string())),
-        Err(timeout) => return Ok(Verdict::Unverified(timeout.to_string())),
+        Ok(Err(error)) => return Ok(Verdict::Unconfirmed(error.to_string())),
+        Err(timeout) => return Ok(Verdict::Unconfirmed(timeout.to_string())),
     };
     Err(Failure::new(forged)
         .hint("check the connection file's genesis block, or select another node with --orderer"))
@@ -166,16 +170,9 @@ async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionF
     verdicts.into_iter().filter_map(|(_, verdict)| verdict).max() == Some(false)
 }
 
-pub(crate) fn endpoints(config: &Bundle) -> BTreeSet<String> {
-    let of_orgs = config
-        .orderer()
-        .organizations
-        .values()
-        .flat_map(|org| &org.endpoints);
-    of_orgs
-        .chain(&config.channel().orderer_addresses)
-        .cloned()
-        .collect()
+fn endpoints(config: &Bundle) -> BTreeSet<String> {
+    let sources = config.roster().sources();
+    sources.iter().map(|source| source.address.to_string()).collect()
 }
 
 /// The CAs of the orderer organisations.

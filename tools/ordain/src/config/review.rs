@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use client::config_change::tree::Tree;
-use client::config_change::{Change, ChangeKind, escaped, printable, written};
+use client::config_change::{Change, ChangeKind, escaped, printable, unreadable_policy, written};
 use client::config_update::UpdateEnvelope;
 use configtx::tree::{self, Kind};
 use configtx::update::Update;
@@ -130,6 +130,12 @@ pub(super) fn unverified(update: &UpdateEnvelope) -> Result<String, Failure> {
     let decoded = ConfigUpdate::decode(update.config_update().clone())?;
     let read_set = decoded.read_set.as_ref().map(tree::Tree::flatten).transpose()?;
     let write_set = decoded.write_set.unwrap_or_default();
+    if let Some(key) = unreadable_policy(&tree::Tree::flatten(&write_set)?) {
+        return Err(Failure::new(format!(
+            "cannot show the rule in {key}, because it is malformed or nested too deeply"
+        ))
+        .hint("do not sign the file; ask its author for a new copy"));
+    }
     let listing = listing(update.channel(), &read_set.unwrap_or_default(), &write_set)?;
     let signatures = format!("signatures, not verified: {}", update.signatures());
     Ok([vec![listing], notices(update), vec![signatures]]

@@ -61,8 +61,8 @@ pub(super) struct Session {
     pub(super) signer: EnvelopeSigner,
     /// The connection file to search for administrators, or `None` if the command line specifies the identity.
     pub(super) origin: Option<ConnectionFile>,
-    /// The config block that was read last, and whether it is verified.
-    last_config: Mutex<Option<(SealedBlock, bool)>>,
+    /// The config block that was read last, and the result of its verification.
+    last_config: Mutex<Option<(SealedBlock, Verdict)>>,
 }
 
 /// A connection file with the identity for a [`Session`].
@@ -153,19 +153,25 @@ pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session,
     Ok((session, current.bundle))
 }
 
-/// Returns whether the config that `node` has sent is verified, and warns if it is not. Fails if it is forged.
+/// Like [`open`], for a config from which an update is computed. See [`Session::config_to_edit`].
+pub(super) async fn open_to_edit(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
+    let (session, config) = open(login, channel).await?;
+    session.refuse_unconfirmed()?;
+    Ok((session, config))
+}
+
+/// Verifies the config that `node` has sent, and warns if that is not possible. Fails if it is forged.
 pub(super) async fn verify(
     file: &ConnectionFile,
     node: &Address,
     config: &FetchedConfig,
-) -> Result<bool, Failure> {
-    let Verdict::Unverified(cause) = Box::pin(verified_config::verify(file, node, &config.block)).await?
-    else {
-        return Ok(true);
-    };
-    let warning = format!("the config from {node} is not verified: {cause}");
-    warn_once(config.bundle.channel_id(), &[warning]);
-    Ok(false)
+) -> Result<Verdict, Failure> {
+    let verdict = Box::pin(verified_config::verify(file, node, &config.block)).await?;
+    if let Verdict::NoGenesis(cause) | Verdict::Unconfirmed(cause) = &verdict {
+        let warning = format!("the config from {node} is not verified: {cause}");
+        warn_once(config.bundle.channel_id(), &[warning]);
+    }
+    Ok(verdict)
 }
 
 impl Session {
@@ -276,18 +282,37 @@ impl Session {
         let (node, config) = self.fetch_config().await?;
         let last = self.last_config().clone();
         if last.is_none_or(|(block, _)| block.bytes() != config.block.bytes()) {
-            let is_verified = verify(&self.file, &node, &config).await?;
-            *self.last_config() = Some((config.block.clone(), is_verified));
+            let verdict = verify(&self.file, &node, &config).await?;
+            *self.last_config() = Some((config.block.clone(), verdict));
         }
         Ok(config)
     }
 
-    /// Whether the last result of [`config`](Self::config) is verified.
-    pub(super) fn is_verified(&self) -> bool {
-        matches!(*self.last_config(), Some((_, true)))
+    /// Returns the config from which an update is computed. An update repeats whole values, so its signatures would
+    /// also cover the changes that a node has made in a forged config.
+    pub(super) async fn config_to_edit(&self) -> Result<Bundle, Failure> {
+        let config = self.config().await?;
+        self.refuse_unconfirmed()?;
+        Ok(config.bundle)
     }
 
-    fn last_config(&self) -> MutexGuard<'_, Option<(SealedBlock, bool)>> {
+    fn refuse_unconfirmed(&self) -> Result<(), Failure> {
+        if !matches!(*self.last_config(), Some((_, Verdict::Unconfirmed(_)))) {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "cannot verify the config of channel {} against its genesis block, so nothing was signed",
+            self.signer.channel()
+        ))
+        .hint("repeat the command, or select another node with --orderer"))
+    }
+
+    /// Whether the last result of [`config`](Self::config) is verified.
+    pub(super) fn is_verified(&self) -> bool {
+        matches!(*self.last_config(), Some((_, Verdict::Verified)))
+    }
+
+    fn last_config(&self) -> MutexGuard<'_, Option<(SealedBlock, Verdict)>> {
         self.last_config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

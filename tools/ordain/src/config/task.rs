@@ -15,7 +15,7 @@ use super::edits::Edit;
 use super::file;
 use super::plan::Submission;
 use super::preflight::{self, Access, Preflight};
-use super::report::Report;
+use super::review;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
 use super::show::ShowArgs;
@@ -101,7 +101,8 @@ impl ChangeArgs {
         session: &Session,
         edit: impl FnOnce(Config) -> Result<Config, Failure>,
     ) -> Result<(), Failure> {
-        let current = session.config().await?.bundle;
+        let current = session.config_to_edit().await?;
+        let is_verified = session.is_verified();
         let edited = edit(current.config().clone())?;
         let Some(mut update) = compute(&current, &edited)? else {
             eprintln!("nothing to change: the config already has these settings");
@@ -111,10 +112,8 @@ impl ChangeArgs {
         self.preflight
             .check(&current, &update, Access::Session(session))
             .await?;
-        let mut report = Report::new(&current, &update)?;
-        self.show
-            .before_prompt(self.yes || !self.submits())
-            .print(&report)?;
+        let show = self.show.before_prompt(self.yes || !self.submits());
+        let mut report = review::compare(&current, is_verified, &update, &show)?;
         if let Some(path) = &self.output {
             write(path, &update, session)?;
             report.written = Some(path.clone());

@@ -119,7 +119,7 @@ pub(crate) fn read_member(path: &Path) -> Result<Member, Failure> {
     })
 }
 
-/// Returns the SHA-256 hash of a member's MSP, which covers all its CAs. The shortened hashes in a diff can be forged.
+/// Returns the SHA-256 hash of a member's MSP, which covers all its CAs.
 pub(crate) fn fingerprint(config: &Bundle, msp_id: &str) -> String {
     hex::encode(data_hash(msp_value(config, msp_id).map(|value| &value[..])))
 }

@@ -218,10 +218,15 @@ impl Gateways {
     /// this machine.
     fn is_on_one_machine(&self) -> bool {
         let config = Arc::clone(&self.member.replica().position().borrow().config);
-        let organisations = config.orderer().organizations.values();
-        let endpoints = organisations.flat_map(|organisation| &organisation.endpoints);
-        let mut all = endpoints.chain(&config.channel().orderer_addresses).peekable();
-        let is_here = |address: &String| Listen::parse(address).is_some_and(|address| address.is_loopback());
+        // The consenters count too, because an organisation changes its endpoints alone.
+        let roster = config.roster();
+        let consenters = roster.entries().iter().filter_map(|entry| entry.address.clone());
+        let endpoints = roster.sources().into_iter().map(|source| source.address);
+        let mut all = consenters
+            .chain(endpoints)
+            .map(|address| address.to_string())
+            .peekable();
+        let is_here = |address: String| Listen::parse(&address).is_some_and(|address| address.is_loopback());
         all.peek().is_some() && all.all(is_here)
     }
 

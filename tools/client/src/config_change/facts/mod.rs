@@ -14,6 +14,7 @@ use configtx::keys;
 use prost::{Message as _, Name};
 use protos::wire::common::{
     BlockDataHashingStructure, Capabilities, ConfigPolicy, Consortium, HashingAlgorithm, OrdererAddresses,
+    Policy,
 };
 use protos::wire::orderer::{BatchSize, BatchTimeout, ChannelRestrictions};
 use protos::wire::protos::{AcLs, AnchorPeers};
@@ -21,7 +22,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::policy_text;
 
-const FINGERPRINT_BYTES: usize = 6;
+/// Entries with equal texts count as unchanged, so it must be infeasible to imitate a fingerprint.
+const FINGERPRINT_BYTES: usize = 16;
 pub(super) const UNKNOWN_FIELDS: &str = "unknown or redundant fields";
 
 /// One part of a value.
@@ -100,6 +102,9 @@ fn decode(key: &str, bytes: &Bytes) -> Option<Vec<Fact>> {
             vec![Fact::new("width", value.width)]
         }),
         keys::CONSORTIUM => describe(bytes, |value: Consortium| vec![Fact::new("name", value.name)]),
+        keys::CHANNEL_CREATION_POLICY => describe(bytes, |value: Policy| {
+            vec![Fact::new("rule", policy_text::policy(&value))]
+        }),
         keys::CHANNEL_RESTRICTIONS => describe(bytes, |value: ChannelRestrictions| {
             vec![Fact::new("max_count", value.max_count)]
         }),
@@ -119,7 +124,7 @@ fn unknown_fields(bytes: &[u8], known_bytes: usize) -> Option<Fact> {
 }
 
 fn capabilities(bytes: &Bytes) -> Option<Vec<Fact>> {
-    let value = Capabilities::decode(bytes.clone()).ok()?;
+    let value = configtx::decode::decode::<Capabilities>(bytes.clone()).ok()?;
     // Go encodes the empty value of each map entry in two bytes, which prost omits.
     let dropped = unknown_fields(bytes, value.encoded_len() + 2 * value.capabilities.len());
     Some(

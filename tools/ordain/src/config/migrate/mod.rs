@@ -83,7 +83,7 @@ impl MigrationArgs {
     async fn open(self) -> Result<Migration, Failure> {
         self.how.require_confirmation()?;
         let login = Login::resolve(self.connection)?.into_orderer();
-        let (session, current) = session::open(&login, &login.file.channel_id()?).await?;
+        let (session, current) = session::open_to_edit(&login, &login.file.channel_id()?).await?;
         Ok(Migration {
             how: self.how,
             login,

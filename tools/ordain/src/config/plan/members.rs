@@ -14,7 +14,7 @@ use protos::wire::common::ConfigGroup;
 use super::sequence::{Draft, root};
 use super::updates;
 use crate::channel::create::config_in_block;
-use crate::config::session::{Login, open};
+use crate::config::session::{Login, open_to_edit};
 use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::deliver::read_block;
@@ -88,7 +88,7 @@ async fn propose(
 ) -> Result<(), Failure> {
     how.require_confirmation()?;
     let login = Login::resolve(connection)?;
-    let mut draft = Draft::new(open(&login, &login.file.channel_id()?).await?.1);
+    let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
     add_steps(&mut draft, &login)?;
     output::summary(&updates::propose(vec![draft], &login, how).await?.json())
 }

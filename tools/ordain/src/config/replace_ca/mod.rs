@@ -126,7 +126,7 @@ async fn configs(login: &Login, msp_id: &str, named: Vec<ChannelId>) -> Result<V
     }
     let mut configs = Vec::new();
     for channel in &channels {
-        let opened = session::open(login, channel).await;
+        let opened = session::open_to_edit(login, channel).await;
         configs.push(
             opened
                 .map_err(|failure| failure.append("; --channels selects the channels"))?

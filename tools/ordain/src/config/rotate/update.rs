@@ -53,7 +53,7 @@ impl Update {
         // Try this node last, because the update makes it stop serving the channel.
         login.file.orderers.sort_by_key(|one| one.address == node.address);
         let session = Session::log_in(login).await?;
-        let current = session.config().await?.bundle;
+        let current = session.config_to_edit().await?;
         let edited = edit(&current, &node.keys, &channel.keys)?;
         let Some(mut envelope) = task::compute(&current, &edited)? else {
             return Ok(None);
