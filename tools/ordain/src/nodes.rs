@@ -52,7 +52,7 @@ async fn check_quorum(status: &mut ClusterStatus, file: &ConnectionFile) -> Opti
         .sources()
         .into_iter()
         .map(|source| Target {
-            address: source.address,
+            address: source.address.into(),
             tls: tls.clone(),
         })
         .collect();

@@ -227,7 +227,7 @@ fn change_of_encoding_alone_is_reported() {
     value.value = [&value.value[..], &[0xf8, 0x01, 0x01]].concat().into();
     let text = shown(edited);
     assert!(
-        text.contains("~ BatchTimeout\n        order or encoding: "),
+        text.contains("~ BatchTimeout\n        order or encoding:\n"),
         "{text}"
     );
 }

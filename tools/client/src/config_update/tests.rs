@@ -77,13 +77,12 @@ fn seal(update: &UpdateEnvelope) -> Bytes {
 
 #[test]
 fn invalid_signature_in_the_name_of_a_signer_does_not_count() {
-    let mut update = longer_timeout();
-    update.sign(&orderer_admin(), [1; 24]);
+    let update = longer_timeout();
     assert!(update.is_signed_by(&orderer_admin()));
     let mut content = ConfigUpdateEnvelope::decode(update.data()).unwrap();
     content.signatures[0].signature = Bytes::from_static(b"forged");
-    let mut envelope = protos::wire::common::Envelope::decode(update.unsigned()).unwrap();
-    let mut payload = protos::wire::common::Payload::decode(envelope.payload).unwrap();
+    let mut envelope = Envelope::decode(update.unsigned()).unwrap();
+    let mut payload = Payload::decode(envelope.payload).unwrap();
     payload.data = content.encode_to_vec().into();
     envelope.payload = payload.encode_to_vec().into();
     let forged = UpdateEnvelope::from_bytes(envelope.encode_to_vec().into()).unwrap();

@@ -177,7 +177,7 @@ async fn serving_endpoint(config: &Bundle, file: &ConnectionFile) -> Option<Stri
     for source in config.roster().sources() {
         let serves = async {
             let target = Target {
-                address: source.address.clone(),
+                address: source.address.clone().into(),
                 tls: tls.clone(),
             };
             newest_config(&target.connect().await.ok()?, &signer).await.ok()
