@@ -26,6 +26,13 @@ fn build_of_the_workspace_enables_no_test_feature() {
     }
 }
 
+/// One organisation could otherwise end `follow` and proofs in other organisations' applications.
+#[test]
+fn sdk_verifies_idemix_by_default() {
+    let packages = packages(&["--package=sdk", "--edges=no-dev"]);
+    assert!(packages.iter().any(|package| package.starts_with("idemix ")));
+}
+
 fn assert_workspace_features(selection: &[&str], manifest: &str) {
     // The copy of a package that build scripts use can have the features that the other copy lacks.
     for edges in ["--edges=normal,build,dev", "--edges=normal,dev,no-proc-macro"] {
