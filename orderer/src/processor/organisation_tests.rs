@@ -184,8 +184,8 @@ fn growth_beyond_the_share_is_refused_only_at_intake() {
     };
     let error = update.propose(&proposer).unwrap_err();
     assert!(error.to_string().contains("would have 4000 endpoints"), "{error}");
-    let proposed = update.renew(&proposer).unwrap();
-    rules.check_config(proposed.entry(), &proposer).unwrap();
+    let renewed = update.renew(&proposer).unwrap();
+    rules.check_config(renewed.entry(), &proposer).unwrap();
 }
 
 #[test]

@@ -54,9 +54,9 @@ impl Channel {
 
     /// Returns the content of an update file and of a plan.
     fn files(&self, update: &ConfigUpdate) -> [Vec<u8>; 2] {
-        let plain = UpdateEnvelope::new(self.config.channel_id().clone(), update).unsigned();
-        let plan = json!({"plan": "updates/1", "steps": [STANDARD.encode(&plain)]});
-        [plain.to_vec(), plan.to_string().into()]
+        let single = UpdateEnvelope::new(self.config.channel_id().clone(), update).unsigned();
+        let plan = json!({"plan": "updates/1", "steps": [STANDARD.encode(&single)]});
+        [single.to_vec(), plan.to_string().into()]
     }
 
     /// Signs a file, and returns all that the command prints.

@@ -149,8 +149,8 @@ impl Chain {
             .iter()
             .filter(|(_, code)| *code == Some(Code::Poor));
         let failed = rejected.map(|(envelope, _)| envelope).chain(&self.withheld);
-        let is_order = |envelope: &Bytes| Message::read(envelope.clone()).unwrap().module == asset::NAME;
-        for envelope in failed.cloned().filter(is_order).collect::<Vec<_>>() {
+        let is_order = |envelope: &&Bytes| Message::read((*envelope).clone()).unwrap().module == asset::NAME;
+        for envelope in failed.filter(is_order).cloned().collect::<Vec<_>>() {
             if self.accepts(&envelope) {
                 self.order(envelope);
             } else {

@@ -15,6 +15,9 @@ use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, Concluded, LedgerState, Part, ShownSub, Signed, SubState};
 
+/// Requests by party and number.
+type PaidRequests<'a> = BTreeMap<(i32, u64), &'a Request>;
+
 /// Number of events read at a time.
 const PAGE: usize = 256;
 
@@ -162,7 +165,7 @@ impl ChannelTask {
         &self,
         sub: Option<&Id>,
         record: &'a Record,
-    ) -> Result<Option<BTreeMap<(i32, u64), &'a Request>>, StoreError> {
+    ) -> Result<Option<PaidRequests<'a>>, StoreError> {
         if self.pair.record().is_restored {
             return Ok(None);
         }

@@ -96,7 +96,7 @@ impl Shared {
                 Ok(true) => *added.entry(id).or_default() += 1,
                 Ok(false) => {}
                 Err(error @ StepError::TooLate) => {
-                    tracing::warn!("a served request will not be paid: {error}")
+                    tracing::warn!("a served request will not be paid: {error}");
                 }
                 Err(error) => {
                     tracing::error!("cannot store served requests (will retry): {error}");

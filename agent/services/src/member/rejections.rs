@@ -102,12 +102,12 @@ impl Member {
     async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
         let submitter = &self.0.submitter;
-        let submitted = match self.void_order(number)? {
+        let order = match self.void_order(number)? {
             Some(Void::Transfer(message)) => submitter.submit_order(&key, asset::NAME, &message, None),
             Some(Void::Offer(message)) => submitter.submit_order(&key, relay::NAME, &message, None),
             None => return Ok(false),
         };
-        let code = match self.wait_for_order(&key, submitted).await {
+        let code = match self.wait_for_order(&key, order).await {
             // Only the voiding order is cancelled. The rejected order can still be replayed.
             Err(MemberError::TakenBack(_)) => return Ok(false),
             code => code?,

@@ -20,12 +20,15 @@ use super::config::Rules;
 use super::keys::Key;
 use crate::kernel::{SimResult, violation};
 
+/// A config's sequence and a serialized identity.
+type SignerInConfig = (ConfigSeq, Vec<u8>);
+
 #[derive(Default)]
 pub(super) struct Cache {
     rules: Memo<(u64, Bytes), (), SimResult<Arc<Rules>>>,
     next_configs: Memo<u64, Bytes, SimResult<Bytes>>,
     signatures: Memo<Key, Vec<u8>, Bytes>,
-    verdicts: Memo<(ConfigSeq, Vec<u8>), (Bytes, Vec<u8>), bool>,
+    verdicts: Memo<SignerInConfig, (Bytes, Vec<u8>), bool>,
     fetched: Memo<Option<(BlockNumber, Hash)>, Block, SimResult<Arc<Block>>>,
     verifier: BatchVerifier,
 }

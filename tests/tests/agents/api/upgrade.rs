@@ -110,9 +110,9 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     if upgraded.contains(&NORTH) {
         let launch = |guard: &mut Agent| {
             if is_guard_old {
-                guard.launch_binary(&old)
+                guard.launch_binary(&old);
             } else {
-                guard.launch()
+                guard.launch();
             }
         };
         lose_guards_records(&mut market, launch).await;

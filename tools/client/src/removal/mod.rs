@@ -178,10 +178,10 @@ impl<'a> Removal<'a> {
             return Ok(steps);
         }
         let certificates = later.iter().flat_map(tls_certificates);
-        let issued: Vec<_> = certificates
+        let chains: Vec<_> = certificates
             .filter_map(|certificate| issuer(&certificate).map(|ca| (certificate, ca)))
             .collect();
-        let group = placeholder::group(self.config, &self.placeholder, later, &issued)?;
+        let group = placeholder::group(self.config, &self.placeholder, later, &chains)?;
         for step in &mut steps[..later.len()] {
             *step = add_organisation(
                 std::mem::take(step),

@@ -118,9 +118,9 @@ impl FabricTransaction {
     pub(crate) fn read(data: &Bytes, config: Option<&Bundle>) -> Option<Self> {
         let action = action(data)?;
         let call = at(&action, &CALL)?;
-        let endorsed = bytes(&action, ENDORSED);
+        let approved = bytes(&action, ENDORSED);
         // Fields: read-write set, event, response, chaincode id.
-        let effects = at(&endorsed, &EFFECTS).unwrap_or_default();
+        let effects = at(&approved, &EFFECTS).unwrap_or_default();
         let (event, response) = (bytes(&effects, 2), bytes(&effects, 3));
         // The id that the endorsers signed takes precedence over the one in the call.
         let chaincode = |field| {
@@ -137,11 +137,11 @@ impl FabricTransaction {
             arguments: not_shown.first("arguments", arguments(&call).skip(1), |argument| {
                 Excerpt::from_bytes(&argument)
             }),
-            endorsers: not_shown.first("endorsers", all(&endorsed, 2), |endorsement| {
+            endorsers: not_shown.first("endorsers", all(&approved, 2), |endorsement| {
                 let endorser = bytes(&endorsement, 1);
                 let signed = SignedData {
                     identity: &endorser,
-                    data: &[bytes(&endorsed, 1), endorser.clone()].concat(),
+                    data: &[bytes(&approved, 1), endorser.clone()].concat(),
                     signature: &bytes(&endorsement, 2),
                 };
                 Signer::validated(&signed, config)

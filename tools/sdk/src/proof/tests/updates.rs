@@ -23,7 +23,7 @@ pub(super) fn valid() -> Vec<(&'static str, ProofFile)> {
         let changed = edit(start(), &admin(), |root| set_policy(root, "Admins", policy));
         let signers: &[_] = if principal.is_empty() { &[] } else { &admin() };
         edit(changed, signers, |root| {
-            set_policy(root, "Readers", field(2, SIGNED_BY_FIRST))
+            set_policy(root, "Readers", field(2, SIGNED_BY_FIRST));
         })
     };
     let role = field(2, &[&field(1, b"Org2MSP")[..], &[0x10, 1]].concat());

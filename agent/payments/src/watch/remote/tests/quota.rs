@@ -91,7 +91,6 @@ fn largest_valid_record_is_within_the_limit() {
         id: bytes.clone(),
         version: u64::MAX,
         balances,
-        ..SubState::default()
     };
     let shown = ShownSub {
         sub: Some(sub),
