@@ -71,7 +71,7 @@ fn imitations(ca: &Ca, name: &str) -> Vec<Der> {
         faulty.imitate(ca, |params| params.not_after = rcgen::date_time_ymd(2001, 1, 1)),
         faulty.imitate(ca, |params| params.is_ca = IsCa::ExplicitNoCa),
         faulty.imitate(ca, |params| {
-            params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+            params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         }),
         faulty.imitate(ca, |params| {
             params.name_constraints = Some(NameConstraints {
