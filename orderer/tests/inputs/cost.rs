@@ -17,7 +17,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::entry_points::EntryPoint;
 use crate::fields::{Path, UNKNOWN, distinct_fields, element, paths, replace, varint};
-use crate::node::Node;
+use crate::node::{FAULTY, Node};
 
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;
@@ -110,9 +110,11 @@ impl Case<'_> {
                     element(1, &[content, &ballast].concat())
                 })
             };
-            sample = replace(&sample, &[parent, &[1]].concat(), &grow);
+            sample = replace(&sample, &[parent, &[1]].concat(), &FAULTY, &grow);
         }
-        replace(&sample, &self.path, &|field| self.shape.inflate(field, added))
+        replace(&sample, &self.path, &FAULTY, &|field| {
+            self.shape.inflate(field, added)
+        })
     }
 }
 

@@ -1,14 +1,13 @@
 //! Changes one field of a nested protobuf message, corrects the enclosing lengths, and signs the enclosing envelopes
-//! again as the faulty member.
+//! again.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use configtx::identity::SigningIdentity;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use protos::envelope::Opened;
 use protos::limits::{Field, fields};
-
-use crate::node::FAULTY;
 
 /// A field number that no message uses.
 pub(crate) const UNKNOWN: u32 = 15;
@@ -50,8 +49,14 @@ pub(crate) fn paths(message: &[u8], levels: usize) -> Vec<Path> {
     found
 }
 
-/// Replaces the field at `path` with the result of `change`. Does nothing if there is no such field.
-pub(crate) fn replace(message: &[u8], path: &[u32], change: &dyn Fn(Field<'_>) -> Vec<u8>) -> Vec<u8> {
+/// Replaces the field at `path` with the result of `change`. Does nothing if there is no such field. Renews the
+/// signatures of `signer`.
+pub(crate) fn replace(
+    message: &[u8],
+    path: &[u32],
+    signer: &SigningIdentity,
+    change: &dyn Fn(Field<'_>) -> Vec<u8>,
+) -> Vec<u8> {
     let (mut changed, mut is_done) = (Vec::new(), false);
     for field in fields(message).flatten() {
         if field.number != path[0] || std::mem::replace(&mut is_done, true) {
@@ -59,9 +64,9 @@ pub(crate) fn replace(message: &[u8], path: &[u32], change: &dyn Fn(Field<'_>) -
         } else if path.len() == 1 {
             changed.append(&mut change(field));
         } else {
-            let content = replace(field.content.unwrap_or_default(), &path[1..], change);
-            if field.number == 1 && is_own_envelope(message) {
-                return [element(1, &content), element(2, &FAULTY.sign(&content))].concat();
+            let content = replace(field.content.unwrap_or_default(), &path[1..], signer, change);
+            if field.number == 1 && is_envelope_of(signer, message) {
+                return [element(1, &content), element(2, &signer.sign(&content))].concat();
             }
             changed.append(&mut element(field.number, &content));
         }
@@ -69,8 +74,8 @@ pub(crate) fn replace(message: &[u8], path: &[u32], change: &dyn Fn(Field<'_>) -
     changed
 }
 
-fn is_own_envelope(message: &[u8]) -> bool {
+fn is_envelope_of(signer: &SigningIdentity, message: &[u8]) -> bool {
     let opened = Opened::open(Bytes::copy_from_slice(message)).ok();
     let header = opened.and_then(|opened| opened.signature_header().ok());
-    header.is_some_and(|header| header.creator == FAULTY.serialized())
+    header.is_some_and(|header| header.creator == signer.serialized())
 }

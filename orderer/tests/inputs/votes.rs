@@ -14,7 +14,7 @@ use protos::{BlockNumber, SealedBlock};
 use tokio::runtime::Runtime;
 
 use crate::fields::{Path, UNKNOWN, element, paths, replace, varint};
-use crate::node::{BFT, ENTRY_LEVELS, Node, Voter, config_entry, transaction};
+use crate::node::{BFT, ENTRY_LEVELS, FAULTY, Node, Voter, config_entry, transaction};
 
 #[derive(Clone, Copy, Debug)]
 enum Change {
@@ -57,7 +57,7 @@ impl Change {
 
 fn changed(message: &[u8], changes: &[(Path, Change)]) -> Vec<u8> {
     changes.iter().fold(message.to_vec(), |message, (path, change)| {
-        replace(&message, path, &|field| change.apply(field))
+        replace(&message, path, &FAULTY, &|field| change.apply(field))
     })
 }
 
