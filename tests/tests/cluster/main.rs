@@ -21,6 +21,7 @@
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
 //! | `random_damage` | random corruption of a member's files |
+//! | `administrator` | separate organisations, one of which submits generated updates of its own groups |
 //! | `bft` | four members, one of which is crashed, slow or Byzantine |
 //! | `bft_clients` | clients of a BFT channel with one crashed and one slow member |
 //! | `bft_fabric` | BFT channels shared with Fabric's orderer (`ORDAIN_OTHER`) |
@@ -46,6 +47,7 @@
 //! Four long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`. Network partitions and slow
 //! links are tested in the `root` suite.
 
+mod administrator;
 mod archive;
 mod behind;
 mod bft;
@@ -123,6 +125,8 @@ fn main() -> ExitCode {
     ];
     let long = long.map(|case| case.only_if(Arguments::from_args().filter.is_some()));
     let cases = cases![
+        administrator::bft_survives_and_removes_faulty_administrator,
+        administrator::raft_survives_and_removes_faulty_administrator,
         bft::leader_killed_twenty_times_loses_no_committed_envelope,
         bft::all_certificates_are_renewed_sequentially_under_load,
         bft::forged_messages_from_one_member_do_not_stall_ordering,

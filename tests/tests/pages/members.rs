@@ -145,30 +145,29 @@ fn bft_members_change_under_load() {
 }
 
 /// Members 1 and 2 have two nodes each, and member 3 has one.
-fn remove_obstructing_member(consensus: &str, leaving: u32) {
-    let mut book = consortium("members.md", consensus);
+fn remove_obstructing_member(book: &mut Runbook, leaving: u32) {
     let other = if leaving == 2 { 3 } else { 2 };
     book.run(&format!("as_member {leaving}; obstruct Org{leaving}MSP"));
     book.run(&format!(
         "as_member 1; ordain config remove-member Org{leaving}MSP --output $PLAN"
     ));
-    follow_as(&mut book, &[other], SIGN, 0);
+    follow_as(book, &[other], SIGN, 0);
     book.run(&format!(
         "as_member {leaving}; change_own_policy Org{leaving}MSP Later"
     ));
-    follow_as(&mut book, &[1], REMOVE, 3);
+    follow_as(book, &[1], REMOVE, 3);
     book.run("order; ordain config fetch > config.json");
     book.run(&format!("if grep Org{leaving}MSP config.json; then false; fi"));
 }
 
 #[test]
 fn raft_member_cannot_obstruct_its_removal() {
-    remove_obstructing_member("etcdraft", 2);
+    remove_obstructing_member(&mut consortium("members.md", "etcdraft"), 2);
 }
 
 #[test]
 fn bft_member_cannot_obstruct_its_removal() {
-    remove_obstructing_member("bft", 3);
+    remove_obstructing_member(&mut consortium("members.md", "bft"), 3);
 }
 
 #[test]
@@ -208,6 +207,22 @@ fn fabric_peer_follows_a_ca_replacement() {
             "as_member 2; start_peer {address} Org2MSP crypto/*/*/users/Admin*/msp orderer1/tls $GENESIS"
         ));
         replace_ca(&mut book);
+        book.run("await_peer");
+    }
+}
+
+/// On Raft, the peer must also accept the configs with the placeholder organisation.
+#[test]
+#[ignore = "needs Fabric's peer in ORDAIN_PEER"]
+fn fabric_peer_follows_a_removal() {
+    for (consensus, leaving) in [("etcdraft", 2), ("bft", 3)] {
+        let mut book = consortium("members.md", consensus);
+        book.run(include_str!("peer.sh"));
+        let address = free_address();
+        book.run(&format!(
+            "as_member 1; start_peer {address} Org1MSP crypto/*/*/users/Admin*/msp orderer1/tls $GENESIS"
+        ));
+        remove_obstructing_member(&mut book, leaving);
         book.run("await_peer");
     }
 }
