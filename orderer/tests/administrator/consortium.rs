@@ -16,7 +16,7 @@ use crate::generator::Organisation;
 
 pub(crate) const CHANNEL: &str = "trade";
 
-/// What the faulty organisation has, besides its application group.
+/// The faulty organisation's role. It always has an application group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Application,
@@ -34,7 +34,7 @@ pub(crate) struct Layout {
 
 pub(crate) struct Consortium {
     pub(crate) correct: [Organisation; 3],
-    /// Its MSP ID sorts between those of the correct organisations.
+    /// Its MSP ID sorts between the correct organisations' IDs.
     pub(crate) faulty: Organisation,
     /// Identities with the MSP ID of [`Self::victim`] that are not valid members of it.
     pub(crate) forgeries: [(&'static str, SigningIdentity); 4],

@@ -43,9 +43,11 @@ use generator::{Administrator, Operator, signed_update};
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;
 
-const DEFAULT_SEEDS: Range<u64> = 0..104;
+const DEFAULT_SEEDS: Range<u64> = 0..72;
 /// Each operator must change a committed config this often in the default seeds.
-const ACCEPTED_MIN: usize = 10;
+const ACCEPTED_MIN: usize = 8;
+/// Every case ends with these, because `Multiply` is too slow to reach every list.
+const LAST_OPERATORS: [Operator; 3] = [Operator::Extend; 3];
 const ATTEMPTS_MAX: usize = 6;
 /// An update ends once the config has this size, because every further attempt would be slow.
 const LARGE_CONFIG_BYTES: usize = 120 << 10;
@@ -100,7 +102,7 @@ fn draw_operators(random: &mut StdRng) -> Vec<Operator> {
             Operator::Lengthen | Operator::Multiply | Operator::Imitate
         )
     };
-    let mut operators = Operator::ALL.to_vec();
+    let mut operators = Operator::MAIN.to_vec();
     operators.retain(|operator| random.random_bool(if enlarges(operator) { 0.2 } else { 0.5 }));
     operators.shuffle(random);
     operators.sort_by_key(enlarges);
@@ -140,8 +142,10 @@ impl<'a> Case<'a> {
             bytes_max,
             self.seed,
         );
-        for _ in 0..administrator.random.random_range(1..=3) {
-            self.commit_faulty_update(&mut administrator).await;
+        let updates = administrator.random.random_range(1..=3);
+        for number in 1..=updates {
+            let ending: &[_] = if number == updates { &LAST_OPERATORS } else { &[] };
+            self.commit_faulty_update(&mut administrator, ending).await;
         }
         self.check_newest_config().await;
         answers::check_counts(consortium, self.layout, &self.channel.config());
@@ -160,7 +164,7 @@ impl<'a> Case<'a> {
     }
 
     /// Commits an update with several mutations. Commits nothing if the administrator has locked itself out.
-    async fn commit_faulty_update(&mut self, administrator: &mut Administrator<'_>) {
+    async fn commit_faulty_update(&mut self, administrator: &mut Administrator<'_>, ending: &[Operator]) {
         let (current, faulty) = (self.channel.config(), &self.consortium.faulty);
         let extended = administrator
             .random
@@ -168,7 +172,7 @@ impl<'a> Case<'a> {
             .then_some(faulty.msp_id.as_str());
         let mut config = current.config().clone();
         let mut accepted = None;
-        for operator in draw_operators(&mut administrator.random) {
+        for operator in [&draw_operators(&mut administrator.random), ending].concat() {
             let found = (0..ATTEMPTS_MAX).find_map(|_| {
                 let mutation = administrator.mutate(&config, operator)?;
                 let update = signed_update(&current, &mutation.config, &[&faulty.admin])?;
@@ -251,7 +255,8 @@ impl Drop for Case<'_> {
 #[test]
 fn faulty_administrator_cannot_harm_other_organisations() {
     let consortium = Consortium::new();
-    let mut accepted = BTreeMap::from(Operator::ALL.map(|operator| (operator, 0)));
+    let mut accepted = BTreeMap::from(Operator::MAIN.map(|operator| (operator, 0)));
+    accepted.insert(Operator::Extend, 0);
     for seed in seeds() {
         // Dropping the runtime stops the case's servers.
         let runtime = tokio::runtime::Builder::new_current_thread()

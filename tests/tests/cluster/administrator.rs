@@ -143,7 +143,7 @@ impl Consortium {
         let genesis = std::fs::read(self.folder.path().join("mychannel.block")).expect("the genesis block");
         let mut current =
             Bundle::from_block(&Block::decode(&genesis[..]).expect("a block")).expect("a config");
-        for operator in Operator::ALL {
+        for operator in Operator::MAIN {
             for _ in 0..ATTEMPTS_MAX {
                 let Some(mutation) = administrator.mutate(current.config(), operator) else {
                     continue;

@@ -23,6 +23,7 @@ const WORDS: [&[&str]; 4] = [
 ];
 /// The last field number of the longest message in a group.
 const FIELD_NUMBER_MAX: u32 = 11;
+const FEW: usize = 3;
 /// Exceeds the limits that do not depend on the size of the config.
 const MANY: usize = 130;
 /// An upper bound for the keys and lengths around a field.
@@ -40,6 +41,8 @@ pub(crate) enum Operator {
     Lengthen,
     /// Adds distinct copies of the field, up to the size limit.
     Multiply,
+    /// Adds a few distinct copies of a name.
+    Extend,
     Boundary,
     /// Writes a small number into the field, or into an absent field next to it.
     Enum,
@@ -75,8 +78,8 @@ enum Position {
 }
 
 impl Operator {
-    /// Ends with the operators that can lock out the administrator.
-    pub(crate) const ALL: [Self; 11] = [
+    /// All operators except `Extend`. Ends with the ones that can lock out the administrator.
+    pub(crate) const MAIN: [Self; 11] = [
         Self::Repeat,
         Self::Imitate,
         Self::Multiply,
@@ -95,6 +98,7 @@ impl Operator {
         match self {
             Self::Remove | Self::Repeat | Self::AddUnknownField => true,
             Self::Lengthen | Self::Multiply => content.is_some(),
+            Self::Extend => content.is_some_and(|content| is_text(content) && !is_pem(content)),
             Self::Boundary => content.is_none(),
             Self::Enum => site.enum_number().is_some(),
             Self::Word => content.and_then(synonyms).is_some(),
@@ -120,14 +124,13 @@ impl Operator {
         let anywhere = *[Instead, Before, After].choose(random)?;
         let other_number = random.random_range(1..=FIELD_NUMBER_MAX);
         let destination = *[number, number, other_number].choose(random)?;
+        let distinct_copy = |index| element(number, &varied(content, index, own));
         let (position, fields) = match self {
             Self::Remove => (Instead, Vec::new()),
             Self::Repeat => (After, fill(count, free_bytes, |_| site.field.encoded.to_vec())),
             Self::Lengthen => (Instead, element(number, &padded(content, growth))),
-            Self::Multiply => {
-                let copy = |index| element(number, &varied(content, index, own));
-                (beside, fill(usize::MAX, growth, copy))
-            }
+            Self::Multiply => (beside, fill(usize::MAX, growth, distinct_copy)),
+            Self::Extend => (beside, fill(FEW, free_bytes, distinct_copy)),
             Self::Boundary => (Instead, varint(number, *BOUNDARIES.choose(random)?)),
             Self::Enum => (
                 After,
