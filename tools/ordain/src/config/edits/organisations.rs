@@ -228,8 +228,14 @@ impl Edit for SetEndpoints {
 
     /// Unreachable endpoints cause only warnings, because clients may use addresses that this host cannot reach.
     async fn warnings(&self, session: &Session) -> Vec<String> {
+        /// Each probe can take seconds.
+        const PROBES_MAX: usize = 32;
+
         let mut warnings = Vec::new();
-        for address in &self.addresses {
+        if self.addresses.len() > PROBES_MAX {
+            warnings.push(format!("only the first {PROBES_MAX} endpoints are checked"));
+        }
+        for address in self.addresses.iter().take(PROBES_MAX) {
             if let Err(failure) = session.probe(address).await {
                 warnings.push(format!(
                     "endpoint {address} cannot be reached from this host: {failure}"
