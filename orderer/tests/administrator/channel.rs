@@ -167,7 +167,7 @@ impl<'a> Channel<'a> {
         };
         let proposal = proposal::build(&expected, vec![entry]);
         let mut counted = Vec::new();
-        for member in config.members.iter() {
+        for member in &config.members {
             let keys = NodeKeys(self.consortium.node_identity(&member.host));
             let commit = sign_block(&proposal, member.id, rand::random(), &keys).unwrap();
             match check_block_signature(&commit, member.id, &proposal, &config, &*self.ledger) {
@@ -180,7 +180,7 @@ impl<'a> Channel<'a> {
             let commits = counted
                 .iter()
                 .enumerate()
-                .filter(|(index, _)| set >> index & 1 == 1);
+                .filter(|(index, _)| (set >> index) & 1 == 1);
             let commits: Vec<_> = commits.map(|(_, commit)| commit.clone()).collect();
             let block = into_block(&proposal, &commits).unwrap();
             verify_signatures(&block, &self.config()).expect("a quorum of counted Commits should verify");
