@@ -102,6 +102,15 @@ pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
     .await
 }
 
+/// A [`Frame`] with a [`Proof`]. Outside code constructs those types, so they cannot gain a field.
+#[derive(prost::Message)]
+struct ProofFrame {
+    #[prost(message, optional, tag = "2")]
+    proof: Option<Proof>,
+    #[prost(string, tag = "4")]
+    organisation: String,
+}
+
 fn challenge(session: Option<Session>) -> Bytes {
     match session {
         Some(session) => [BOUND, &session[BOUND.len()..]].concat().into(),
@@ -131,7 +140,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         ..Frame::default()
     };
     framing.send(Bytes::from(hello.encode_to_vec())).await?;
-    let theirs = read(framing.next().await)?
+    let theirs = read::<Frame>(framing.next().await)?
         .hello
         .ok_or_else(|| wrong("expected a Hello frame"))?;
     let account =
@@ -154,16 +163,14 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     let proof = Proof {
         signature,
         instance: introduction.instance.clone(),
+    };
+    let sent = ProofFrame {
+        proof: Some(proof),
         organisation: introduction.organisation.clone(),
     };
-    let proof = Frame {
-        proof: Some(proof),
-        ..Frame::default()
-    };
-    framing.send(Bytes::from(proof.encode_to_vec())).await?;
-    let proof = read(framing.next().await)?
-        .proof
-        .ok_or_else(|| wrong("expected a Proof frame"))?;
+    framing.send(Bytes::from(sent.encode_to_vec())).await?;
+    let received: ProofFrame = read(framing.next().await)?;
+    let proof = received.proof.ok_or_else(|| wrong("expected a Proof frame"))?;
     let claim = Claim::new(HELLO, channel, account, &both(&theirs, &own), &proof.signature);
     if !claim.is_some_and(|claim| claim.verify()) {
         return Err(wrong(
@@ -174,16 +181,16 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         account,
         asks_for_guard: theirs.asks_for_guard,
         instance: proof.instance,
-        stated_organisation: proof.organisation,
+        stated_organisation: received.organisation,
         is_bound,
         framing,
     })
 }
 
-fn read(frame: Option<io::Result<BytesMut>>) -> io::Result<Frame> {
+fn read<M: prost::Message + Default>(frame: Option<io::Result<BytesMut>>) -> io::Result<M> {
     let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
     // Decoding a slice copies the fields. Otherwise each queued request could keep a whole frame in memory.
-    Frame::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
+    M::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
@@ -208,7 +215,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Incoming<S> {
     pub async fn messages(&mut self) -> io::Result<Vec<PairMessage>> {
-        Ok(read(self.0.next().await)?.messages)
+        Ok(read::<Frame>(self.0.next().await)?.messages)
     }
 }
 
@@ -283,7 +290,7 @@ mod tests {
             [near, far].map(|end| Framed::new(end, LengthDelimitedCodec::new()).split::<Bytes>());
         for (from, to) in [(from_alice, to_bob), (from_bob, to_alice)] {
             let edited = from.map(move |frame| {
-                let mut frame = read(Some(frame))?;
+                let mut frame: Frame = read(Some(frame))?;
                 frame.hello.iter_mut().for_each(edit);
                 Ok(frame.encode_to_vec().into())
             });
