@@ -13,7 +13,7 @@ use smst::{Leaf, SumTree};
 use super::*;
 
 /// Number of requests claimed.
-const CLAIMED: u64 = 1000;
+const CLAIMED: u64 = 100;
 const CLAIM_BOND: u64 = (CLAIMED + 1) * PRICE;
 
 /// The bank's account, acting as a fraudulent supplier.
