@@ -35,9 +35,9 @@ refused "two parts" 400 'form contains too many parts'
 call "$channels" --data-binary "@$block" --header 'Content-Type:'
 refused "no content type" 400 'unsupported Content-Type: []'
 
-head -c 1100000 /dev/zero >"$INTEROP_FOLDER/large.block"
+truncate --size 101M "$INTEROP_FOLDER/large.block"
 call "$channels" --form "config-block=@$INTEROP_FOLDER/large.block"
-refused "body above 1 MiB" 400 'cannot read form from request body: http: request body too large'
+refused "body above 100 MiB" 400 'cannot read form from request body: http: request body too large'
 
 call "$channels/nobody-has-it"
 refused "unknown channel" 404 'channel does not exist'
