@@ -33,6 +33,13 @@ pub(crate) type Session = [u8; 32];
 
 type Framing<S> = Framed<S, LengthDelimitedCodec>;
 
+/// The statements that an agent makes about itself in the handshake.
+#[derive(Default)]
+pub(crate) struct Introduction {
+    pub(crate) instance: Bytes,
+    pub(crate) organisation: String,
+}
+
 /// An authenticated connection to another member.
 pub struct PeerConnection<S> {
     pub account: Account,
@@ -40,6 +47,8 @@ pub struct PeerConnection<S> {
     pub asks_for_guard: bool,
     /// Identifies the peer's process. Empty for older versions.
     pub(crate) instance: Bytes,
+    /// The MSP ID that the peer has stated, unverified. Empty for older versions.
+    pub(crate) stated_organisation: String,
     /// The peer has signed this TLS session. Otherwise its handshake may have been relayed.
     pub(crate) is_bound: bool,
     framing: Framing<S>,
@@ -61,7 +70,15 @@ pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
     channel: &ChannelTag,
     asks_for_guard: bool,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(&Bytes::new(), None, stream, key, channel, asks_for_guard).await
+    meet_as(
+        &Introduction::default(),
+        None,
+        stream,
+        key,
+        channel,
+        asks_for_guard,
+    )
+    .await
 }
 
 /// Like `meet`, in a simulated TLS session.
@@ -74,7 +91,24 @@ pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
     asks_for_guard: bool,
     session: Session,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(&Bytes::new(), Some(session), stream, key, channel, asks_for_guard).await
+    meet_as(
+        &Introduction::default(),
+        Some(session),
+        stream,
+        key,
+        channel,
+        asks_for_guard,
+    )
+    .await
+}
+
+/// A [`Frame`] with a [`Proof`]. Outside code constructs those types, so they cannot gain a field.
+#[derive(prost::Message)]
+struct ProofFrame {
+    #[prost(message, optional, tag = "2")]
+    proof: Option<Proof>,
+    #[prost(string, tag = "4")]
+    organisation: String,
 }
 
 fn challenge(session: Option<Session>) -> Bytes {
@@ -84,9 +118,9 @@ fn challenge(session: Option<Session>) -> Bytes {
     }
 }
 
-/// Like `meet`, but also sends an instance ID and binds the handshake to the session.
+/// Like `meet`, but also sends an introduction and binds the handshake to the session.
 pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
-    instance: &Bytes,
+    introduction: &Introduction,
     session: Option<Session>,
     stream: S,
     key: &AccountKey,
@@ -106,7 +140,7 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         ..Frame::default()
     };
     framing.send(Bytes::from(hello.encode_to_vec())).await?;
-    let theirs = read(framing.next().await)?
+    let theirs = read::<Frame>(framing.next().await)?
         .hello
         .ok_or_else(|| wrong("expected a Hello frame"))?;
     let account =
@@ -128,16 +162,15 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     let signature = key.sign(HELLO, channel, &both(&own, &theirs));
     let proof = Proof {
         signature,
-        instance: instance.clone(),
+        instance: introduction.instance.clone(),
     };
-    let proof = Frame {
+    let sent = ProofFrame {
         proof: Some(proof),
-        ..Frame::default()
+        organisation: introduction.organisation.clone(),
     };
-    framing.send(Bytes::from(proof.encode_to_vec())).await?;
-    let proof = read(framing.next().await)?
-        .proof
-        .ok_or_else(|| wrong("expected a Proof frame"))?;
+    framing.send(Bytes::from(sent.encode_to_vec())).await?;
+    let received: ProofFrame = read(framing.next().await)?;
+    let proof = received.proof.ok_or_else(|| wrong("expected a Proof frame"))?;
     let claim = Claim::new(HELLO, channel, account, &both(&theirs, &own), &proof.signature);
     if !claim.is_some_and(|claim| claim.verify()) {
         return Err(wrong(
@@ -148,15 +181,16 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         account,
         asks_for_guard: theirs.asks_for_guard,
         instance: proof.instance,
+        stated_organisation: received.organisation,
         is_bound,
         framing,
     })
 }
 
-fn read(frame: Option<io::Result<BytesMut>>) -> io::Result<Frame> {
+fn read<M: prost::Message + Default>(frame: Option<io::Result<BytesMut>>) -> io::Result<M> {
     let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
     // Decoding a slice copies the fields. Otherwise each queued request could keep a whole frame in memory.
-    Frame::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
+    M::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
@@ -181,7 +215,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Incoming<S> {
     pub async fn messages(&mut self) -> io::Result<Vec<PairMessage>> {
-        Ok(read(self.0.next().await)?.messages)
+        Ok(read::<Frame>(self.0.next().await)?.messages)
     }
 }
 
@@ -256,7 +290,7 @@ mod tests {
             [near, far].map(|end| Framed::new(end, LengthDelimitedCodec::new()).split::<Bytes>());
         for (from, to) in [(from_alice, to_bob), (from_bob, to_alice)] {
             let edited = from.map(move |frame| {
-                let mut frame = read(Some(frame))?;
+                let mut frame: Frame = read(Some(frame))?;
                 frame.hello.iter_mut().for_each(edit);
                 Ok(frame.encode_to_vec().into())
             });
@@ -264,7 +298,7 @@ mod tests {
         }
         let side = async |stream, number, session| {
             let peer = meet_as(
-                &Bytes::new(),
+                &Introduction::default(),
                 session,
                 stream,
                 &key(number),

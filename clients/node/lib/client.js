@@ -1,14 +1,15 @@
 'use strict';
 // A channel client that fails over between orderers.
 
-const { randomBytes } = require('node:crypto');
 const { inspect, types } = require('node:util');
 const { Chain, retry } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
-const { Message } = require('./messages.js');
-const { Submitter } = require('./submission.js');
+const { sha256 } = require('./messages.js');
+const { fetchProof } = require('./prover.js');
+const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
+const { Call, Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -51,50 +52,67 @@ class Client {
   }
 
   /**
-   * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+   * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
    * @param {string | Uint8Array} data
    * @returns {SignedTransaction}
    */
   sign(data) {
-    if (!isData(data)) throw wrongType('data', 'a string or a Uint8Array', data);
-    const [bytes, nonce, { type }, { signer }] = [Buffer.from(data), randomBytes(24), this.#submitter, this.#chain];
-    const [txId, envelope] = [signer.txId(nonce), signer.envelope(type, bytes, nonce)];
-    return { txId, data: bytes, nonce, type, envelope, pendingUntil: 0, doubt: '', isOrdered: false, holders: [] };
+    return this.#submitter.sign(toBytes(data));
+  }
+
+  /**
+   * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+   * @param {string | Uint8Array} data
+   * @returns {Promise<SignedTransaction>}
+   */
+  async prepare(data) {
+    const bytes = toBytes(data);
+    await retry(() => this.#submitter.refreshHeight(), this.#patience);
+    const transaction = this.#submitter.sign(bytes);
+    originOf(transaction).isShared = true;
+    return transaction;
   }
 
   /**
    * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+   *
+   * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
+   * the transaction may still be ordered, and otherwise with AbortError.
    * @param {string | Uint8Array | SignedTransaction} data
+   * @param {{ signal?: AbortSignal }} [options]
    */
-  async submit(data) {
-    return (await this.submitWithReceipt(data)).txId;
+  async submit(data, options = {}) {
+    return (await this.submitWithReceipt(data, options)).txId;
   }
 
   /**
    * Like `submit`, but also returns the block and the index of the transaction.
    * @param {string | Uint8Array | SignedTransaction} data
+   * @param {{ signal?: AbortSignal }} [options]
    */
-  async submitWithReceipt(data) {
-    const transaction = isData(data) ? this.sign(data) : data;
-    if (!types.isUint8Array(transaction?.envelope) || !Array.isArray(transaction.holders)) {
-      throw wrongType('data', 'a string, a Uint8Array or the result of sign()', data);
-    }
-    const channel = new Message(Buffer.from(transaction.envelope))
-      .message(1)
-      .embedded(1)
-      .message(1)
-      .bytes(4)
-      .toString();
+  async submitWithReceipt(data, options = {}) {
+    // `Array.map` passes an index.
+    if (typeof options !== 'number') checkOptions(options, { signal: 'object' });
+    const transaction = isData(data) ? this.sign(data) : restore(data);
+    if (!transaction) throw wrongType('data', 'a string, a Uint8Array or a signed transaction', data);
+    const channel = readChannelHeader(originOf(transaction).envelope).bytes(4).toString();
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }
+    const call = new Call(transaction, options.signal);
+    return call.unlessAborted(() => this.#submit(call, !isData(data)));
+  }
+
+  /** @param {Call} call @param {boolean} isPresigned */
+  async #submit(call, isPresigned) {
     const { discovery, signer } = this.#chain;
     try {
-      return await this.#submitter.submit(transaction, this.#patience);
+      return await this.#submitter.submit(call, this.#patience);
     } catch (error) {
       // Another certificate gives another ID, so a presigned transaction is never signed again.
-      if (!(error instanceof RefusedError && isData(data) && (await discovery.hasRenewed(signer)))) throw error;
-      return this.#submitter.submit(this.sign(data), this.#patience);
+      if (!(error instanceof RefusedError) || isPresigned || !(await discovery.hasRenewed(signer))) throw error;
+      Object.assign(call, { transaction: this.sign(call.transaction.data), isRuledOut: false });
+      return this.#submitter.submit(call, this.#patience);
     }
   }
 
@@ -104,35 +122,70 @@ class Client {
    * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
    * not ordering. After an error, follow again from the cursor.
    *
-   * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+   * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
+   * block below that height. If the client is closed earlier, it throws ClosedError.
+   *
+   * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
+   * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
    * @param {number | Cursor} [start]
-   * @param {{ dropRepeats?: boolean }} [options]
+   * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
    * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
    */
   async *follow(start = 0, options = {}) {
-    checkOptions(options, { dropRepeats: 'boolean' });
+    checkOptions(options, { until: options?.until === 'end' ? 'string' : 'number', dropRepeats: 'boolean' });
     const place = start instanceof Cursor ? start.place : undefined;
     const [{ channel }, isNew] = [this.#chain.signer, options.dropRepeats ? repeatFilter() : () => true];
     if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
-    for await (const block of this.#chain.follow(firstBlock(start), this.#patience)) {
+    let config;
+    for await (const block of await this.#blocks(firstBlock(start), options.until)) {
       const isResumed = place?.block === block.number;
       if (isResumed && block.hash().toString('hex') !== place.hash) {
         throw new UntrustedError(`block ${block.number} does not match the cursor's block hash`);
       }
-      for (const transaction of transactions(channel, block)) {
-        if (isNew(transaction.txId) && (!isResumed || transaction.place.index > place.index)) yield transaction;
+      if (!config || block.isConfig()) config = this.#chain.trust.configOf(block);
+      for (const transaction of transactions(channel, block, config?.organisations)) {
+        const { index } = transaction.place;
+        if (isNew(transaction, block) && (!isResumed || index > place.index)) yield transaction;
       }
     }
   }
+
+  /** @param {number} first @param {number | 'end'} [until] */
+  async #blocks(first, until) {
+    if (until === undefined) return this.#chain.follow(first, this.#patience);
+    return this.#chain.blocks(
+      first,
+      until === 'end' ? await this.height() : checkNumber('until', until),
+      this.#patience,
+    );
+  }
+
+  /**
+   * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
+   *
+   * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
+   * you share it.
+   * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
+   * @param {{ fromConfig?: number }} [options]
+   */
+  async proof(position, options = {}) {
+    checkOptions(options, { fromConfig: 'number' });
+    if (typeof position?.txId !== 'string') throw wrongType('position', 'a receipt or a transaction', position);
+    const index = checkNumber('index', 'place' in position ? position.place.index : position.index);
+    const receipt = { txId: position.txId, block: checkNumber('block', position.block), index };
+    return fetchProof(this.#chain, receipt, checkNumber('fromConfig', options.fromConfig ?? 0), this.#patience);
+  }
 }
 
-/** @returns {(txId: string) => boolean} */
+/** @returns {(transaction: import('./transaction.js').Transaction, block: import('./messages.js').Block) => boolean} */
 function repeatFilter() {
   const seen = new Set();
   const oldest = seen.values();
-  return (txId) => {
-    const isNew = !seen.has(txId);
-    if (seen.add(txId).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
+  return ({ txId, mspId, place }, { entries }) => {
+    // Anyone can copy an ID, so a transaction without a valid signer must not hide the real one.
+    const key = mspId ? txId : sha256(entries[place.index] ?? Buffer.alloc(0)).toString('base64');
+    const isNew = !seen.has(key);
+    if (seen.add(key).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
     return isNew;
   };
 }
@@ -141,8 +194,21 @@ function repeatFilter() {
 function firstBlock(start) {
   if (start instanceof Cursor) return start.place?.block ?? 0;
   if (typeof start !== 'number') throw wrongType('start', 'a block number or a Cursor', start);
-  if (Number.isSafeInteger(start) && start >= 0) return start;
-  throw new RangeError(`start must be a block number from 0, not ${start}; height() returns the next one`);
+  return checkNumber('start', start);
+}
+
+/** @param {string} name @param {number} value */
+function checkNumber(name, value) {
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new RangeError(`${name} must be a number from 0, not ${value}; height() returns the number of the next block`);
+}
+
+/** @param {string | Uint8Array} data */
+function toBytes(data) {
+  if (!isData(data)) throw wrongType('data', 'a string or a Uint8Array', data);
+  const bytes = Buffer.from(data);
+  if (isSaved(bytes)) throw new RangeError('data is a saved transaction; load it with loadTransaction()');
+  return bytes;
 }
 
 /** @param {unknown} data @returns {data is string | Uint8Array} */

@@ -4,6 +4,7 @@
 const { Client } = require('./client.js');
 const { Cursor } = require('./cursor.js');
 const {
+  AbortError,
   ClientError,
   ClosedError,
   FileError,
@@ -13,13 +14,16 @@ const {
   UntrustedError,
 } = require('./errors.js');
 const { InvalidProofError, verifyProof } = require('./proof.js');
+const { loadTransaction, saveTransaction } = require('./saved.js');
 
 /** @typedef {import('./transaction.js').Receipt} Receipt */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
+/** @typedef {import('./prover.js').Proof} Proof */
 /** @typedef {import('./proof.js').Proven} Proven */
 
 module.exports = {
+  AbortError,
   Client,
   ClientError,
   ClosedError,
@@ -30,5 +34,7 @@ module.exports = {
   UnavailableError,
   UnknownOutcomeError,
   UntrustedError,
+  loadTransaction,
+  saveTransaction,
   verifyProof,
 };

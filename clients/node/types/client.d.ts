@@ -13,35 +13,66 @@ export class Client {
     /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
-     * Signs a transaction without sending it. Save its ID to find it if your program exits before the response.
+     * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
      * @param {string | Uint8Array} data
      * @returns {SignedTransaction}
      */
     sign(data: string | Uint8Array): SignedTransaction;
     /**
-     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
-     * @param {string | Uint8Array | SignedTransaction} data
+     * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+     * @param {string | Uint8Array} data
+     * @returns {Promise<SignedTransaction>}
      */
-    submit(data: string | Uint8Array | SignedTransaction): Promise<string>;
+    prepare(data: string | Uint8Array): Promise<SignedTransaction>;
+    /**
+     * Submits a transaction and resolves to its ID once it is in a block. It is ordered only once.
+     *
+     * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
+     * the transaction may still be ordered, and otherwise with AbortError.
+     * @param {string | Uint8Array | SignedTransaction} data
+     * @param {{ signal?: AbortSignal }} [options]
+     */
+    submit(data: string | Uint8Array | SignedTransaction, options?: {
+        signal?: AbortSignal;
+    }): Promise<string>;
     /**
      * Like `submit`, but also returns the block and the index of the transaction.
      * @param {string | Uint8Array | SignedTransaction} data
+     * @param {{ signal?: AbortSignal }} [options]
      */
-    submitWithReceipt(data: string | Uint8Array | SignedTransaction): Promise<import("./transaction.js").Receipt>;
+    submitWithReceipt(data: string | Uint8Array | SignedTransaction, options?: {
+        signal?: AbortSignal;
+    }): Promise<import("./transaction.js").Receipt>;
     /**
      * Yields transactions in order and exactly once, from a block or after a cursor. Waits for new transactions.
      *
      * Fails over when an orderer is down or has pruned a block. Existing blocks are delivered even while the channel is
      * not ordering. After an error, follow again from the cursor.
      *
-     * `dropRepeats` skips a transaction whose ID is among the last 200,000 that this call has read.
+     * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
+     * block below that height. If the client is closed earlier, it throws ClosedError.
+     *
+     * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
+     * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
      * @param {number | Cursor} [start]
-     * @param {{ dropRepeats?: boolean }} [options]
+     * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
      * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
      */
     follow(start?: number | Cursor, options?: {
+        until?: number | "end";
         dropRepeats?: boolean;
     }): AsyncGenerator<import("./transaction.js").Transaction, void>;
+    /**
+     * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
+     *
+     * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
+     * you share it.
+     * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
+     * @param {{ fromConfig?: number }} [options]
+     */
+    proof(position: import("./transaction.js").Receipt | import("./transaction.js").Transaction, options?: {
+        fromConfig?: number;
+    }): Promise<import("./prover.js").Proof>;
     /** For `using client = new Client(file)`. */
     [Symbol.dispose](): void;
     #private;

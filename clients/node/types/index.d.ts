@@ -1,7 +1,9 @@
 export type Receipt = import("./transaction.js").Receipt;
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
 export type Transaction = import("./transaction.js").Transaction;
+export type Proof = import("./prover.js").Proof;
 export type Proven = import("./proof.js").Proven;
+import { AbortError } from "./errors.js";
 import { Client } from "./client.js";
 import { ClientError } from "./errors.js";
 import { ClosedError } from "./errors.js";
@@ -12,5 +14,7 @@ import { RefusedError } from "./errors.js";
 import { UnavailableError } from "./errors.js";
 import { UnknownOutcomeError } from "./errors.js";
 import { UntrustedError } from "./errors.js";
+import { loadTransaction } from "./saved.js";
+import { saveTransaction } from "./saved.js";
 import { verifyProof } from "./proof.js";
-export { Client, ClientError, ClosedError, Cursor, FileError, InvalidProofError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError, verifyProof };
+export { AbortError, Client, ClientError, ClosedError, Cursor, FileError, InvalidProofError, RefusedError, UnavailableError, UnknownOutcomeError, UntrustedError, loadTransaction, saveTransaction, verifyProof };

@@ -12,11 +12,15 @@ export class Answer {
     block: number;
     index: number;
     height: number;
+    /** Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0. */
+    isUnrecognized: boolean;
     disposition: number;
     reason: string;
     status: number;
     /** Whether the orderer is not a member of the channel. */
     get lacksChannel(): boolean;
+    /** Pending copies are validated again under each new config, but not when a certificate expires. */
+    get isRefusedByConfig(): boolean;
     /** Describes a refusal, and the next step. */
     explain(): string;
 }

@@ -14,6 +14,9 @@ export type SignedTransaction = {
     data: Buffer;
     nonce: Buffer;
     type: number;
+    /**
+     * Reading it counts as saving the transaction.
+     */
     envelope: Buffer;
     /**
      * The earliest block that can contain it. Absent if it was never sent.
@@ -37,15 +40,20 @@ export type SignedTransaction = {
      */
     holders: string[];
     receipt?: Receipt | undefined;
+    /**
+     * The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
+     */
+    saved?: string | undefined;
 };
 /**
- * A transaction in a block.
+ * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
+ * signed it.
  */
 export type Transaction = {
     data: Buffer;
     txId: string;
     /**
-     * Organisation of the submitter.
+     * Organisation of the signer.
      */
     mspId: string;
     /**
@@ -53,9 +61,14 @@ export type Transaction = {
      */
     certificate: Buffer;
     /**
-     * The subject of the certificate; empty for an Idemix identity.
+     * The subject of the certificate.
      */
     signer: string;
+    /**
+     * The organisation that the transaction names, without validation. This package cannot
+     * validate Idemix.
+     */
+    claimedMspId: string;
     /**
      * The time that the signer has stated. Orderers do not check it.
      */
@@ -63,6 +76,12 @@ export type Transaction = {
     block: number;
     place: import("./cursor.js").Place;
 };
+export type Organisations = import("./msp.js").Organisations;
+/**
+ * The timestamp of a channel header.
+ * @param {Message} channelHeader
+ */
+export function statedTime(channelHeader: Message): Date | undefined;
 /**
  * The position of an ordered transaction.
  * @typedef {{ txId: string, block: number, index: number }} Receipt
@@ -74,7 +93,7 @@ export type Transaction = {
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
- * @property {Buffer} envelope
+ * @property {Buffer} envelope Reading it counts as saving the transaction.
  * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
  * @property {string} doubt Why the outcome is unknown.
@@ -82,23 +101,30 @@ export type Transaction = {
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
+ * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving the transaction.
  */
 /**
- * A transaction in a block.
+ * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
+ * signed it.
  * @typedef {object} Transaction
  * @property {Buffer} data
  * @property {string} txId
- * @property {string} mspId Organisation of the submitter.
+ * @property {string} mspId Organisation of the signer.
  * @property {Buffer} certificate The signer's certificate in PEM.
- * @property {string} signer The subject of the certificate; empty for an Idemix identity.
+ * @property {string} signer The subject of the certificate.
+ * @property {string} claimedMspId The organisation that the transaction names, without validation. This package cannot
+ * validate Idemix.
  * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
  * @property {number} block
  * @property {import('./cursor.js').Place} place
  */
+/** @typedef {import('./msp.js').Organisations} Organisations */
 /**
- * The transactions of a block, without configs.
+ * The transactions of a block, without configs. Names only signers that `organisations` validates.
  * @param {string} channel
  * @param {import('./messages.js').Block} block
+ * @param {Organisations} [organisations]
  * @returns {Generator<Transaction, void>}
  */
-export function transactions(channel: string, block: import("./messages.js").Block): Generator<Transaction, void>;
+export function transactions(channel: string, block: import("./messages.js").Block, organisations?: Organisations): Generator<Transaction, void>;
+import { Message } from "./messages.js";

@@ -8,9 +8,11 @@ const { join } = require('node:path');
 const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
+const { ChannelConfig } = require('../../../clients/node/lib/config.js');
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
+const { loadTransaction, saveTransaction } = require('../../../clients/node/lib/saved.js');
 const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
 const { Trust } = require('../../../clients/node/lib/trust.js');
 
@@ -45,6 +47,13 @@ test('padded signatures count towards a quorum', () => {
   const fields = [{ 1: slot.bytes(1) }, ...slot.all(2).map((one) => ({ 2: pad(one) }))];
   const metadata = new Message(Buffer.concat(fields.map(encode)));
   return assert.doesNotReject(trust(bft, bft, bft[0]).check(altered(bft[1], { metadata }), 0));
+});
+
+test('an invalid consenter does not count towards a quorum', () => {
+  const config = new ChannelConfig(bft[0]);
+  const signer = bft[1].metadata.message(2).message(3).uint32(1);
+  config.consenters.set(signer, new Message(encode({ 4: 'Org1MSP', 5: config.consenters.get(signer).bytes(5) })));
+  assert.equal(config.hasSigned(bft[1]), false);
 });
 
 test('moved boundaries between entries are rejected', async () => {
@@ -150,13 +159,15 @@ function endpoints(kind, consenters, offered) {
 
 test('an organisation gets one vote and displaces nobody', () => {
   for (const [kind, consenters, offered, expected, cas] of [
-    ['etcdraft', '123', '45671 2 3', '123', '012'],
-    ['etcdraft', '789', '1456 2 3', '123', '012'],
+    ['etcdraft', '123', '45671 2 3', '123', '102'],
+    ['etcdraft', '789', '1456 2 3', '123', '102'],
     ['BFT', '1234', '256 2 3 4', '2345', '1'],
+    ['BFT', '6789', '2 25 3 4', '234', '01'],
     ['BFT', '6789', '21 2 3 4', '234', '01'],
   ]) {
     const config = endpoints(kind, consenters, offered);
-    assert.deepEqual([config.addresses, config.cas('node:2').join('')], [at(expected), cas]);
+    const lists = config.cas('node:2').map((one) => one.cas.join(''));
+    assert.deepEqual([config.addresses, lists], [at(expected), [...cas]]);
   }
 });
 
@@ -274,14 +285,148 @@ test('a silent orderer is asked only once', async () => {
   assert.equal(copies.map(({ member }) => member).join(), '0,1,1,1');
 });
 
+const DUPLICATORS = [
+  (transaction) => loadTransaction(saveTransaction(transaction)),
+  (transaction) => JSON.parse(JSON.stringify(transaction)),
+  (transaction) => structuredClone(transaction),
+  (transaction) => ({ ...transaction }),
+  ({ envelope, holders, pendingUntil }) => ({ envelope, holders, pendingUntil }),
+];
+
+test('the shared vector is loaded and saved unchanged', async () => {
+  const vector = readFileSync(join(__dirname, '../../vectors/saved/transaction.bin'));
+  const loaded = loadTransaction(vector);
+  assert.equal(loaded.data.toString(), 'invoice 17');
+  assert.deepEqual(saveTransaction(loaded), vector);
+  const { client, copies } = members([ordered(5)]);
+  await client.submit(loaded);
+  assert.equal(copies[0].height, 2 ** 32 + 2);
+  for (const index of vector.keys()) {
+    assert.throws(() => loadTransaction(vector.subarray(0, index)), /corrupt/);
+    assert.throws(() => loadTransaction(vector.map((byte, at) => byte ^ Number(at === index))), /corrupt/);
+  }
+  await assert.rejects(client.submit(vector), /loadTransaction/);
+});
+
+test('the original and its copy keep the height of signing', async () => {
+  for (const duplicate of DUPLICATORS) {
+    const { client, copies } = members([ordered(5)]);
+    const original = client.sign('x');
+    const twin = duplicate(original);
+    for (const transaction of ['raises the known height', original, twin]) await client.submit(transaction);
+    assert.equal(copies.map(({ height }) => height).join(), '1,1,1');
+  }
+});
+
+test('the JSON of an earlier release is in doubt', async () => {
+  const { client, copies } = members([ordered(5)]);
+  const earlier = { ...JSON.parse(JSON.stringify(client.sign('x'))), saved: undefined };
+  for (const transaction of ['raises the known height', earlier]) await client.submit(transaction);
+  assert.equal(copies[1].height, 1);
+});
+
+test('a saved transaction never becomes a plain copy', async () => {
+  for (const duplicate of DUPLICATORS) {
+    const { client, copies } = members([LOST], true);
+    const saved = client.sign('x');
+    saveTransaction(saved);
+    for (const one of [duplicate(client.sign('x')), saved, await client.prepare('x')]) {
+      await assert.rejects(client.submit(one), /lack idempotent/);
+    }
+    assert.deepEqual(copies, []);
+  }
+});
+
+test('the position of a saved transaction raises the height of signing', async () => {
+  const { client, copies } = members([ordered(5)]);
+  for (let count = 0; count < 2; count += 1) await client.submit({ ...client.sign('x') });
+  assert.equal(copies.map(({ height }) => height).join(), '1,6');
+});
+
+test('a logged original falls back only if all orderers are old', async () => {
+  const submitLogged = (client) => {
+    const original = client.sign('x');
+    JSON.stringify(original);
+    return client.submit(original);
+  };
+  for (const count of [3, 4]) {
+    await assert.rejects(submitLogged(members(Array(count).fill(FORBIDDEN), true).client), RefusedError);
+  }
+  const old = Answer.read(encode({ 1: 400 }), true);
+  for (const other of [new Answer(Disposition.UNSUPPORTED, ''), PAUSED]) {
+    const { client, copies } = members([old, old, other]);
+    await assert.rejects(submitLogged(client), UnknownOutcomeError);
+    assert.ok(copies.every(({ height }) => height));
+  }
+});
+
+test('a saved plain copy is not resent after an upgrade', async () => {
+  const old = members([LOST], true).client;
+  const original = old.sign('x');
+  await assert.rejects(old.submit(original), UnknownOutcomeError);
+  const { client, copies } = members([ordered(5)]);
+  await assert.rejects(client.submit(DUPLICATORS[0](original)), UnknownOutcomeError);
+  assert.deepEqual(copies, []);
+});
+
+test('the refusal of a saved transaction needs a quorum and the config', async () => {
+  const expired = new Answer(Disposition.INVALID, Text.IDENTITY_EXPIRED, 400);
+  for (const [answers, expected] of [
+    [[FORBIDDEN, FORBIDDEN, PAUSED], RefusedError],
+    [[ordered(9), FORBIDDEN, FORBIDDEN, FORBIDDEN], RefusedError],
+    [[FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError],
+    [[FORBIDDEN, FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError],
+    [[expired, expired, expired], UnknownOutcomeError],
+    [[PAUSED, PAUSED, PAUSED], UnknownOutcomeError],
+  ]) {
+    const { client } = members(answers);
+    await assert.rejects(client.submit({ ...client.sign('x') }), expected);
+  }
+});
+
+test('only a genuine envelope is signed again for BFT', async () => {
+  const [genuine, forged] = [clientWith().sign('genuine'), clientWith().sign('genuine')];
+  forged.envelope.write('forgery', forged.envelope.indexOf('genuine'));
+  const loaded = [genuine, forged].map(DUPLICATORS[0]);
+  for (const transaction of loaded) await members(Array(4).fill(ordered(5))).client.submit(transaction);
+  assert.equal(loaded.map(({ type }) => type).join(), '3,0');
+});
+
+test('an aborted submission sends no copy, and reports whether it has sent one', async () => {
+  const { client, copies } = members([ordered(5)]);
+  const early = new AbortController();
+  Orderer.prototype.ping = async () => early.abort();
+  await assert.rejects(client.submit('x', { signal: early.signal }), { name: 'AbortError' });
+  await client.submit('y');
+  assert.equal(copies.length, 1);
+  const late = new AbortController();
+  Orderer.prototype.submit = async (request) => (new Message(request).number(14) ? (late.abort(), LOST) : stale(1));
+  await assert.rejects(client.submit('z', { signal: late.signal }), UnknownOutcomeError);
+});
+
 test('follow returns signer and time, and drops repeats', async (context) => {
   const [client, found] = [clientWith(), []];
-  const entries = Array(2).fill(client.sign('x').envelope);
+  const { envelope } = client.sign('x');
+  const entries = [envelope, envelope];
+  entries.unshift(encode({ 1: new Message(envelope).bytes(1), 2: 'forged' }));
   context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
+  context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
   for await (const transaction of client.follow(0, { dropRepeats: true })) found.push(transaction);
+  const forged = found.shift();
+  assert.deepEqual([forged.mspId, forged.signer, forged.claimedMspId], ['', '', 'Org1MSP']);
   assert.equal(found.length, 1);
   assert.match(found[0].signer, /^CN=User1@org1.vec.test,/);
   assert.ok(found[0].time.getFullYear() > 2020);
+});
+
+test('follow returns a transaction with a malformed creator', async (context) => {
+  const header = encode({ 1: encode({ 1: 3 }), 2: encode({ 1: Buffer.of(0xff) }) });
+  const entries = [encode({ 1: encode({ 1: header, 2: 'x' }), 2: 'forged' })];
+  context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
+  context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
+  const found = [];
+  for await (const { data, claimedMspId } of clientWith().follow(0)) found.push([data.toString(), claimedMspId]);
+  assert.deepEqual(found, [['x', '']]);
 });
 
 test('a block of another channel is not a fork', async (context) => {

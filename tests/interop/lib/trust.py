@@ -1,21 +1,26 @@
 """trust.py : tests the package's block verification and refusals with four members, of which the first is faulty."""
 
+import asyncio
+import copy
 import hashlib
 import json
 import pickle
 import threading
 import unittest
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from unittest.mock import patch
 
 from ordain_client import (
+    AsyncClient,
     Client,
+    ClosedError,
     FileError,
     RefusedError,
+    SignedTransaction,
     UnavailableError,
     UnknownOutcomeError,
     UntrustedError,
@@ -23,10 +28,12 @@ from ordain_client import (
 )
 from ordain_client.chain import Chain
 from ordain_client.config import ChannelConfig
+from ordain_client.connection_file import ConnectionFile
+from ordain_client.discovery import Discovery
 from ordain_client.endpoints import Endpoints, Selection
 from ordain_client.messages import Block, Message, bft_consenters, encode
 from ordain_client.orderer import Orderer
-from ordain_client.signer import read_identity
+from ordain_client.signer import Signer, read_identity
 from ordain_client.statuses import Answer, Disposition
 from ordain_client.trust import Trust
 
@@ -72,6 +79,12 @@ class TrustTest(unittest.TestCase):
         padded = (encode({2: one + encode({2: Message(one).bytes(2) + b"x"})}) for one in slot.all(2))
         block = replace(BFT[1], metadata=Message(encode({1: slot.bytes(1)}) + b"".join(padded)))
         self.assertTrue(ChannelConfig(BFT[0]).has_signed(block))
+
+    def test_invalid_consenter_does_not_count_towards_a_quorum(self) -> None:
+        config = ChannelConfig(BFT[0])
+        signer = Message(BFT[1].metadata.bytes(2)).message(3).uint32(1)
+        config.consenters[signer] = Message(encode({4: "Org1MSP", 5: config.consenters[signer].bytes(5)}))
+        self.assertFalse(config.has_signed(BFT[1]))
 
     def test_moved_boundaries_between_entries_are_rejected(self) -> None:
         split = replace(BFT[1], entries=[b"", *BFT[1].entries])
@@ -191,14 +204,27 @@ def endpoints(kind: str, consenters: str, offered: str) -> Endpoints:
 class EndpointsTest(unittest.TestCase):
     def test_organisation_gets_one_vote_and_displaces_nobody(self) -> None:
         for kind, consenters, offered, expected, cas in [
-            ("etcdraft", "123", "45671 2 3", "123", b"012"),
-            ("etcdraft", "789", "1456 2 3", "123", b"012"),
+            ("etcdraft", "123", "45671 2 3", "123", b"102"),
+            ("etcdraft", "789", "1456 2 3", "123", b"102"),
             ("BFT", "1234", "256 2 3 4", "2345", b"1"),
+            ("BFT", "6789", "2 25 3 4", "234", b"01"),
             ("BFT", "6789", "21 2 3 4", "234", b"01"),
         ]:
             with self.subTest(offered):
                 config = endpoints(kind, consenters, offered)
                 self.assertEqual((config.addresses, b"".join(config.cas("node:2"))), (at(expected), cas))
+
+    def test_cas_of_different_owners_are_never_in_one_list(self) -> None:
+        file = ConnectionFile(Signer("test", USER, b""), at("2"), None, None, None, tls_pems=(b"file", None, None))
+        for kind, expected in [("etcdraft", [b"file", b"1", b"0", b"2"]), ("BFT", [b"file", b"1"])]:
+            discovery = Discovery(file, lambda _: None)
+            discovery._config = endpoints(kind, "123", "1 2 3")
+            with patch.object(Discovery, "_responds", side_effect=[False, True]):
+                alternatives = discovery._alternatives("node:2", file).values()
+                self.assertEqual([one.tls_pems and one.tls_pems[0] for one in alternatives], expected)
+                self.assertEqual(discovery._responding(at("2"), file), at("2"))
+            self.assertEqual(next(iter(discovery._alternatives("node:2", file))), b"1")
+            discovery.close()
 
     def test_former_member_cannot_capture_the_selection(self) -> None:
         for kind, listed, is_confirmed, rounds, expected in [
@@ -262,6 +288,17 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
         yield client, copies
 
 
+DUPLICATORS: list[Callable[[SignedTransaction], SignedTransaction]] = [
+    lambda transaction: SignedTransaction.from_bytes(transaction.to_bytes()),
+    lambda transaction: pickle.loads(pickle.dumps(transaction)),
+    lambda transaction: pickle.loads(pickle.dumps(transaction, protocol=0)),
+    copy.deepcopy,
+    replace,
+    lambda transaction: SignedTransaction(**asdict(transaction)),
+    lambda transaction: SignedTransaction(**copy.deepcopy(vars(transaction))),
+]
+
+
 class SubmissionTest(unittest.TestCase):
     def test_refusal_needs_two_of_four(self) -> None:
         for is_old in (False, True):
@@ -311,15 +348,158 @@ class SubmissionTest(unittest.TestCase):
             self.assertEqual([member for member, _ in copies], [0, 1, 1, 1])
 
 
+class SavedTest(unittest.TestCase):
+    def test_shared_vector_is_loaded_and_saved_unchanged(self) -> None:
+        vector = (ROOT / "tests/vectors/saved/transaction.bin").read_bytes()
+        loaded = SignedTransaction.from_bytes(vector)
+        self.assertEqual((loaded.data, loaded.first_block, loaded.to_bytes()), (b"invoice 17", 2**32 + 2, vector))
+        for index in range(len(vector)):
+            for corrupt in (vector[:index], vector[:index] + bytes([vector[index] ^ 1]) + vector[index + 1 :]):
+                self.assertRaisesRegex(ValueError, "corrupt", SignedTransaction.from_bytes, corrupt)
+        with client_with() as client:
+            self.assertRaisesRegex(ValueError, "from_bytes", client.submit, vector)
+
+    def test_original_and_copy_keep_the_height_of_signing(self) -> None:
+        for duplicate in DUPLICATORS:
+            with members(ordered(5)) as (client, copies):
+                original = client.sign("x")
+                twin = duplicate(original)
+                for transaction in ("raises the known height", original, twin):
+                    client.submit(transaction)
+                self.assertEqual(copies[1:], [(0, 1), (0, 1)])
+
+    def test_saved_transaction_never_becomes_a_plain_copy(self) -> None:
+        for duplicate in DUPLICATORS:
+            with members(LOST, is_old=True) as (client, copies):
+                saved = client.sign("x")
+                saved.to_bytes()
+                for transaction in (duplicate(client.sign("x")), saved, client.prepare("x")):
+                    self.assertRaisesRegex(UnknownOutcomeError, "lack idempotent", client.submit, transaction)
+                self.assertEqual(copies, [])
+
+    def test_reading_the_envelope_keeps_the_height_of_signing(self) -> None:
+        with members(ordered(5)) as (client, copies):
+            exposed, unexposed = client.sign("x"), client.sign("x")
+            self.assertTrue(exposed.envelope)
+            self.assertNotIn(unexposed, [client.sign(repr(unexposed))])
+            for transaction in ("raises the known height", exposed, unexposed):
+                client.submit(transaction)
+            self.assertEqual(copies[1:], [(0, 1), (0, 6)])
+
+    def test_position_of_a_saved_transaction_raises_the_height_of_signing(self) -> None:
+        with members(ordered(5)) as (client, copies):
+            for _ in range(2):
+                client.submit(copy.copy(client.sign("x")))
+            self.assertEqual(copies, [(0, 1), (0, 6)])
+
+    def test_pickled_original_falls_back_only_if_all_orderers_are_old(self) -> None:
+        old, with_old_leader = Answer.read(encode({1: 400}), True), Answer(Disposition.UNSUPPORTED, "")
+        for count in (3, 4):
+            with members(*[FORBIDDEN] * count, is_old=True) as (client, copies):
+                pickle.dumps(original := client.sign("x"))
+                self.assertRaises(RefusedError, client.submit, original)
+                self.assertTrue(copies and original.is_shared)
+        for other in (with_old_leader, PAUSED):
+            with members(old, old, other) as (client, copies):
+                pickle.dumps(original := client.sign("x"))
+                self.assertRaises(UnknownOutcomeError, client.submit, original)
+                self.assertTrue(all(height for _, height in copies), "a plain copy was sent")
+
+    def test_saved_plain_copy_is_not_resent_after_an_upgrade(self) -> None:
+        with members(LOST, is_old=True) as (client, _):
+            original = client.sign("x")
+            self.assertRaises(UnknownOutcomeError, client.submit, original)
+        for duplicate in DUPLICATORS:
+            with members(ordered(5)) as (client, copies):
+                self.assertRaises(UnknownOutcomeError, client.submit, duplicate(original))
+                self.assertEqual(copies, [])
+
+    def test_refusal_of_a_saved_transaction_needs_a_quorum_and_the_config(self) -> None:
+        expired = Answer(Disposition.INVALID, statuses.IDENTITY_EXPIRED, 400)
+        for answers, expected in [
+            ([FORBIDDEN, FORBIDDEN, PAUSED], RefusedError),
+            ([ordered(9), FORBIDDEN, FORBIDDEN, FORBIDDEN], RefusedError),
+            ([FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError),
+            ([FORBIDDEN, FORBIDDEN, PAUSED, PAUSED], UnknownOutcomeError),
+            ([expired] * 3, UnknownOutcomeError),
+            ([PAUSED] * 3, UnknownOutcomeError),
+        ]:
+            with self.subTest(answers), members(*answers) as (client, _):
+                self.assertRaises(expected, client.submit, copy.copy(client.sign("x")))
+
+    def test_only_a_genuine_envelope_is_signed_again_for_bft(self) -> None:
+        with client_with() as client:
+            genuine = client.sign("genuine")
+        forged = replace(genuine, envelope=genuine.envelope.replace(b"genuine", b"forgery"))
+        for transaction, kind in ((genuine, 3), (forged, 0)):
+            with members(*[ordered(5)] * 4) as (client, _):
+                client.submit(loaded := SignedTransaction.from_bytes(transaction.to_bytes()))
+                self.assertEqual((loaded.kind, loaded.tx_id), (kind, genuine.tx_id))
+
+    def test_interrupt_reports_whether_a_copy_was_sent(self) -> None:
+        for answer, may_be_ordered in ((PAUSED, False), (LOST, True)):
+            with members(answer) as (client, _), patch("time.sleep", side_effect=KeyboardInterrupt):
+                with self.assertRaises(KeyboardInterrupt) as caught:
+                    client.submit("x")
+                self.assertIs(vars(caught.exception)["may_be_ordered"], may_be_ordered)
+
+    def test_cancelled_task_sends_no_copy(self) -> None:
+        is_waiting, may_continue = threading.Event(), threading.Event()
+
+        def ping(*_: object) -> None:
+            is_waiting.set()
+            may_continue.wait()
+
+        async def submit(client: AsyncClient) -> None:
+            with self.assertRaises(asyncio.CancelledError) as caught:
+                await client.submit("x")
+            self.assertIs(vars(caught.exception)["may_be_ordered"], False)
+
+        async def cancel(client: AsyncClient) -> None:
+            task = asyncio.create_task(submit(client))
+            await asyncio.to_thread(is_waiting.wait)
+            task.cancel()
+            await task
+            may_continue.set()
+            await client._slots.acquire()  # the thread has ended
+
+        with members(ordered(5)) as (client, copies), patch.object(Orderer, "ping", ping):
+            wrapper = AsyncClient.__new__(AsyncClient)
+            wrapper._client, wrapper._slots = client, asyncio.Semaphore(1)
+            asyncio.run(cancel(wrapper))
+            self.assertEqual(copies, [])
+
+
 class InterfaceTest(unittest.TestCase):
     def test_follow_returns_signer_and_time_and_drops_repeats(self) -> None:
         with client_with() as client:
-            block = replace(BFT[1], entries=[client.sign("x").envelope] * 2)
-            with patch.object(Chain, "follow", lambda *_: iter([block])):
-                self.assertEqual(len(list(client.follow())), 2)
-                (only,) = client.follow(drop_repeats=True)
+            envelope = client.sign("x").envelope
+            copy = encode({1: Message(envelope).bytes(1), 2: "forged"})
+            blocks = [replace(BFT[1], entries=[copy, envelope, envelope])]
+            with (
+                patch.object(Chain, "follow", lambda *_: iter(blocks)),
+                patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
+            ):
+                self.assertEqual(len(list(client.follow())), 3)
+                forged, only = client.follow(drop_repeats=True)
+        self.assertEqual((forged.msp_id, forged.signer, forged.claimed_msp_id), ("", "", "Org1MSP"))
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)
+
+    def test_follow_returns_a_transaction_with_a_malformed_creator(self) -> None:
+        header = encode({1: encode({1: 3}), 2: encode({1: b"\xff"})})
+        block = replace(BFT[1], entries=[encode({1: encode({1: header, 2: "x"}), 2: "forged"})])
+        with (
+            client_with() as client,
+            patch.object(Chain, "follow", lambda *_: iter([block])),
+            patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
+        ):
+            self.assertEqual([(one.data, one.claimed_msp_id) for one in client.follow()], [(b"x", "")])
+
+    def test_follow_to_a_height_fails_if_the_client_is_closed(self) -> None:
+        with client_with() as client:
+            self.assertRaisesRegex(TypeError, "until", client.follow, until="newest")
+        self.assertRaises(ClosedError, list, client.follow(until=3))
 
     def test_block_of_another_channel_is_not_a_fork(self) -> None:
         blocks = [RAFT[0], replace(RAFT[1], previous_hash=bytes(32))]
@@ -357,8 +537,8 @@ class InterfaceTest(unittest.TestCase):
 
     def test_errors_survive_pickling(self) -> None:
         for error in (UnknownOutcomeError("abc", "no response"), RefusedError("no", status=403)):
-            copy = pickle.loads(pickle.dumps(error))
-            self.assertEqual((str(copy), vars(copy)), (str(error), vars(error)))
+            loaded = pickle.loads(pickle.dumps(error))
+            self.assertEqual((str(loaded), vars(loaded)), (str(error), vars(error)))
 
     def test_status_texts_are_those_of_the_nodes(self) -> None:
         source = (ROOT / "protos/src/status.rs").read_text()

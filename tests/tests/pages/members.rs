@@ -87,11 +87,9 @@ fn change_members(consensus: &str) {
         follow_as(book, &[1], REMOVE, 1);
         follow_as(book, &[2, 3], SIGN, 0);
         let removal = book.follow(REMOVE, 3);
-        assert_eq!(
-            removal.matches("of 6 consenters, down from").count(),
-            1,
-            "{removal}"
-        );
+        let tolerated = if consensus == "bft" { 2 } else { 3 };
+        let warning = format!("down from {tolerated} of 7");
+        assert_eq!(removal.matches(&warning).count(), 1, "{removal}");
         follow_as(book, &[1], REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
@@ -146,6 +144,44 @@ fn bft_members_change_under_load() {
     change_members("bft");
 }
 
+/// Members 1 and 2 have two nodes each, and member 3 has one.
+fn remove_obstructing_member(book: &mut Runbook, leaving: u32) {
+    let other = if leaving == 2 { 3 } else { 2 };
+    book.run(&format!("as_member {leaving}; obstruct Org{leaving}MSP"));
+    book.run(&format!(
+        "as_member 1; ordain config remove-member Org{leaving}MSP --output $PLAN"
+    ));
+    follow_as(book, &[other], SIGN, 0);
+    book.run(&format!(
+        "as_member {leaving}; change_own_policy Org{leaving}MSP Later"
+    ));
+    follow_as(book, &[1], REMOVE, 3);
+    book.run("order; ordain config fetch > config.json");
+    book.run(&format!("if grep Org{leaving}MSP config.json; then false; fi"));
+}
+
+#[test]
+fn raft_member_cannot_obstruct_its_removal() {
+    remove_obstructing_member(&mut consortium("members.md", "etcdraft"), 2);
+}
+
+#[test]
+fn bft_member_cannot_obstruct_its_removal() {
+    remove_obstructing_member(&mut consortium("members.md", "bft"), 3);
+}
+
+#[test]
+fn separate_organisations_migrate_to_bft_with_a_plan() {
+    let mut book = consortium("members.md", "etcdraft");
+    book.run("as_member 1; ordain config migrate-to-bft --output $PLAN");
+    book.run("refused 'signatures are missing' config submit $PLAN --yes");
+    follow_as(&mut book, &[2], SIGN, 0);
+    // Another member resumes the plan in maintenance mode.
+    book.run("sed '/^    \"/{x;s/^/x/;/xx/{x;d};x;s/,$//}' $PLAN > first.plan; ordain config submit first.plan --yes");
+    book.run("as_member 3; ordain config submit $PLAN --yes | grep 'step 1 of 3: no longer pending'");
+    book.run("order; ordain channel info | grep 'BFT member'");
+}
+
 #[test]
 fn raft_ca_is_replaced_in_two_channels_under_load() {
     let mut book = consortium("replace-ca.md", "etcdraft");
@@ -171,6 +207,22 @@ fn fabric_peer_follows_a_ca_replacement() {
             "as_member 2; start_peer {address} Org2MSP crypto/*/*/users/Admin*/msp orderer1/tls $GENESIS"
         ));
         replace_ca(&mut book);
+        book.run("await_peer");
+    }
+}
+
+/// On Raft, the peer must also accept the configs with the placeholder organisation.
+#[test]
+#[ignore = "needs Fabric's peer in ORDAIN_PEER"]
+fn fabric_peer_follows_a_removal() {
+    for (consensus, leaving) in [("etcdraft", 2), ("bft", 3)] {
+        let mut book = consortium("members.md", consensus);
+        book.run(include_str!("peer.sh"));
+        let address = free_address();
+        book.run(&format!(
+            "as_member 1; start_peer {address} Org1MSP crypto/*/*/users/Admin*/msp orderer1/tls $GENESIS"
+        ));
+        remove_obstructing_member(&mut book, leaving);
         book.run("await_peer");
     }
 }

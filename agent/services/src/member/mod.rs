@@ -7,11 +7,12 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
-mod cancelled;
+mod days;
 mod messages;
 mod money;
 mod options;
 mod orders;
+mod queue;
 mod rejections;
 mod statement;
 #[cfg(test)]
@@ -33,7 +34,7 @@ use tokio::time::{Instant, sleep};
 
 use payments::arbitrator::{self, ArbError, ChainArbitrator};
 pub use payments::links::MemberTls;
-use payments::links::{Links, ServeGuardedAccount};
+use payments::links::{Links, ServeGuardedAccount, guarded_as};
 use payments::watch::channel::Events;
 use payments::watch::local::Watcher;
 use payments::watch::{Ct, guard, remote};
@@ -52,6 +53,8 @@ use votes::Listeners;
 #[allow(deprecated, reason = "the old names remain exported")]
 pub use crate::payments::Received;
 pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
+#[doc(hidden)]
+pub use money::AssetOrder;
 pub use options::MemberOptions;
 pub use orders::OpenOrder;
 pub use payments::{
@@ -118,13 +121,13 @@ pub enum MemberError {
     /// The address of another member's agent is invalid.
     #[error(transparent)]
     Address(#[from] sdk::connection::AddressError),
-    /// The order timed out before reaching an orderer, and was cancelled.
-    #[error("the order timed out, so the agent cancelled it: {0}; try again later")]
+    /// The order was cancelled, by a user or after a timeout. It has never left the agent.
+    #[error("the agent cancelled the order before sending it: {0}; try again later")]
     TakenBack(String),
     /// The order's result is unknown, usually because the order was not in a block before the timeout.
     #[error(
-        "the order may have been executed or may still be executed: {0}; do not repeat it until `statement` \
-         shows its outcome"
+        "the order may have been executed or may still be executed: {0}; repeat it only with its key, or after \
+         `statement` shows its outcome"
     )]
     Open(String),
     /// An earlier order has been pending for a long time.
@@ -159,6 +162,7 @@ struct Shared {
     tasks: TaskGroup,
     /// Serializes the account's orders, because each needs the next sequence number.
     orders: tokio::sync::Mutex<()>,
+    queue: parking_lot::Mutex<queue::Queue>,
     event_dates: statement::EventDates,
 }
 
@@ -236,9 +240,11 @@ impl Member {
             arbitrator,
             tasks: tasks.clone(),
             orders: tokio::sync::Mutex::default(),
+            queue: parking_lot::Mutex::default(),
             event_dates: statement::EventDates::default(),
         }));
         tasks.spawn(member.clone().void_loop());
+        tasks.spawn(member.clone().mark_days());
         Ok(member)
     }
 
@@ -350,7 +356,8 @@ async fn start_payments(
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
     let (config, current_config) = watch::channel(Arc::clone(&replica.position().borrow().config));
     tasks.spawn(follow_config(replica.clone(), config));
-    let (links, peer_events) = Links::new(
+    let (links, peer_events) = Links::in_organisation(
+        organisation,
         tasks.clone(),
         settings.key.clone(),
         *replica.channel(),
@@ -432,7 +439,7 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
     Arc::new(move |stream, organisation, account| {
         let (guard, guard_for) = (guard.clone(), Arc::clone(&guard_for));
         Box::pin(async move {
-            if !guard_for.contains(&organisation) {
+            let Some(organisation) = guarded_as(&organisation, &guard_for) else {
                 tracing::warn!(
                     "{organisation} asked this agent to be its guard, but is not listed in Channel.GuardFor"
                 );
@@ -441,7 +448,7 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
                 );
                 let _ = remote::refuse(stream, &reason).await; // the client may have disconnected
                 return;
-            }
+            };
             if let Err(error) = remote::serve_account(stream, &organisation, account, &guard).await {
                 tracing::debug!("the guard connection from {organisation} was closed: {error}");
             }

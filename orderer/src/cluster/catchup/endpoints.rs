@@ -1,12 +1,13 @@
 //! Addresses of a channel's orderers, with the CAs that verify their certificates.
 //!
-//! Following `docs/spec/behaviour.md` §6.4, these are the endpoints of each orderer organisation with its TLS CAs or,
-//! if no organisation has endpoints, the channel-wide addresses with all CAs. Consenter addresses are added because in
-//! some networks orderers cannot reach the client endpoints.
+//! These are the sources of the config's [roster](Bundle::roster) (`docs/spec/behaviour.md` §6.4). Consenter addresses
+//! are added because in some networks orderers cannot reach the client endpoints.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::Msp;
+use configtx::roster;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
 use sdk::Address;
 
@@ -16,22 +17,40 @@ pub struct Endpoint {
     pub address: Address,
     /// DER-encoded TLS CA certificates of the organisations that list the address.
     pub root_cas: Vec<Bytes>,
+    /// Whether the consenter list has this address.
+    pub is_consenter: bool,
+    /// Whether this is a client endpoint whose responses count. An organisation can add others at will.
+    pub is_counted: bool,
 }
 
-/// Returns the orderers in `config`, skipping duplicates and invalid addresses.
+/// Returns the number of votes that `sources` have. The two kinds of addresses are counted separately, since one node
+/// may have one of each.
+pub fn votes<'a>(sources: impl IntoIterator<Item = &'a Endpoint>) -> usize {
+    let (mut consenters, mut endpoints) = (0, 0);
+    for source in sources {
+        consenters += usize::from(source.is_consenter);
+        endpoints += usize::from(source.is_counted);
+    }
+    consenters.max(endpoints)
+}
+
+/// Returns the client endpoints to fetch blocks from. On BFT, each consenter has at most one. A channel without
+/// consenters relies on all of them.
 pub fn endpoints(config: &Bundle) -> Vec<Endpoint> {
-    let mut found = Vec::new();
-    for org in config.orderer().organizations.values() {
-        let msp = config.msps().msps().find(|msp| msp.name() == org.msp_id);
-        let cas = msp.into_iter().flat_map(Msp::tls_authorities);
-        let cas: Vec<_> = cas.cloned().collect();
-        add(&mut found, &org.endpoints, &cas);
-    }
-    if found.is_empty() {
-        let all: Vec<_> = config.msps().tls_authorities().cloned().collect();
-        add(&mut found, &config.channel().orderer_addresses, &all);
-    }
-    found
+    let roster = config.roster();
+    let counted = roster.endpoints(&[]);
+    let with_cas = |source: roster::Endpoint| Endpoint {
+        is_consenter: false,
+        is_counted: roster.entries().is_empty()
+            || counted.iter().any(|one| one.address.is_same(&source.address)),
+        root_cas: if source.msp_ids.is_empty() {
+            all_cas(config)
+        } else {
+            source.tls_authorities(config)
+        },
+        address: source.address.into(),
+    };
+    roster.sources().into_iter().map(with_cas).collect()
 }
 
 /// All sources of the channel's blocks, without duplicates: [`endpoints`], then the consenters.
@@ -45,23 +64,26 @@ pub fn sources(config: &Bundle, consenters: &ConsenterTable) -> Vec<Endpoint> {
     found
 }
 
-/// Returns the cluster endpoint of `member` with the CAs of all organisations, or `None` if its address is invalid.
+/// Returns the cluster endpoint of `member`, or `None` if its address is invalid. On BFT, only the member's own
+/// organisation may vouch for it.
 pub fn endpoint_of(member: &Member, config: &Bundle) -> Option<Endpoint> {
+    let root_cas = match &member.identity {
+        Some(identity) if config.orderer().has_signature_quorum() => {
+            let own = config.msps().msp(&identity.msp_id).into_iter();
+            own.flat_map(|msp| msp.tls_authorities().cloned()).collect()
+        }
+        _ => all_cas(config),
+    };
     Some(Endpoint {
         address: member.address().parse().ok()?,
-        root_cas: config.msps().tls_authorities().cloned().collect(),
+        root_cas,
+        is_consenter: true,
+        is_counted: false,
     })
 }
 
-fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
-    for text in addresses {
-        let Ok(address) = text.parse::<Address>() else {
-            tracing::warn!("ignoring an invalid orderer endpoint in the channel config: {text:?}");
-            continue;
-        };
-        let root_cas = root_cas.to_vec();
-        merge(found, Endpoint { address, root_cas });
-    }
+fn all_cas(config: &Bundle) -> Vec<Bytes> {
+    config.msps().tls_authorities().cloned().collect()
 }
 
 /// An address that is listed several times gets the CAs of every listing, because an organisation may list the nodes of
@@ -69,8 +91,11 @@ fn add(found: &mut Vec<Endpoint>, addresses: &[String], root_cas: &[Bytes]) {
 pub(super) fn merge(found: &mut Vec<Endpoint>, mut endpoint: Endpoint) {
     match found.iter_mut().find(|known| known.address == endpoint.address) {
         Some(known) => {
-            endpoint.root_cas.retain(|ca| !known.root_cas.contains(ca));
+            let trusted: BTreeSet<_> = known.root_cas.iter().collect();
+            endpoint.root_cas.retain(|ca| !trusted.contains(ca));
             known.root_cas.extend(endpoint.root_cas);
+            known.is_consenter |= endpoint.is_consenter;
+            known.is_counted |= endpoint.is_counted;
         }
         None => found.push(endpoint),
     }
@@ -83,11 +108,22 @@ mod tests {
 
     #[test]
     fn address_listed_by_several_organisations_gets_all_their_cas() {
-        let (addresses, cas) = (["a:1", "b:1"].map(str::to_owned), ["A", "B"].map(Bytes::from));
+        let cas = ["A", "B"].map(Bytes::from);
         let mut found = Vec::new();
-        add(&mut found, &addresses, &cas[..1]);
-        add(&mut found, &addresses[1..], &cas[1..]);
-        add(&mut found, &addresses[1..], &cas);
+        for (address, cas) in [
+            ("a:1", &cas[..1]),
+            ("b:1", &cas[..1]),
+            ("b:1", &cas[1..]),
+            ("b:1", &cas),
+        ] {
+            let endpoint = Endpoint {
+                address: address.parse().unwrap(),
+                root_cas: cas.to_vec(),
+                is_consenter: false,
+                is_counted: true,
+            };
+            merge(&mut found, endpoint);
+        }
         let trusted: Vec<_> = found.iter().map(|endpoint| &endpoint.root_cas[..]).collect();
         assert_eq!(trusted, [&cas[..1], &cas[..]]);
     }

@@ -2,7 +2,8 @@ use bytes::Bytes;
 use configtx::Bundle;
 use configtx::policy_rule::parse_policy;
 use prost::Message as _;
-use protos::wire::common::{Block, Config, ConfigGroup, Policy};
+use protos::wire::common::msp_principal::Classification;
+use protos::wire::common::{Block, Config, ConfigGroup, MspPrincipal, OrganizationUnit, Policy};
 use protos::wire::msp::{FabricMspConfig, KeyInfo, MspConfig, SigningIdentityInfo};
 
 use super::tree::Tree;
@@ -114,6 +115,38 @@ fn rules_round_trip_through_text() {
 }
 
 #[test]
+fn name_in_a_principal_cannot_imitate_other_principals() {
+    let unit = OrganizationUnit {
+        msp_identifier: "X".to_owned(),
+        organizational_unit_identifier: "a of X, certifiers 00>, 'B.admin', <unit b".to_owned(),
+        ..OrganizationUnit::default()
+    };
+    let text = policy_text::principal(&MspPrincipal {
+        principal_classification: Classification::OrganizationUnit as i32,
+        principal: unit.encode_to_vec().into(),
+    });
+    assert_eq!(text.matches(['\'', '<', '>']).collect::<String>(), "<>", "{text}");
+}
+
+#[test]
+fn principal_with_a_mistyped_field_is_shown_as_nodes_read_it() {
+    let role = [&b"\x0a\x01X"[..], b"\x08\x00"].concat();
+    let text = policy_text::principal(&MspPrincipal {
+        principal_classification: Classification::Role as i32,
+        principal: role.into(),
+    });
+    assert_eq!(text, "'X.member'");
+}
+
+#[test]
+fn channel_creation_policy_is_shown_as_a_rule() {
+    let rule = "OR('X.member')";
+    let value = parse_policy("Signature", rule).unwrap().encode_to_vec().into();
+    let facts = facts::value("/Channel/Consortiums/Trade/ChannelCreationPolicy", &value);
+    assert_eq!(facts[0].text, rule);
+}
+
+#[test]
 fn undecodable_policy_is_described() {
     let text = policy_text::policy(&Policy {
         r#type: 1,
@@ -194,7 +227,7 @@ fn change_of_encoding_alone_is_reported() {
     value.value = [&value.value[..], &[0xf8, 0x01, 0x01]].concat().into();
     let text = shown(edited);
     assert!(
-        text.contains("~ BatchTimeout\n        order or encoding: "),
+        text.contains("~ BatchTimeout\n        order or encoding:\n"),
         "{text}"
     );
 }
@@ -311,4 +344,30 @@ fn unusual_mod_policy_of_new_element_is_shown() {
     added.mod_policy = "Readers".to_owned();
     root.policies.insert("Added".to_owned(), added);
     assert!(shown(edited).contains("+ mod_policy: Readers"));
+}
+
+#[test]
+fn large_principal_is_written_once_however_often_it_is_used() {
+    use protos::wire::common::signature_policy::Type;
+    use protos::wire::common::{SignaturePolicyEnvelope, msp_role::MspRoleType};
+
+    let mut policy = configtx::genesis::any_of_roles(&"a".repeat(100_000), &[MspRoleType::Admin]);
+    let mut envelope = SignaturePolicyEnvelope::decode(policy.value).unwrap();
+    let Some(Type::NOutOf(gate)) = &mut envelope.rule.as_mut().unwrap().r#type else {
+        panic!("expected a gate");
+    };
+    gate.rules = vec![gate.rules[0].clone(); 1000];
+    policy.value = envelope.encode_to_vec().into();
+    let text = policy_text::policy(&policy);
+    assert!(text.starts_with("OR(#0, #0") && text.ends_with("a.admin'") && text.len() < 200_000);
+}
+
+#[test]
+fn numbered_label_does_not_hide_an_entry() {
+    let addresses = ["a", "a", "a (entry 2)"].map(str::to_owned).to_vec();
+    let value = protos::wire::common::OrdererAddresses { addresses }.encode_to_vec();
+    let labels = facts::value("Endpoints", &value.into())
+        .into_iter()
+        .map(|fact| fact.label);
+    assert_eq!(labels.collect::<BTreeSet<_>>().len(), 3);
 }

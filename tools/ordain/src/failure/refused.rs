@@ -28,8 +28,8 @@ fn after_break(text: &str) -> &'static str {
          The node rejects messages larger than General.MaxRecvMsgSize: send smaller envelopes, or raise that \
          limit in the node's orderer.yaml and restart the node"
     } else {
-        "the unacknowledged envelopes may or may not have been ordered; look up their ids with ordain find \
-         before resending them"
+        "the unacknowledged envelopes may or may not have been ordered, and may still be; sending their data \
+         again can repeat it, even if ordain find does not show them yet"
     }
 }
 
@@ -37,7 +37,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
     let failure = Failure::new(error);
     match error {
         AdminError::Refused { reason, .. } if reason.ends_with(BODY_TOO_LARGE) => failure.hint(
-            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (1 MB by default; \
+            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (100 MB by default; \
              its log shows the current limit): raise the limit in the node's orderer.yaml and restart the \
              node",
         ),
@@ -79,7 +79,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              from a lower-case OU in the certificate",
         ),
         BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
-            failure.hint("the envelope may still be ordered; look it up with ordain find before resending it")
+            failure.hint("the envelope may still be ordered; sending its data again can repeat it, even if ordain find does not show it yet")
         }
         BroadcastError::Refused { info, .. } if info.contains(protos::status::IDENTITY_EXPIRED) => {
             failure.hint("renew the identity's certificate, or select another identity with --msp")

@@ -14,6 +14,7 @@ use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::catchup::driver::{Job, NoWatcher, drive};
+use crate::cluster::catchup::endpoints::Endpoint;
 use crate::cluster::catchup::holder::{self, BlockRange};
 use crate::cluster::catchup::link::Link;
 use crate::cluster::catchup::plan::{Goal, Limits};
@@ -160,6 +161,31 @@ async fn queried_former_consenters_cannot_hide_a_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn extra_endpoints_cannot_hide_a_migration() {
+    let members = Members::start_with_delay(Some(Duration::from_millis(100))).await;
+    members.serve(0..1, &members.forged);
+    let config = Bundle::from_block(&members.real[0].decode().unwrap()).unwrap();
+    let mut sources = puller().sources(&config);
+    let extra = Endpoint {
+        is_consenter: false,
+        is_counted: false,
+        ..sources[0].clone()
+    };
+    sources.extend(vec![extra; 8]);
+    let ledger = MemoryLedger::with_blocks(&members.real[..1]);
+    let job = Job {
+        puller: puller(),
+        appender: ledger.clone(),
+        goal: Goal::Through(BlockNumber(42)),
+        endpoints: Some(sources),
+        anchor: None,
+        has_quorum: false,
+    };
+    in_time(drive(job, &mut NoWatcher)).await.unwrap();
+    assert_eq!(ledger.blocks(), members.real);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn block_with_one_signature_proves_no_fork_under_bft() {
     let members = Members::start().await;
     members.serve(0..1, &members.forged);
@@ -201,6 +227,29 @@ async fn pruning_under_bft_needs_more_holders_than_may_be_faulty() {
     assert_eq!(held(40).await, None);
     members.serve(3..4, &members.real);
     assert!(held(40).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endpoints_beyond_the_consenters_are_not_holders() {
+    let members = Members::start().await;
+    members.serve(1..4, &members.forged);
+    let (extra, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    extra.set_blocks(SignedChain::CHANNEL, &members.real);
+    let config = Bundle::from_block(&members.real[40].decode().unwrap()).unwrap();
+    let config = testing::with_organisation(&config, "Orderer/OrdererOrg", |org| {
+        let listed = &mut org.values.get_mut("Endpoints").unwrap().value;
+        let addresses = vec![address.to_string()];
+        let added = protos::wire::common::OrdererAddresses { addresses };
+        *listed = [&listed[..], &prost::Message::encode_to_vec(&added)]
+            .concat()
+            .into();
+    });
+    let wanted = BlockRange {
+        config: Arc::new(config),
+        first: BlockNumber(2),
+        last: (BlockNumber(30), *members.real[30].hash()),
+    };
+    assert_eq!(in_time(Box::pin(holder::find(puller(), wanted))).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

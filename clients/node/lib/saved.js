@@ -1,0 +1,188 @@
+'use strict';
+// Signed transactions, and their saved form, which all languages share (`docs/spec/idempotent.md`).
+
+const { types } = require('node:util');
+const { Message, sha256 } = require('./messages.js');
+const { transactionId } = require('./signer.js');
+
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+
+const MAGIC = Buffer.from('OTX1');
+const FLAG_AT = MAGIC.length;
+const HEIGHT_AT = FLAG_AT + 1;
+const ENVELOPE_AT = HEIGHT_AT + 8;
+const CHECKSUM_BYTES = 32;
+/** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
+const SETTLE = 65_000;
+
+/**
+ * Whether other objects may exist for a signed transaction. Copies do not inherit it.
+ * @typedef {object} Origin
+ * @property {Buffer} envelope The envelope, for the package's own use.
+ * @property {number} height A height that the channel had reached at the time of signing.
+ * @property {boolean} isShared False only for a result of `sign` that was not passed to `saveTransaction`.
+ * @property {boolean} isExposed Whether the application has read the envelope, and so may have saved it.
+ * @property {boolean} areCopiesRejected Whether the current call has found only orderers that reject every saved
+ * transaction.
+ */
+
+/** @type {WeakMap<object, Origin>} The objects that this module has created. */
+const origins = new WeakMap();
+
+/**
+ * Returns a transaction that is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ * @param {boolean} isShared Whether another object or process may submit it too.
+ * @returns {SignedTransaction}
+ */
+function createTransaction(envelope, height, isShared) {
+  const { creator, nonce, data } = readContent(envelope);
+  const origin = { envelope, height: Math.max(height, 1), isShared, isExposed: false, areCopiesRejected: false };
+  /** @type {SignedTransaction} */
+  const transaction = {
+    txId: transactionId(nonce, creator),
+    data: Buffer.from(data),
+    nonce,
+    type: readChannelHeader(envelope).uint32(1),
+    // Every way to copy the transaction calls this.
+    get envelope() {
+      origin.isExposed = true;
+      return origin.envelope;
+    },
+    set envelope(value) {
+      origin.envelope = value;
+    },
+    pendingUntil: 0,
+    doubt: '',
+    isOrdered: false,
+    holders: [],
+    get saved() {
+      return encodeSaved(transaction).toString('base64');
+    },
+  };
+  origins.set(transaction, origin);
+  return transaction;
+}
+
+/** @param {SignedTransaction} transaction A result of `createTransaction` or `restore`. */
+function originOf(transaction) {
+  return /** @type {Origin} */ (origins.get(transaction));
+}
+
+/** Whether another object or process may submit the transaction too. @param {SignedTransaction} transaction */
+function isShared(transaction) {
+  const origin = originOf(transaction);
+  return origin.isShared || (origin.isExposed && !origin.areCopiesRejected);
+}
+
+/** A height below which no block contains the transaction. @param {SignedTransaction} transaction */
+function absentBelow(transaction) {
+  return transaction.firstBlock ?? originOf(transaction).height;
+}
+
+/**
+ * Returns the bytes to store before the first submission. Anyone who has them can submit the transaction.
+ * @param {SignedTransaction} transaction
+ */
+function saveTransaction(transaction) {
+  const restored = restore(transaction);
+  if (!restored) throw new TypeError('transaction must be the result of prepare() or sign()');
+  originOf(restored).isShared = true;
+  return encodeSaved(restored);
+}
+
+/** @param {SignedTransaction} transaction */
+function encodeSaved(transaction) {
+  const { envelope, holders, pendingUntil } = transaction;
+  const head = Buffer.concat([MAGIC], ENVELOPE_AT);
+  head.writeUInt8(Number(holders.length > 0 && pendingUntil > 0), FLAG_AT);
+  head.writeBigUInt64BE(BigInt(absentBelow(transaction)), HEIGHT_AT);
+  return Buffer.concat([head, envelope, sha256(head, envelope)]);
+}
+
+/**
+ * Loads a result of `saveTransaction`, or of its equivalent in Rust or Python. Throws a RangeError if it is corrupt.
+ * @param {Uint8Array} bytes
+ */
+function loadTransaction(bytes) {
+  if (!types.isUint8Array(bytes)) throw new TypeError('bytes must be a Uint8Array with a saved transaction');
+  const saved = Buffer.from(bytes);
+  const height = isSaved(saved) ? Number(saved.readBigUInt64BE(HEIGHT_AT)) : 0;
+  if (!height || !Number.isSafeInteger(height) || saved.readUInt8(FLAG_AT) > 1) {
+    throw new RangeError('the saved transaction is corrupt or has another format; restore it from a backup');
+  }
+  return createShared(saved.subarray(ENVELOPE_AT, -CHECKSUM_BYTES), height, saved.readUInt8(FLAG_AT) === 1);
+}
+
+/** @param {Buffer} envelope @param {number} height @param {boolean} hasPlainCopy */
+function createShared(envelope, height, hasPlainCopy) {
+  const transaction = createTransaction(envelope, height, true);
+  if (hasPlainCopy) Object.assign(transaction, { holders: [''], pendingUntil: Date.now() + SETTLE });
+  return transaction;
+}
+
+/**
+ * Returns the transaction itself, or the one of which it is a clone or the parsed JSON. Returns undefined for other values.
+ * @param {SignedTransaction} value
+ */
+function restore(value) {
+  if (origins.has(value)) return value;
+  if (typeof value?.saved === 'string') return loadTransaction(Buffer.from(value.saved, 'base64'));
+  // Objects that 0.3.0 has saved lack that property.
+  if (typeof value?.envelope !== 'object' || !Array.isArray(value.holders)) return undefined;
+  const hasPlainCopy = value.holders.length > 0 && value.pendingUntil > 0;
+  return createShared(Buffer.from(value.envelope), value.firstBlock ?? 1, hasPlainCopy);
+}
+
+/** Whether the magic number and the checksum are correct. @param {Buffer} bytes */
+function isSaved(bytes) {
+  if (bytes.length < ENVELOPE_AT + CHECKSUM_BYTES || !MAGIC.equals(bytes.subarray(0, FLAG_AT))) return false;
+  return sha256(bytes.subarray(0, -CHECKSUM_BYTES)).equals(bytes.subarray(-CHECKSUM_BYTES));
+}
+
+/**
+ * Returns the parts of an envelope that all its copies share. The signature, the time and the header type may differ.
+ * @param {Buffer} envelope
+ */
+function readContent(envelope) {
+  const payload = new Message(envelope).message(1);
+  const header = payload.embedded(1).message(2);
+  return { creator: header.bytes(1), nonce: header.bytes(2), data: payload.bytes(2) };
+}
+
+/**
+ * Whether a block entry is a copy. The ID would not do, because it hashes nonce and creator without a separator.
+ * @param {Buffer} entry
+ * @param {ReturnType<typeof readContent>} content
+ */
+function hasContent(entry, { creator, nonce, data }) {
+  if (!entry.includes(nonce)) return false;
+  try {
+    const other = readContent(entry);
+    return other.creator.equals(creator) && other.nonce.equals(nonce) && other.data.equals(data);
+  } catch (error) {
+    if (error instanceof RangeError) return false;
+    throw error;
+  }
+}
+
+/** @param {Buffer} envelope */
+function readChannelHeader(envelope) {
+  return new Message(envelope).message(1).embedded(1).message(1);
+}
+
+module.exports = {
+  SETTLE,
+  absentBelow,
+  createTransaction,
+  hasContent,
+  isSaved,
+  isShared,
+  loadTransaction,
+  originOf,
+  readChannelHeader,
+  readContent,
+  restore,
+  saveTransaction,
+};
