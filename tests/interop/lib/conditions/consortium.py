@@ -133,8 +133,7 @@ def follower(network: Consortium) -> None:
 def new_cas(network: Consortium) -> None:
     """Running libraries outlive all CAs that they started with, including that of their own identity."""
     running = Clients(network)
-    for command in (running.writers.pop(), running.readers.pop()):
-        command.kill()
+    running.keep_only_libraries()
     for org in network.nodes:
         network.replace_ca(org)
         running.send()

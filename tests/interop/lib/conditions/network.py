@@ -40,6 +40,7 @@ class Process:
     """A process that is killed with its network. Its output goes to a file."""
 
     def __init__(self, network: "Network", command: list[str], folder: str = ".", **settings: str) -> None:
+        self.program = command[0]
         self.log = network.folder / f"{time.monotonic_ns()}.log"
         environment = {**os.environ, "XDG_CACHE_HOME": str(self.log.with_suffix(".cache")), **settings}
         with self.log.open("w") as log:

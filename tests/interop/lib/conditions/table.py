@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import saved
-from network import Network, Process, Proxy
+from network import ORDAIN, Network, Process, Proxy
 from saved import TX_ID, User, drivers
 
 READS = ["deliver", "block 2", "find {}", "proof {}", "backup -o copy", "bench --read", "config fetch"]
@@ -49,6 +49,12 @@ class Clients:
         self.ids: list[str] = []
         self.send()
         self.confirm()
+
+    def keep_only_libraries(self) -> None:
+        for processes in (self.writers, self.readers):
+            for command in [process for process in processes if process.program == ORDAIN]:
+                command.kill()
+                processes.remove(command)
 
     def send(self) -> None:
         self.rounds += 1
