@@ -47,7 +47,7 @@ s3_archive() {
 
 long_cases() {
     local word
-    for word in 10_000_blocks three_nodes_order_500 any_damaged; do
+    for word in 10_000_blocks three_nodes_order_500 any_damaged 9_mb_block; do
         timeout 15m cargo suite cluster "$word" || return 1
     done
 }

@@ -40,8 +40,8 @@ pub trait BlockSource: Send + Sync {
 
     /// Fetches and appends blocks up to the highest validly signed block of any other orderer. Completes when that
     /// block is durable and applied, or when no orderer has served a later block within the pull timeout, regardless of
-    /// claimed heights. When `enough` completes, the search stops and only blocks already appended are awaited.
-    /// Otherwise behaves like [`catch_up`](Self::catch_up).
+    /// claimed heights. The next search then has twice the timeout. When `enough` completes, the search stops and only
+    /// blocks already appended are awaited. Otherwise behaves like [`catch_up`](Self::catch_up).
     ///
     /// # Errors
     /// Fails if the ledger no longer accepts blocks.

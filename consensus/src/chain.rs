@@ -97,8 +97,8 @@ pub trait Chain: Send + Sync {
     /// Waits as long as the ledger waits for disk space, so the caller must apply a timeout.
     fn halt(&self) -> BoxFuture<'_, ()>;
 
-    /// Tries to transfer leadership because this node is low on disk space. The node stays leader if no member takes
-    /// over. Has no effect on chains that are not leading.
+    /// Tries to transfer leadership because this node cannot write blocks, or soon will not. The node stays leader if
+    /// no member takes over. Has no effect on chains that are not leading.
     fn transfer_leadership(&self) {}
 
     /// Completes when the chain has stopped, with the reason or the failure. The node then follows or quarantines the

@@ -136,6 +136,20 @@ pub trait Transport: Send + Sync {
     /// and the core resends them.
     fn submit_streams(&self) -> watch::Receiver<BTreeMap<ConsenterId, u64>>;
 
+    /// The peers that have no open stream to this node and that this node cannot connect to, as after a crash. This is
+    /// only a hint: a lost peer may be running, and a dead peer may not be listed.
+    fn lost_peers(&self) -> Vec<ConsenterId> {
+        Vec::new()
+    }
+
+    /// Signals that [`lost_peers`](Self::lost_peers) may have changed.
+    fn connection_changes(&self) -> watch::Receiver<()> {
+        watch::channel(()).1
+    }
+
+    /// Opens the streams of all kinds, which otherwise open with their first message.
+    fn open_streams(&self) {}
+
     /// Whether a peer is believed to run this software and thus to support [`ForwardMark`]s.
     fn takes_marks(&self, _to: ConsenterId) -> bool {
         true

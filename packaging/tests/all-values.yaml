@@ -1,5 +1,6 @@
 # Enables every optional part of the chart.
 nodes: 4
+agent: true
 channels: [mychannel, other]
 service: { type: LoadBalancer }
 metrics: { namespaces: [monitoring], podMonitor: { enabled: true } }

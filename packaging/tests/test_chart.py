@@ -91,6 +91,15 @@ class Objects(unittest.TestCase):
             with self.subTest(values):
                 budget = render(f"--set={values}")["PodDisruptionBudget/ordain"]
                 self.assertEqual(budget["spec"]["maxUnavailable"], allowed)
+                policy = budget["spec"].get("unhealthyPodEvictionPolicy")
+                self.assertEqual(policy, "AlwaysAllow" if allowed else None)
+
+    def test_agent_is_outside_the_budget_and_keeps_its_volume(self) -> None:
+        labels = self.full["StatefulSet/ordain-agent"]["spec"]["template"]["metadata"]["labels"]
+        (names,) = self.full["PodDisruptionBudget/ordain"]["spec"]["selector"]["matchExpressions"]
+        self.assertNotIn(labels[names["key"]], names["values"])
+        claim = self.full["PersistentVolumeClaim/data-ordain-agent"]
+        self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
 
     def test_upgrade_check_is_a_hook_outside_the_budget(self) -> None:
         job = self.default["Job/ordain-upgrade-check"]

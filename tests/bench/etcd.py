@@ -90,8 +90,10 @@ class Etcd(Log):
         super().__init__(load)
         self.ports = {f"node{number}": servers.free_port() for number in range(load.nodes)}
         peers = {name: f"http://{HOST}:{servers.free_port()}" for name in self.ports}
+        # Pauses are measured with the defaults. Under load, those would cause elections.
+        timeouts = ["--heartbeat-interval=500", "--election-timeout=5000"] if load.kind == "order" else []
         for name, port in self.ports.items():
-            servers.start(
+            self.processes[name] = servers.start(
                 program,
                 f"--name={name}",
                 f"--listen-client-urls=http://{HOST}:{port}",
@@ -100,15 +102,17 @@ class Etcd(Log):
                 f"--initial-advertise-peer-urls={peers[name]}",
                 f"--initial-cluster={','.join(map('='.join, peers.items()))}",
                 f"--quota-backend-bytes={8 << 30}",
-                "--heartbeat-interval=500",
-                "--election-timeout=5000",
+                *timeouts,
                 "--logger=zap",
                 "--log-level=error",
             )
 
-    def connect_to_leader(self) -> Client | None:
-        leaders = (port for port in self.ports.values() if "\netcd_server_is_leader 1" in http(port, "/metrics"))
-        return next(map(EtcdClient, leaders), None)
+    def leader(self) -> str | None:
+        leaders = (name for name, port in self.ports.items() if "\netcd_server_is_leader 1" in http(port, "/metrics"))
+        return next(leaders, None)
+
+    def connect(self, node: str) -> Client:
+        return EtcdClient(self.ports[node])
 
     def stored(self) -> int:
         status = json.loads(http(self.ports["node0"], "/v3/maintenance/status", b"{}"))

@@ -55,15 +55,17 @@ class JetStream(Log):
         peers = {name: f"{HOST}:{servers.free_port()}" for name in self.ports}
         # One seed, because servers that dial each other simultaneously can close both routes as duplicates.
         routes = [f"nats://{peers['node0']}"]
+        # Pauses are measured with the defaults.
+        durability = {"sync_interval": "always"} if load.kind == "order" else {}
         for name, port in self.ports.items():
             settings = {
                 "server_name": name,
                 "listen": f"{HOST}:{port}",
-                "jetstream": {"store_dir": name, "sync_interval": "always"},
+                "jetstream": {"store_dir": name} | durability,
                 "cluster": {"name": "bench", "listen": peers[name], "routes": routes},
             }
             (servers.folder / f"{name}.conf").write_text(json.dumps(settings, indent=1))
-            servers.start(program, "--config", f"{name}.conf")
+            self.processes[name] = servers.start(program, "--config", f"{name}.conf")
         stream = {"name": "bench", "storage": "file", "num_replicas": load.nodes}
         wait_for("the stream (NATS 2.10 or newer is required)", lambda: self.request("CREATE", stream))
 
@@ -79,9 +81,12 @@ class JetStream(Log):
             raise ConnectionError(reply["error"])
         return reply
 
-    def connect_to_leader(self) -> Client | None:
-        leader = self.request("INFO", {})["cluster"].get("leader")
-        return NatsClient(self.ports[leader]) if leader else None
+    def leader(self) -> str | None:
+        leader: str | None = self.request("INFO", {})["cluster"].get("leader")
+        return leader
+
+    def connect(self, node: str) -> Client:
+        return NatsClient(self.ports[node])
 
     def stored(self) -> int:
         return int(self.request("INFO", {})["state"]["messages"])

@@ -7,13 +7,17 @@ servers, with which it shares the machine. After each run, the server must hold 
 import os
 import socket
 import statistics
+import subprocess
 import time
 from abc import ABC, abstractmethod
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
+from itertools import pairwise
 from select import select
 
 from rows import Figures, Load
-from servers import HOST, TIMEOUT_SECONDS, BenchError, wait_for
+from servers import HOST, TIMEOUT_SECONDS, BenchError, end, wait_for
+
+FAILOVER_SEND_INTERVAL_SECONDS = 0.01
 
 
 class Client(ABC):
@@ -64,16 +68,20 @@ class Log(ABC):
     def __init__(self, load: Load) -> None:
         self.load = load
         self.sent = 0
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     @abstractmethod
-    def connect_to_leader(self) -> Client | None: ...
+    def leader(self) -> str | None: ...
+
+    @abstractmethod
+    def connect(self, node: str) -> Client: ...
 
     @abstractmethod
     def stored(self) -> int: ...
 
     def send(self, count: int) -> Figures:
         with ExitStack() as cleanup:
-            connections = (wait_for("a leader", self.connect_to_leader) for _ in range(self.load.connections))
+            connections = (self.connect(wait_for("a leader", self.leader)) for _ in range(self.load.connections))
             clients = [cleanup.enter_context(closing(client)) for client in connections]
             payloads = [os.urandom(self.load.payload) for _ in range(count)]
             started = time.monotonic()
@@ -98,3 +106,36 @@ class Log(ABC):
                     latencies.append(time.monotonic() - sent_at.pop(number))
                     client.in_flight -= 1
         return latencies
+
+    def fail_over(self) -> Figures:
+        """Return the longest interval without an acknowledgement. Lost messages are not sent again."""
+        self.send(2)
+        leader = wait_for("a leader", self.leader)
+        follower = next(node for node in self.processes if node != leader)
+        times = [time.monotonic()]
+        end(self.processes[leader], self.load)
+        while time.monotonic() < times[0] + TIMEOUT_SECONDS:
+            # An error response ends the connection.
+            with suppress(BenchError, OSError), closing(self.connect(follower)) as client:
+                self.send_past_exit(client, self.processes[leader], times)
+                return {"max": max(later - earlier for earlier, later in pairwise(times)) * 1000}
+            time.sleep(FAILOVER_SEND_INTERVAL_SECONDS)
+        raise BenchError("timed out waiting for a new leader")
+
+    def send_past_exit(self, client: Client, process: subprocess.Popen[bytes], times: list[float]) -> None:
+        """Append the times of acknowledgements, up to that of a message sent after the process has exited."""
+        last_before_exit = self.sent - 1
+        while time.monotonic() < times[0] + TIMEOUT_SECONDS:
+            if process.poll() is None:
+                last_before_exit = self.sent
+            client.submit(self.sent, os.urandom(self.load.payload))
+            self.sent += 1
+            client.write()
+            time.sleep(FAILOVER_SEND_INTERVAL_SECONDS)
+            with suppress(TimeoutError):
+                exchange([client], 0)
+            if numbers := client.acknowledged():
+                times.append(time.monotonic())
+                if max(numbers) > last_before_exit:
+                    return
+        raise TimeoutError

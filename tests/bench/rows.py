@@ -10,7 +10,7 @@ PLAIN = "Ordain without idempotence"
 
 @dataclass(frozen=True)
 class Load:
-    kind: Literal["order", "read", "catch-up", "stop", "kill", "agent"] = "order"
+    kind: Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent"] = "order"
     others: tuple[str, ...] = (BASELINE, FABRIC)
     consensus: Literal["etcdraft", "BFT"] = "etcdraft"
     nodes: int = 1
@@ -24,7 +24,7 @@ class Load:
     connections: int = 16
     in_flight: int = 64
     one_by_one: bool = False
-    receivers: Literal["leader", "followers", "all"] = "leader"
+    receivers: Literal["leader", "followers", "leader last", "all"] = "leader"
     acknowledge: Literal["accepted", "committed", "idempotent"] = "accepted"
     rate: int | None = None
 
@@ -45,7 +45,12 @@ RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
 BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250, receivers="all")
 STEADY = replace(RAFT, rate=500, round_trip_ms=50)
 LOG = Load(others=(NATS, ETCD), nodes=3, cut_when_idle=True, connections=4, in_flight=1000, acknowledge="idempotent")
-FAILOVER = replace(LOG, others=(), connections=1, rate=100, receivers="followers")
+FAILOVER = replace(LOG, kind="kill", others=(BASELINE, FABRIC), connections=1, rate=100, receivers="followers")
+COMPARED_FAILOVER = replace(FAILOVER, others=(BASELINE, FABRIC, NATS, ETCD))
+ORDAIN_FAILOVER = replace(FAILOVER, others=(BASELINE,))
+# Each stream starts at another node, and blocks are read from the first one. Fabric is not compared, because its
+# clients lose the envelopes that a killed node has accepted.
+OWN_FAILOVER = replace(ORDAIN_FAILOVER, receivers="leader last", connections=3)
 
 ONE_NODE = [
     Row("p256", "One node, P-256", Load()),
@@ -79,8 +84,30 @@ TRANSFERS = [
     Row("catch-up", "Catch-up of a new node, 50 ms round trip", replace(RAFT, kind="catch-up", round_trip_ms=50)),
 ]
 PAUSES = [
-    Row("leader-stop", "The leader is stopped with SIGTERM", replace(FAILOVER, kind="stop")),
-    Row("leader-kill", "The leader is killed", replace(FAILOVER, kind="kill")),
+    Row("leader-stop", "The leader is stopped with SIGTERM", replace(COMPARED_FAILOVER, kind="stop")),
+    Row("leader-kill", "The leader is killed", COMPARED_FAILOVER),
+    Row("kill-own", "The same, for a client of the leader", OWN_FAILOVER),
+    Row("kill-50", "The leader is killed, 50 ms round trip", replace(FAILOVER, round_trip_ms=50)),
+    Row("kill-own-50", "The same, for a client of the leader", replace(OWN_FAILOVER, round_trip_ms=50)),
+    # Fabric preallocates log files for each channel, which would fill the disk.
+    Row(
+        "kill-channels",
+        "A node is killed, 1,000 channels",
+        replace(ORDAIN_FAILOVER, channels=1000, rate=1000, in_flight=20_000, acknowledge="committed"),
+    ),
+    Row("kill-bft", "A BFT leader is killed", replace(FAILOVER, consensus="BFT", nodes=4, receivers="leader last")),
+]
+ELECTIONS = [
+    Row(
+        "overload",
+        "More load and busy processes than the machine can serve",
+        replace(ORDAIN_FAILOVER, kind="overload", rate=None, connections=4, block_envelopes=1, receivers="all"),
+    ),
+    Row(
+        "flap",
+        "The link between the leader and one follower flaps",
+        replace(ORDAIN_FAILOVER, kind="flap", round_trip_ms=2),
+    ),
 ]
 OFFERED = [
     Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
@@ -102,4 +129,7 @@ TABLES = [
     Table("plot", RATE | LATENCY, OFFERED),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
     Table("summary", RATE | MEDIAN, SUMMARY),
+    Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]
+# These tables take hours and belong to no page, so they are measured only if they are named.
+UNPUBLISHED = {"elections"}

@@ -3,7 +3,8 @@
 
 The systems of a row take turns, each run on a new cluster. A system is compared only if its binary is given. Tables go
 to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
-needs Cargo and nginx, measures the source tree, and ignores --seconds.
+needs Cargo and nginx, measures the source tree, and ignores --seconds. A run of the table `elections` lasts 60 times
+--seconds, and that table is measured only if it is named.
 
 Exit status: 0 if all rows were measured, 1 if a row failed.
 """
@@ -31,6 +32,7 @@ from rows import (
     ORDAIN,
     PLAIN,
     TABLES,
+    UNPUBLISHED,
     Figures,
     Load,
     Row,
@@ -59,12 +61,16 @@ class Benchmark:
             return measure_agent(REPOSITORY)
         if system == PLAIN:
             load = replace(load, acknowledge="committed")
+        if system == FABRIC and load.kind in ("stop", "kill"):
+            load = replace(load, acknowledge="accepted")
         program, seconds = self.programs[system], self.options.seconds
         with ExitStack() as cleanup:
             servers = Servers(cleanup, expected_rate=max((run.get("rate", 0) for run in earlier), default=0))
             try:
                 if system in (NATS, ETCD):
                     log = (JetStream if system == NATS else Etcd)(servers, load, program)
+                    if load.kind in ("stop", "kill"):
+                        return log.fail_over()
                     return servers.measure(log.send, load, seconds)
                 client = self.options.binaries / "ordain"
                 return Network(servers, load, program, client, is_fabric=system == FABRIC).measure(seconds)
@@ -104,7 +110,7 @@ class Benchmark:
             plot(table, self.results, path)
             print(f"wrote {path}", file=sys.stderr)
             content = f"![Median and 99th-percentile latency against offered load]({PLOT})"
-        if self.options.publish:
+        if self.options.publish and table.name not in UNPUBLISHED:
             page = REPOSITORY / ("README.md" if table.name == "summary" else "docs/performance.md")
             replace_section(page, table.name, f"{content}\n\n{self.caption(table)}")
             print(f"published {table.name} in {page}", file=sys.stderr)
@@ -140,7 +146,7 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", default=[], help="tables or rows (default: all)")
     parser.add_argument("--fabric", type=existing, help="Fabric's orderer")
     parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
-    parser.add_argument("--nats", type=existing, help="nats-server, 2.10 or newer")
+    parser.add_argument("--nats", type=existing, help="nats-server; the table `logs` needs 2.10 or newer")
     parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
     parser.add_argument("--pairs", type=int, default=PAIRS, help="runs of each system (default: %(default)s)")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
@@ -159,7 +165,7 @@ def main() -> None:
         parser.error("--pairs and --seconds must be positive")
     if options.publish and (options.pairs < PAIRS or options.seconds < SECONDS):
         parser.error(f"--publish needs at least {PAIRS} pairs of {SECONDS} seconds")
-    chosen = {row for name in options.names or tables for row in known[name]}
+    chosen = {row for name in options.names or set(tables) - UNPUBLISHED for row in known[name]}
     if chosen.issuperset(tables["plot"]) and not shutil.which("gnuplot"):
         parser.error("the plot needs gnuplot; install it, or select other tables")
     signal.signal(signal.SIGTERM, signal.default_int_handler)

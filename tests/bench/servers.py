@@ -3,6 +3,7 @@
 import os
 import random
 import resource
+import signal
 import socket
 import subprocess
 import tempfile
@@ -11,7 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TypeVar
-from urllib.request import ProxyHandler, build_opener
+from urllib.request import ProxyHandler, Request, build_opener
 
 from rows import Figures, Load
 
@@ -21,6 +22,7 @@ TIMEOUT_SECONDS = 180
 # `ordain bench` keeps all envelopes of a run in memory.
 RUN_BYTES_MAX = 2 << 30
 ENVELOPE_OVERHEAD_BYTES = 1200
+OPENER = build_opener(ProxyHandler({}))
 
 
 class BenchError(Exception):
@@ -40,8 +42,9 @@ def wait_for(what: str, condition: Callable[[], T | None]) -> T:
     raise BenchError(f"timed out waiting for {what}{cause}")
 
 
-def http(port: int, path: str, body: bytes | None = None) -> str:
-    with build_opener(ProxyHandler({})).open(f"http://{HOST}:{port}{path}", body, TIMEOUT_SECONDS) as response:
+def http(port: int, path: str, body: bytes | None = None, content_type: str = "application/json") -> str:
+    request = Request(f"http://{HOST}:{port}{path}", body, {"Content-Type": content_type})
+    with OPENER.open(request, timeout=TIMEOUT_SECONDS) as response:
         return str(response.read().decode())
 
 
@@ -51,6 +54,10 @@ def call(*command: object, cwd: Path | None = None) -> str:
     if result.returncode != 0:
         raise BenchError(f"{' '.join(words)} failed: {result.stderr}")
     return result.stdout
+
+
+def end(process: subprocess.Popen[bytes], load: Load) -> None:
+    process.send_signal(signal.SIGKILL if load.kind == "kill" else signal.SIGTERM)
 
 
 def client_cpu_seconds() -> float:

@@ -10,6 +10,8 @@ export NODE_PATH INTEROP_SDK
 
 raft=(no_channel maintenance expired cancelled positions) bft=(closed_connection saved_revoked)
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
+works "failover on Raft" "$python" -B lib/conditions/failover.py etcdraft
+[[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || works "failover on BFT" "$python" -B lib/conditions/failover.py bft replaced_ca
 works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
 works "the table on BFT" "$python" -B lib/conditions/table.py bft "${bft[@]}"
 works "a consortium on Raft" "$python" -B lib/conditions/consortium.py etcdraft

@@ -15,6 +15,7 @@
 //! | `cluster` | clusters of real nodes that are killed, stopped, wiped or replaced; invalid peer messages |
 //! | `agents` | members of a channel with their agents: money, payment channels, paid requests |
 //! | `pages` | the commands in the manual, run verbatim |
+//! | `operator` | random sequences of the commands that change a running network, on random networks |
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
 //! | `simulation` | simulated clusters, one per seed; in the crate `simulation` |
 //! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |

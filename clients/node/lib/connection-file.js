@@ -36,7 +36,7 @@ const SCHEMA = {
  * @property {string} [genesis]
  * @property {{ msp_id: string, msp: string }} identity
  * @property {TlsFiles} [tls]
- * @property {{ address: string }[]} orderers
+ * @property {{ address: string, admin?: string }[]} orderers
  */
 
 /**
@@ -44,9 +44,11 @@ const SCHEMA = {
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {string[]} ownNodes The listed nodes that have an admin address, and so belong to the file's operator.
  * @property {string} contents Changes when a certificate file does.
  * @property {() => Connection | undefined} reload Returns nothing while the files are unusable.
  * @property {Block} [genesis]
+ * @property {string} [genesisPath]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
 
@@ -94,10 +96,12 @@ function open(settings, folder) {
   return {
     signer: new Signer(channel, loaded, hash),
     addresses,
+    ownNodes: addresses.filter((_, index) => orderers[index]?.admin),
     tls,
     contents,
     reload,
     genesis: genesis ? loadGenesis(resolve(folder, genesis)) : undefined,
+    genesisPath: genesis && resolve(folder, genesis),
   };
 }
 

@@ -73,7 +73,7 @@ function copyOwner(original, file) {
     const { uid, gid } = statSync(original);
     fchownSync(file, uid, gid);
   } catch {
-    // The cursor may be new, and only root may give a file away.
+    // The original may not exist, and only root may give a file away.
   }
 }
 
@@ -93,4 +93,4 @@ function synced(path, mode, work) {
   }
 }
 
-module.exports = { Cursor };
+module.exports = { Cursor, copyOwner };

@@ -1,12 +1,14 @@
 'use strict';
 // Keeps a client's orderers, TLS CAs and certificates current while it is in use.
 
+const { ConfigFile, isOlder } = require('./config-file.js');
 const { faultyMax } = require('./config.js');
 const { Endpoints, Selection } = require('./endpoints.js');
 const { within } = require('./gather.js');
 const { CONNECT, Orderer, seek } = require('./orderer.js');
 
 /** @typedef {import('./connection-file.js').Connection} Connection */
+/** @typedef {import('./messages.js').Block} Block */
 
 /** Milliseconds between checks, and the longest delay that the first check adds to a call. */
 const INTERVAL = 2_000;
@@ -21,6 +23,10 @@ class Discovery {
   #vouching = new Map();
   #selection;
   #config;
+  /** @type {ConfigFile | undefined} */
+  #configFile;
+  /** @type {Block | undefined} The newest config that this client has verified. */
+  #verified;
   #newerConfig;
   /** @type {Promise<void> | undefined} */
   #first;
@@ -30,15 +36,19 @@ class Discovery {
   /**
    * `newerConfig` resolves to a verified config block after a number, if there is one.
    * @param {Connection} file
-   * @param {(known: number) => Promise<import('./messages.js').Block | undefined>} newerConfig
+   * @param {(known: number) => Promise<Block | undefined>} newerConfig
    */
   constructor(file, newerConfig) {
     this.file = file;
-    this.#selection = new Selection([...new Set(file.addresses)]);
+    this.#selection = new Selection([...new Set(file.addresses)], file.ownNodes);
     this.#known = new Map(this.#selection.used.map((address) => [address, new Orderer(address, file)]));
     /** Changes in place. */
     this.orderers = [...this.#known.values()];
     this.#config = file.genesis && new Endpoints(file.genesis, file.addresses);
+    this.#selection.observe(this.#config?.addresses ?? []);
+    if (file.genesis && file.genesisPath) {
+      this.#configFile = new ConfigFile(file.genesis, file.genesisPath, file.addresses);
+    }
     this.#newerConfig = newerConfig;
   }
 
@@ -73,31 +83,110 @@ class Discovery {
     await this.#reload();
     const before = this.#selection.used;
     await this.#learn();
-    // The endpoints of the genesis block may include former members.
-    if (!this.#selection.isConfirmed && this.#selection.used !== before) await this.#learn();
+    // Other orderers or CAs may lead to a newer config, which a short-lived client must save now.
+    if (!this.#selection.isConfirmed && (this.#selection.used !== before || (await this.#tryOtherCas()))) {
+      await this.#learn();
+    }
     this.#tryOtherCas().catch(() => {});
   }
 
-  /** An orderer may fail because it has a certificate from a new CA. */
+  /** An orderer may fail because it has a certificate from a new CA. Returns whether one responds again. */
   async #tryOtherCas() {
     const failing = this.orderers.filter(({ isSuspect }) => isSuspect).map(({ address }) => address);
     const addresses = failing.filter((address) => this.#alternatives(address, this.file).length > 1);
-    if ((await this.#responding(addresses, this.file)).length) this.#apply();
+    if (!(await this.#responding(addresses, this.file)).length) return false;
+    this.#apply();
+    return true;
   }
 
   async #learn() {
-    if (!this.#config) return;
-    this.#selection.observe(this.#config);
+    if (!this.#configFile) return;
+    const saved = this.#configFile.read();
+    let isCurrent = false;
     try {
-      const block = await this.#newerConfig(this.#config.number);
-      if (block) this.#config = new Endpoints(block, this.file.addresses);
-      this.#selection.observe(this.#config);
-      this.#selection.isConfirmed = true;
+      const known = this.#verified ?? this.#configFile.genesis;
+      const fetched = (await this.#newerConfig(known.number)) ?? known;
+      new Endpoints(fetched, []); // rejects a malformed config
+      isCurrent = !isOlder(fetched, saved.block);
+      this.#verified = fetched;
     } catch {
       // The known config may lead to orderers that respond.
     }
-    this.#selection.update(this.#config, await this.#responding(this.#selection.candidates(this.#config), this.file));
+    const newest = this.#verified && !isOlder(this.#verified, saved.block) ? this.#verified : saved.block;
+    const config = new Endpoints(newest, this.file.addresses);
+    this.#config = config;
+    this.#selection.isConfirmed ||= isCurrent;
+    this.#selection.observe([...saved.endpoints, ...config.addresses]);
+    // A failure only postpones the saving until the next check.
+    const saving = this.#saveIfConfirmed(this.#configFile, saved.block).catch(() => {});
+    const candidates = this.#selection.candidates(config);
+    const responding = await this.#responding(candidates, this.file);
+    this.#selection.update(config, responding);
     this.#apply();
+    const failed = isCurrent ? '' : candidates.filter((address) => !responding.includes(address)).join(', ');
+    for (const orderer of this.orderers) {
+      orderer.failoverError = failed && `; other endpoints of the channel have failed too: ${failed}`;
+    }
+    await saving;
+  }
+
+  /**
+   * One Raft orderer can sign a config that the channel does not have, and a lagging one reports an old config.
+   * @param {ConfigFile} configFile @param {Block} saved
+   */
+  async #saveIfConfirmed(configFile, saved) {
+    const config = this.#verified;
+    if (!config || config.hash().equals(saved.hash()) || !this.#selection.listsAnEndpoint()) return;
+    configFile.requireWritable();
+    const old = new Endpoints(saved, this.file.addresses);
+    const next = new Endpoints(config, this.file.addresses);
+    // The new config must not choose its own witnesses, or their CAs.
+    const { agreeing, disagreeing } = await this.#pollOrderers(old.withListed(this.file.addresses), old, config);
+    if (!old.confirms(agreeing.length, disagreeing) || this.#isClosed) return;
+    const isRollback = isOlder(config, saved);
+    if (!isRollback || next.hasMajority((await this.#pollOrderers(next.addresses, next, config)).agreeing)) {
+      configFile.write(config, next.addresses, isRollback);
+    }
+  }
+
+  /**
+   * The orderers whose current config is `config`, and the number of those with another. Stops at a majority.
+   * @param {string[]} addresses @param {Endpoints} cas @param {Block} config
+   */
+  async #pollOrderers(addresses, cas, config) {
+    const ask = async (/** @type {string} */ address) => ({
+      address,
+      hash: await this.#currentConfigHash(address, cas),
+    });
+    const pending = new Map(addresses.map((address) => [address, ask(address)]));
+    const agreeing = [];
+    let disagreeing = 0;
+    while (pending.size && 2 * agreeing.length <= addresses.length) {
+      const { address, hash } = await Promise.race(pending.values());
+      pending.delete(address);
+      if (hash?.equals(config.hash())) agreeing.push(address);
+      else if (hash) disagreeing += 1;
+    }
+    return { agreeing, disagreeing };
+  }
+
+  /**
+   * Returns nothing unless the orderer is ordering the channel.
+   * @param {string} address @param {Endpoints} cas
+   */
+  async #currentConfigHash(address, cas) {
+    const { signer } = this.file;
+    const request = async (/** @type {Orderer} */ orderer) => {
+      const { lastConfig } = await orderer.block(seek(signer, undefined, undefined, false), CONNECT);
+      return (await orderer.block(seek(signer, lastConfig, lastConfig, true, true), CONNECT)).hash();
+    };
+    const deadline = performance.now() + CONNECT;
+    for (const { settings } of this.#alternatives(address, this.file, cas)) {
+      if (this.#isClosed || performance.now() >= deadline) break;
+      const hash = await this.#request(address, settings, request).catch(() => undefined);
+      if (hash) return hash;
+    }
+    return undefined;
   }
 
   /** Switches to changed files once more than f orderers accept them, since their CA may not be known yet. */
@@ -125,18 +214,18 @@ class Discovery {
    * The settings to try for an address, beginning with those that have last worked.
    *
    * Each has the CAs of one owner. In a common list, a CA with the name of another would hide that one.
-   * @param {string} address @param {Connection} file
+   * @param {string} address @param {Connection} file @param {Endpoints} [config]
    * @returns {{ id?: string, settings: Connection }[]}
    */
-  #alternatives(address, file) {
+  #alternatives(address, file, config = this.#config) {
     const { tls } = file;
     if (!tls) return [{ settings: file }];
     const isListed = file.addresses.includes(address);
     /** @type {{ id?: string, cas: Buffer[] }[]} */
-    let found = this.#config?.cas(address) ?? [];
+    let found = config?.cas(address) ?? [];
     const likeliest = isListed || this.#vouching.has(address) ? this.#vouching.get(address) : found[0]?.id;
     // The file's CAs may belong to another member. Without any CA, Node.js would use public ones.
-    if (isListed || !this.#config?.isBft || !found.length) {
+    if (isListed || !config?.isBft || !found.length) {
       found = [{ cas: [tls.ca] }, ...found.filter(({ cas }) => !cas.every((ca) => tls.ca.includes(ca)))];
     }
     const serverName = isListed ? tls.serverName : undefined;
@@ -156,11 +245,13 @@ class Discovery {
 
   /** @param {string} address @param {Connection} file */
   async #probe(address, file) {
+    const newest = (/** @type {Orderer} */ orderer) =>
+      orderer.block(seek(file.signer, undefined, undefined, true), CONNECT);
     const deadline = performance.now() + CONNECT;
     for (const { id, settings } of this.#alternatives(address, file)) {
       // Other CAs do not help if the orderer is silent.
       if (this.#isClosed || performance.now() >= deadline) break;
-      if (await this.#responds(address, settings).catch(() => false)) {
+      if (await this.#request(address, settings, newest).catch(() => false)) {
         this.#vouching.set(address, id);
         return true;
       }
@@ -168,13 +259,16 @@ class Discovery {
     return false;
   }
 
-  /** @param {string} address @param {Connection} file */
-  async #responds(address, file) {
+  /**
+   * Uses a new connection.
+   * @template Result
+   * @param {string} address @param {Connection} file @param {(orderer: Orderer) => Promise<Result>} request
+   */
+  async #request(address, file, request) {
     const orderer = new Orderer(address, file);
     this.#probing.add(orderer);
     try {
-      await orderer.block(seek(file.signer, undefined, undefined, true), CONNECT);
-      return true;
+      return await request(orderer);
     } finally {
       this.#probing.delete(orderer);
       orderer.close();

@@ -4,6 +4,7 @@
 // Responses count as votes. An organisation edits its endpoints and CAs alone, so only the consenters, on which the
 // organisations have agreed, determine how many endpoints it gets.
 
+const { faultyMax } = require('./config.js');
 const { parseAddress } = require('./connection-file.js');
 const { bftEntries, channelAddresses, ordererOrgs, raftEntries } = require('./messages.js');
 
@@ -23,17 +24,28 @@ const consenterKey = (host, port) =>
 /** @param {string} address */
 const hostOf = (address) => key(address).replace(/:\d+$/, '');
 
-/** @param {Message} addresses */
-function parse(addresses) {
-  const valid = addresses.all(1).flatMap((text) => {
+/**
+ * Whether the address is in the list, in any spelling.
+ * @param {string[]} addresses @param {string} address
+ */
+const includes = (addresses, address) => addresses.map(key).includes(key(address));
+
+/**
+ * Skips the texts that are not addresses.
+ * @param {string[]} texts
+ */
+function validAddresses(texts) {
+  return texts.flatMap((text) => {
     try {
-      return [parseAddress(text.toString())];
+      return [parseAddress(text)];
     } catch {
       return [];
     }
   });
-  return valid.slice(0, ORG_ENDPOINTS_MAX);
 }
+
+/** @param {Message} addresses */
+const parse = (addresses) => validAddresses(addresses.all(1).map(String)).slice(0, ORG_ENDPOINTS_MAX);
 
 /** The orderer endpoints of a verified config block. */
 class Endpoints {
@@ -111,10 +123,28 @@ class Endpoints {
     return 2 * new Set(addresses.filter((address) => this.has(address)).map(key)).size > nodes;
   }
 
+  /**
+   * Whether these responses of the config's nodes confirm another config. On BFT, objections that may all come from
+   * faulty members do not count, because the correct members may have moved or replaced their CAs.
+   * @param {number} agreeing @param {number} disagreeing
+   */
+  confirms(agreeing, disagreeing) {
+    const mayBeFaulty = this.isBft && disagreeing <= faultyMax(this.consenters);
+    return agreeing > (mayBeFaulty ? 0 : disagreeing);
+  }
+
   /** @param {string} address @param {string[]} owners */
   #add(address, owners) {
     if (!this.has(address)) this.addresses.push(address);
     this.#owners.set(key(address), [...(this.#owners.get(key(address)) ?? []), ...owners]);
+  }
+
+  /**
+   * The listed addresses and the endpoints, each node once.
+   * @param {string[]} listed
+   */
+  withListed(listed) {
+    return [...new Map([...this.addresses, ...listed].map((address) => [key(address), address])).values()];
   }
 
   /** @param {string} address */
@@ -140,23 +170,38 @@ class Selection {
   #listed;
   /** The listed addresses in use that no config has had, such as those of proxies and followers. */
   #private;
+  #ownNodes;
 
-  /** @param {string[]} listed */
-  constructor(listed) {
+  /**
+   * @param {string[]} listed
+   * @param {string[]} [ownNodes]
+   */
+  constructor(listed, ownNodes = []) {
     this.used = this.#listed = this.#private = listed;
-  }
-
-  /** @param {Endpoints} config */
-  observe(config) {
-    this.#private = this.#private.filter((address) => !config.has(address));
+    this.#ownNodes = ownNodes;
   }
 
   /**
-   * A file with only private addresses describes another route. A file with any may be newer than block 0.
+   * Records that these addresses are or were endpoints.
+   * @param {string[]} endpoints
+   */
+  observe(endpoints) {
+    const keys = new Set(endpoints.map(key));
+    this.#private = this.#private.filter((address) => !keys.has(key(address)));
+  }
+
+  listsAnEndpoint() {
+    return this.#private.length < this.#listed.length;
+  }
+
+  /**
+   * A file with only private addresses describes another route. A file with any may be newer than block 0, unless
+   * they are own nodes, which are listed before they are added.
    * @param {Endpoints} config
    */
   #follows(config) {
-    return !this.#private.length || (this.#private.length < this.#listed.length && config.number > 0);
+    const areOwnNodes = this.#private.every((address) => this.#ownNodes.includes(address));
+    return !this.#private.length || (this.listsAnEndpoint() && (areOwnNodes || config.number > 0));
   }
 
   /** @param {Endpoints} config */
@@ -169,10 +214,15 @@ class Selection {
    * @param {Endpoints} config
    */
   candidates(config) {
-    const unused = config.addresses.filter((one) => this.#follows(config) && !this.used.map(key).includes(key(one)));
+    const remaining = this.#remaining(config);
+    const candidates = config.addresses.filter((one) => this.#follows(config) && !includes(this.used, one));
     // A file with an address for every BFT consenter stays in use while its proxies respond.
-    const isComplete = config.isBft && this.#remaining(config).length === config.consenters;
-    return isComplete && unused.length ? [...unused, ...this.#private] : unused;
+    if (config.isBft && candidates.length && remaining.length === config.consenters) candidates.push(...this.#private);
+    // Former nodes may be the reason why too few orderers report a config. Dropping them needs a majority too.
+    if (!this.isConfirmed && remaining.length < this.used.length) {
+      candidates.push(...remaining.filter((address) => config.has(address)));
+    }
+    return candidates;
   }
 
   /**
@@ -182,9 +232,10 @@ class Selection {
    */
   update(config, responding) {
     let used = this.#remaining(config);
-    if (responding.length && responding.every((address) => config.has(address))) {
+    const added = responding.filter((address) => !config.has(address) || !used.includes(address));
+    if (added.length && added.every((address) => config.has(address))) {
       // A private address may lead to a BFT member, which would then have two votes.
-      used = [...used.filter((address) => !config.isBft || config.has(address)), ...responding];
+      used = [...used.filter((address) => !config.isBft || config.has(address)), ...added];
     }
     // Otherwise a former member in the genesis block could be the only orderer that responds.
     const witnesses = this.isConfirmed ? used : responding;
@@ -194,4 +245,4 @@ class Selection {
   }
 }
 
-module.exports = { Endpoints, Selection };
+module.exports = { Endpoints, Selection, includes, validAddresses };

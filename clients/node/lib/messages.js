@@ -319,7 +319,20 @@ function channelAddresses(configBlock) {
  * @param {Block} configBlock
  */
 function channelGroup(configBlock) {
-  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2).embedded(1).embedded(2);
+  return configOf(configBlock).embedded(2);
+}
+
+/**
+ * The number of config updates since the channel's creation.
+ * @param {Block} configBlock
+ */
+function configSequence(configBlock) {
+  return configOf(configBlock).number(1);
+}
+
+/** @param {Block} configBlock */
+function configOf(configBlock) {
+  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2).embedded(1);
 }
 
 /** @param {Block} configBlock */
@@ -366,6 +379,7 @@ module.exports = {
   bftEntries,
   channelAddresses,
   channelGroup,
+  configSequence,
   encode,
   ordererOrgs,
   raftEntries,

@@ -35,6 +35,8 @@ const unchanged = (bytes) => bytes;
 class Orderer {
   /** Whether the orderer has failed to respond, and has not responded since. */
   isSuspect = false;
+  /** Names the other endpoints that were tried in vain. */
+  failoverError = '';
   pingedAt = -Infinity;
   #heardAt = -Infinity;
   #file;
@@ -241,7 +243,7 @@ class Orderer {
 
   /** @param {grpc.ServiceError} error */
   #describe(error) {
-    return `no response from ${this.address}: ${error.details}; ${connectionAdvice(this.#file)}`;
+    return `no response from ${this.address}: ${error.details}${this.failoverError}; ${connectionAdvice(this.#file)}`;
   }
 }
 

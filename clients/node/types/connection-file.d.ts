@@ -14,6 +14,7 @@ export type Settings = {
     tls?: TlsFiles | undefined;
     orderers: {
         address: string;
+        admin?: string;
     }[];
 };
 /**
@@ -23,6 +24,10 @@ export type Connection = {
     signer: Signer;
     addresses: string[];
     /**
+     * The listed nodes that have an admin address, and so belong to the file's operator.
+     */
+    ownNodes: string[];
+    /**
      * Changes when a certificate file does.
      */
     contents: string;
@@ -31,6 +36,7 @@ export type Connection = {
      */
     reload: () => Connection | undefined;
     genesis?: Block | undefined;
+    genesisPath?: string | undefined;
     tls?: {
         ca: Buffer;
         certificate: Buffer | null;
@@ -58,16 +64,18 @@ export function parseAddress(text: string): string;
  * @property {string} [genesis]
  * @property {{ msp_id: string, msp: string }} identity
  * @property {TlsFiles} [tls]
- * @property {{ address: string }[]} orderers
+ * @property {{ address: string, admin?: string }[]} orderers
  */
 /**
  * The loaded contents of a connection file. `tls` is absent without TLS.
  * @typedef {object} Connection
  * @property {Signer} signer
  * @property {string[]} addresses
+ * @property {string[]} ownNodes The listed nodes that have an admin address, and so belong to the file's operator.
  * @property {string} contents Changes when a certificate file does.
  * @property {() => Connection | undefined} reload Returns nothing while the files are unusable.
  * @property {Block} [genesis]
+ * @property {string} [genesisPath]
  * @property {{ ca: Buffer, certificate: Buffer | null, key: Buffer | null, serverName?: string }} [tls]
  */
 /**

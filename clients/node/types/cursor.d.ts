@@ -29,3 +29,5 @@ export class Cursor {
     }): void;
     #private;
 }
+/** @param {string} original @param {number} file */
+export function copyOwner(original: string, file: number): void;

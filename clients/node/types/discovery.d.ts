@@ -1,12 +1,13 @@
 export type Connection = import("./connection-file.js").Connection;
+export type Block = import("./messages.js").Block;
 /** Owns the connections. */
 export class Discovery {
     /**
      * `newerConfig` resolves to a verified config block after a number, if there is one.
      * @param {Connection} file
-     * @param {(known: number) => Promise<import('./messages.js').Block | undefined>} newerConfig
+     * @param {(known: number) => Promise<Block | undefined>} newerConfig
      */
-    constructor(file: Connection, newerConfig: (known: number) => Promise<import("./messages.js").Block | undefined>);
+    constructor(file: Connection, newerConfig: (known: number) => Promise<Block | undefined>);
     file: import("./connection-file.js").Connection;
     /** Changes in place. */
     orderers: Orderer[];

@@ -21,6 +21,17 @@ export class Endpoints {
      * @param {string[]} addresses
      */
     hasMajority(addresses: string[]): boolean;
+    /**
+     * Whether these responses of the config's nodes confirm another config. On BFT, objections that may all come from
+     * faulty members do not count, because the correct members may have moved or replaced their CAs.
+     * @param {number} agreeing @param {number} disagreeing
+     */
+    confirms(agreeing: number, disagreeing: number): boolean;
+    /**
+     * The listed addresses and the endpoints, each node once.
+     * @param {string[]} listed
+     */
+    withListed(listed: string[]): string[];
     /** @param {string} address */
     has(address: string): boolean;
     /**
@@ -35,13 +46,20 @@ export class Endpoints {
 }
 /** The addresses that a client uses. */
 export class Selection {
-    /** @param {string[]} listed */
-    constructor(listed: string[]);
+    /**
+     * @param {string[]} listed
+     * @param {string[]} [ownNodes]
+     */
+    constructor(listed: string[], ownNodes?: string[]);
     /** Whether the orderers have ever reported their config. */
     isConfirmed: boolean;
     used: string[];
-    /** @param {Endpoints} config */
-    observe(config: Endpoints): void;
+    /**
+     * Records that these addresses are or were endpoints.
+     * @param {string[]} endpoints
+     */
+    observe(endpoints: string[]): void;
+    listsAnEndpoint(): boolean;
     /**
      * The addresses to probe before an update.
      * @param {Endpoints} config
@@ -55,3 +73,13 @@ export class Selection {
     update(config: Endpoints, responding: string[]): void;
     #private;
 }
+/**
+ * Whether the address is in the list, in any spelling.
+ * @param {string[]} addresses @param {string} address
+ */
+export function includes(addresses: string[], address: string): boolean;
+/**
+ * Skips the texts that are not addresses.
+ * @param {string[]} texts
+ */
+export function validAddresses(texts: string[]): string[];

@@ -109,6 +109,11 @@ export function channelAddresses(configBlock: Block): Message;
  */
 export function channelGroup(configBlock: Block): Message;
 /**
+ * The number of config updates since the channel's creation.
+ * @param {Block} configBlock
+ */
+export function configSequence(configBlock: Block): number;
+/**
  * Encodes a message from a map of field numbers to values.
  * @param {Record<number, number | string | Uint8Array>} fields
  */

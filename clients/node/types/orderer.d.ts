@@ -9,6 +9,8 @@ export class Orderer {
     constructor(address: string, file: import("./connection-file.js").Connection);
     /** Whether the orderer has failed to respond, and has not responded since. */
     isSuspect: boolean;
+    /** Names the other endpoints that were tried in vain. */
+    failoverError: string;
     pingedAt: number;
     address: string;
     /**

@@ -54,6 +54,9 @@ class ConnectionFile:
     contents: object = field(default=None, repr=False)
     """Changes when a certificate file does."""
     reload: Callable[[], ConnectionFile] | None = field(default=None, repr=False)
+    genesis_path: Path | None = None
+    own_nodes: tuple[str, ...] = ()
+    """The listed nodes that have an admin address, and so belong to the file's operator."""
 
     @classmethod
     def read(cls, path: Path) -> ConnectionFile:
@@ -79,10 +82,15 @@ class ConnectionFile:
         certificate_hash = certificate.fingerprint(SHA256()) if certificate else b""
         loaded = read_identity(identity["msp_id"], folder / identity["msp"])
         signer = Signer(channel, loaded, certificate_hash)
-        genesis = _load_genesis(folder / settings["genesis"]) if settings.get("genesis") else None
+        genesis_path = (folder / settings["genesis"]).absolute() if settings.get("genesis") else None
+        genesis = _load_genesis(folder / settings["genesis"]) if genesis_path else None
         credentials = grpc.ssl_channel_credentials(*pems) if pems else None
         contents, reload = (loaded.creator, pems), partial(cls._load, settings, folder.absolute())
-        return cls(signer, addresses, credentials, tls.get("server_name"), genesis, certificate, pems, contents, reload)
+        server_name = tls.get("server_name")
+        own = tuple(parse_address(orderer["address"]) for orderer in settings["orderers"] if orderer.get("admin"))
+        return cls(
+            signer, addresses, credentials, server_name, genesis, certificate, pems, contents, reload, genesis_path, own
+        )
 
     def trusts(self, cas: list[bytes]) -> bool:
         """Whether these PEM CAs add nothing."""

@@ -27,6 +27,13 @@ class Place:
     """Index in the block, from 0."""
 
 
+def copy_owner(original: Path, file: int) -> None:
+    """Gives an open file the owner of the file that it replaces."""
+    with suppress(OSError):  # The original may not exist, and only root may give a file away.
+        old = original.stat()
+        os.fchown(file, old.st_uid, old.st_gid)
+
+
 class Cursor:
     """A file that stores the last transaction that an application processed. Compatible with the `sdk` crate."""
 
@@ -52,9 +59,7 @@ class Cursor:
         aside = self._path.with_name(self._path.name + ".new")
         with aside.open("w", encoding="utf-8") as file:
             json.dump(asdict(transaction.place), file)
-            with suppress(OSError):  # The cursor may be new, and only root may give a file away.
-                old = self._path.stat()
-                os.fchown(file.fileno(), old.st_uid, old.st_gid)
+            copy_owner(self._path, file.fileno())
             file.flush()
             os.fsync(file.fileno())
         aside.replace(self._path)

@@ -6,12 +6,14 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import Future, wait
+from concurrent.futures import Future, as_completed, wait
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
 from .config import faulty_max
+from .config_file import ConfigFile, rank
 from .connection_file import ConnectionFile
 from .endpoints import Endpoints, Selection
 from .errors import ClientError
@@ -22,6 +24,8 @@ from .signer import Signer
 
 INTERVAL = 2.0
 """Seconds between checks, and the longest delay that the first check adds to a call."""
+
+Result = TypeVar("Result")
 
 
 class Discovery:
@@ -36,8 +40,14 @@ class Discovery:
         self._vouching: dict[str, bytes | None] = {}
         """The MSP ID of the organisation whose CAs have last verified each address, or None for the file's CAs."""
         self._probing: set[Orderer] = set()
-        self._selection = Selection(list(self._known))
+        self._selection = Selection(list(self._known), file.own_nodes)
         self._config = Endpoints(file.genesis, file.addresses) if file.genesis else None
+        self._selection.observe(self._config.addresses if self._config else [])
+        self._config_file: ConfigFile | None = None
+        if file.genesis and file.genesis_path:
+            self._config_file = ConfigFile(file.genesis, file.genesis_path, file.addresses)
+        self._verified: Block | None = None
+        """The newest config that this client has verified."""
         self._newer_config = newer_config
         self._first: Future[None] | None = None
         self._first_until = self._due = -math.inf
@@ -70,31 +80,91 @@ class Discovery:
     def _check(self) -> None:
         try:
             self._reload()
-            if self._config:
+            if self._config_file:
                 before = self._selection.used
-                self._learn(self._config)
-                # The endpoints of the genesis block may include former members.
-                if not self._selection.is_confirmed and self._selection.used != before:
-                    self._learn(self._config)
+                self._learn(self._config_file)
+                # Other orderers or CAs may lead to a newer config, which a short-lived client must save now.
+                if not self._selection.is_confirmed and (self._selection.used != before or self._try_other_cas()):
+                    self._learn(self._config_file)
                 spawn(self._try_other_cas)
         finally:
             self._due = time.monotonic() + INTERVAL
 
-    def _learn(self, config: Endpoints) -> None:
-        self._selection.observe(config)
+    def _learn(self, config_file: ConfigFile) -> None:
+        saved, is_current = config_file.read(), False
         with suppress(ClientError, ValueError):
-            if block := self._newer_config(config.number):
-                config = self._config = Endpoints(block, self.file.addresses)
-                self._selection.observe(config)
-            self._selection.is_confirmed = True
-        self._selection.update(config, self._responding(self._selection.candidates(config), self.file))
+            known = self._verified or config_file.genesis
+            fetched = self._newer_config(known.number) or known
+            Endpoints(fetched, [])  # rejects a malformed config
+            is_current = rank(fetched) >= rank(saved.block)
+            self._verified = fetched
+        # Among configs of equal rank, the first one wins.
+        newest = max(self._verified or saved.block, saved.block, key=rank)
+        config = self._config = Endpoints(newest, self.file.addresses)
+        self._selection.is_confirmed |= is_current
+        self._selection.observe(saved.endpoints + config.addresses)
+        saving = spawn(partial(self._save_if_confirmed, config_file, saved.block))
+        candidates = self._selection.candidates(config)
+        responding = self._responding(candidates, self.file)
+        self._selection.update(config, responding)
         self._apply()
+        failed = "" if is_current else ", ".join(one for one in candidates if one not in responding)
+        for orderer in list(self.orderers):
+            orderer.failover_error = failed and f"; other endpoints of the channel have failed too: {failed}"
+        # A failure only postpones the saving until the next check.
+        wait([saving])
 
-    def _try_other_cas(self) -> None:
-        """An orderer may fail because it has a certificate from a new CA."""
+    def _save_if_confirmed(self, config_file: ConfigFile, saved: Block) -> None:
+        """One Raft orderer can sign a config that the channel lacks, and a lagging orderer reports an old one."""
+        config, listed = self._verified, self.file.addresses
+        if not config or config.hash() == saved.hash():
+            return
+        if not self._selection.lists_an_endpoint() or not config_file.is_writable():
+            return
+        old, new = Endpoints(saved, listed), Endpoints(config, listed)
+        # The new config must not choose its own witnesses, or their CAs.
+        agreeing, disagreeing = self._poll(old.with_listed(listed), old, config)
+        if not old.confirms(len(agreeing), disagreeing) or self._is_closed:
+            return
+        is_rollback = rank(config) < rank(saved)
+        if not is_rollback or new.has_majority(self._poll(new.addresses, new, config)[0]):
+            config_file.write(config, new.addresses, may_roll_back=is_rollback)
+
+    def _poll(self, addresses: list[str], cas: Endpoints, config: Block) -> tuple[list[str], int]:
+        """The orderers whose current config is `config`, and the number of those with another. Stops at a majority."""
+        requests = {spawn(partial(self._current_config_hash, address, cas)): address for address in addresses}
+        agreeing, disagreeing = [], 0
+        for request in as_completed(requests):
+            if request.result() == config.hash():
+                agreeing.append(requests[request])
+            elif request.result():
+                disagreeing += 1
+            if 2 * len(agreeing) > len(addresses):
+                break
+        return agreeing, disagreeing
+
+    def _current_config_hash(self, address: str, cas: Endpoints) -> bytes | None:
+        """Returns None unless the orderer is ordering the channel."""
+
+        def request(orderer: Orderer) -> bytes:
+            signer = self.file.signer
+            number = only_block(orderer.deliver(seek(signer, None, None, best_effort=False), CONNECT)).last_config
+            header = seek(signer, number, number, best_effort=True, headers=True)
+            return only_block(orderer.deliver(header, CONNECT)).hash()
+
+        deadline = time.monotonic() + CONNECT
+        for settings in self._alternatives(address, self.file, cas).values():
+            if time.monotonic() < deadline and (found := self._request(address, settings, request)):
+                return found
+        return None
+
+    def _try_other_cas(self) -> bool:
+        """An orderer may fail because it has a certificate from a new CA. Returns whether one responds again."""
         failing = [orderer.address for orderer in list(self.orderers) if orderer.is_suspect]
-        if self._responding([one for one in failing if len(self._alternatives(one, self.file)) > 1], self.file):
-            self._apply()
+        if not self._responding([one for one in failing if len(self._alternatives(one, self.file)) > 1], self.file):
+            return False
+        self._apply()
+        return True
 
     def _reload(self) -> None:
         """Switches to changed files once more than f orderers accept them, since their CA may not be known yet."""
@@ -117,12 +187,14 @@ class Discovery:
                     self._known[address] = Orderer(address, settings)
             self.orderers[:] = [self._known[address] for address in used]
 
-    def _alternatives(self, address: str, file: ConnectionFile) -> dict[bytes | None, ConnectionFile]:
+    def _alternatives(
+        self, address: str, file: ConnectionFile, config: Endpoints | None = None
+    ) -> dict[bytes | None, ConnectionFile]:
         """The settings to try for an address, beginning with those that have last worked. Never empty.
 
         Each has the CAs of one owner. In a common list, a CA with the name of another would hide that one.
         """
-        if not (config := self._config):
+        if not (config := config or self._config):
             return {None: file}
         is_listed = address in file.addresses
         file = file if is_listed else replace(file, server_name=None)
@@ -150,16 +222,20 @@ class Discovery:
         return False
 
     def _responds(self, address: str, file: ConnectionFile) -> bool:
+        newest = seek(file.signer, None, None, best_effort=True)
+        return bool(self._request(address, file, lambda orderer: only_block(orderer.deliver(newest, CONNECT))))
+
+    def _request(self, address: str, file: ConnectionFile, request: Callable[[Orderer], Result]) -> Result | None:
+        """Uses a new connection. Returns None after an error."""
         with self._lock:
             if self._is_closed:
-                return False
+                return None
             self._probing.add(orderer := Orderer(address, file))
         try:
-            only_block(orderer.deliver(seek(file.signer, None, None, best_effort=True), CONNECT))
+            return request(orderer)
         except ClientError:
-            return False
+            return None
         finally:
             with self._lock:
                 self._probing.remove(orderer)
                 orderer.close()
-        return True

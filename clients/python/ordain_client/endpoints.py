@@ -10,6 +10,7 @@ import math
 from contextlib import suppress
 from typing import NamedTuple
 
+from .config import faulty_max
 from .connection_file import parse_address
 from .messages import Block, Message, bft_entries, channel_addresses, orderer_orgs, raft_entries
 
@@ -22,12 +23,22 @@ def _key(address: str) -> str:
     return f"{'127.0.0.1' if host == 'localhost' else host}:{int(port)}"
 
 
-def _parse(addresses: Message) -> list[str]:
+def includes(addresses: list[str], address: str) -> bool:
+    """Whether the address is in the list, in any spelling."""
+    return _key(address) in map(_key, addresses)
+
+
+def valid_addresses(texts: list[str]) -> list[str]:
+    """Skips the texts that are not addresses."""
     valid = []
-    for text in addresses.all(1):
+    for text in texts:
         with suppress(ValueError):
-            valid.append(parse_address(text.decode()))
-    return valid[:ORG_ENDPOINTS_MAX]
+            valid.append(parse_address(text))
+    return valid
+
+
+def _parse(addresses: Message) -> list[str]:
+    return valid_addresses([text.decode(errors="replace") for text in addresses.all(1)])[:ORG_ENDPOINTS_MAX]
 
 
 def _consenter_key(host: str, port: int) -> str:
@@ -99,6 +110,19 @@ class Endpoints:
         nodes = self.consenters if self.is_bft else min(self.consenters, len(self.addresses))
         return 2 * len(self._owners.keys() & map(_key, addresses)) > nodes
 
+    def confirms(self, agreeing: int, disagreeing: int) -> bool:
+        """Whether these responses of the config's nodes confirm another config.
+
+        On BFT, objections that may all come from faulty members do not count, because the correct members may have
+        moved or replaced their CAs.
+        """
+        may_be_faulty = self.is_bft and disagreeing <= faulty_max(self.consenters)
+        return agreeing > (0 if may_be_faulty else disagreeing)
+
+    def with_listed(self, listed: list[str]) -> list[str]:
+        """The listed addresses and the endpoints, each node once."""
+        return list({_key(address): address for address in self.addresses + listed}.values())
+
     def __contains__(self, address: str) -> bool:
         return _key(address) in self._owners
 
@@ -112,37 +136,53 @@ class Endpoints:
 class Selection:
     """The addresses that a client uses."""
 
-    def __init__(self, listed: list[str]) -> None:
+    def __init__(self, listed: list[str], own_nodes: tuple[str, ...] = ()) -> None:
         self.used = self._listed = listed
+        self._own_nodes = own_nodes
         self.is_confirmed = False
         """Whether the orderers have ever reported their config."""
         self._private = listed
         """The listed addresses in use that no config has had, such as those of proxies and followers."""
 
-    def observe(self, config: Endpoints) -> None:
-        """Records which listed addresses are endpoints."""
-        self._private = [address for address in self._private if address not in config]
+    def observe(self, endpoints: list[str]) -> None:
+        """Records that these addresses are or were endpoints."""
+        keys = set(map(_key, endpoints))
+        self._private = [address for address in self._private if _key(address) not in keys]
+
+    def lists_an_endpoint(self) -> bool:
+        """Whether any listed address is or was an endpoint."""
+        return len(self._private) < len(self._listed)
 
     def _follows(self, config: Endpoints) -> bool:
-        """A file with only private addresses describes another route. A file with any may be newer than block 0."""
-        return not self._private or (len(self._private) < len(self._listed) and config.number > 0)
+        """A file with only private addresses describes another route.
+
+        A file with any may be newer than block 0, unless they are own nodes, which are listed before they are added.
+        """
+        are_own_nodes = all(address in self._own_nodes for address in self._private)
+        return not self._private or (self.lists_an_endpoint() and (are_own_nodes or config.number > 0))
 
     def _remaining(self, config: Endpoints) -> list[str]:
         return [address for address in self.used if address in config or address in self._private]
 
     def candidates(self, config: Endpoints) -> list[str]:
         """The addresses to probe before an update."""
-        unused = [one for one in config.addresses if self._follows(config) and _key(one) not in map(_key, self.used)]
+        remaining = self._remaining(config)
+        candidates = [one for one in config.addresses if self._follows(config) and not includes(self.used, one)]
         # A file with an address for every BFT consenter stays in use while its proxies respond.
-        is_complete = config.is_bft and len(self._remaining(config)) == config.consenters
-        return unused + self._private if is_complete and unused else unused
+        if config.is_bft and candidates and len(remaining) == config.consenters:
+            candidates += self._private
+        # Former nodes may be the reason why too few orderers report a config. Dropping them needs a majority too.
+        if not self.is_confirmed and len(remaining) < len(self.used):
+            candidates += [address for address in remaining if address in config]
+        return candidates
 
     def update(self, config: Endpoints, responding: list[str]) -> None:
         """Adds the endpoints that respond and drops the removed ones, if that leaves a majority of the nodes."""
         used = self._remaining(config)
-        if responding and all(address in config for address in responding):
+        added = [address for address in responding if address not in config or address not in used]
+        if added and all(address in config for address in added):
             # A private address may lead to a BFT member, which would then have two votes.
-            used = [address for address in used if not config.is_bft or address in config] + responding
+            used = [address for address in used if not config.is_bft or address in config] + added
         # Otherwise a former member in the genesis block could be the only orderer that responds.
         witnesses = used if self.is_confirmed else responding
         if self._follows(config) and config.has_majority(witnesses):

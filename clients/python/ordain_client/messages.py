@@ -243,7 +243,16 @@ def channel_addresses(config_block: Block) -> Message:
 
 def channel_group(config_block: Block) -> Message:
     """The root of the config."""
-    return Message(config_block.entries[0]).message(1).message(2).embedded(1).embedded(2)
+    return _config(config_block).embedded(2)
+
+
+def config_sequence(config_block: Block) -> int:
+    """The number of config updates since the channel's creation."""
+    return _config(config_block).number(1)
+
+
+def _config(config_block: Block) -> Message:
+    return Message(config_block.entries[0]).message(1).message(2).embedded(1)
 
 
 def _orderer_group(config_block: Block) -> Message:

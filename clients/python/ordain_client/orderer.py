@@ -40,6 +40,8 @@ class Orderer:
         self.address = address
         self.is_suspect = False
         """Whether the orderer has failed to respond, and has not responded since."""
+        self.failover_error = ""
+        """Names the other endpoints that were tried in vain."""
         self.pinged_at = self._heard_at = -math.inf
         self._file = file
         self._is_closed = self._was_in_maintenance = False
@@ -189,7 +191,8 @@ class Orderer:
                 connection.close()
 
     def _describe(self, error: grpc.RpcError) -> str:
-        return f"no response from {self.address}: {error.details()}; {self._file.connection_advice()}"
+        advice = self._file.connection_advice()
+        return f"no response from {self.address}: {error.details()}{self.failover_error}; {advice}"
 
 
 def seek(signer: Signer, first: int | None, last: int | None, *, best_effort: bool, headers: bool = False) -> bytes:

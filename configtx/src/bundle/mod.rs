@@ -124,6 +124,25 @@ impl Bundle {
         (!fields.are_deleted(&self.config, next)).then(|| fields.first())
     }
 
+    /// Returns an unknown field if not even the removal of organisations can make this config updatable.
+    pub fn permanent_unknown_field(&self) -> Option<&UnknownField> {
+        self.unknown_fields.as_ref()?;
+        let mut without_organizations = self.config.clone();
+        let root = without_organizations.channel_group.as_mut()?;
+        for section in root.groups.values_mut() {
+            section.groups.clear();
+        }
+        // A channel must keep one of its orderer organisations.
+        let orderer = self.config.channel_group.as_ref()?.groups.get(keys::ORDERER)?;
+        for (name, kept) in &orderer.groups {
+            let mut minimal = without_organizations.clone();
+            let section = minimal.channel_group.as_mut()?.groups.get_mut(keys::ORDERER)?;
+            section.groups.insert(name.clone(), kept.clone());
+            self.unknown_field_kept_in(&minimal)?;
+        }
+        self.unknown_field()
+    }
+
     /// The consenters whose signatures and responses count.
     pub fn roster(&self) -> &Roster {
         self.roster.get_or_init(|| Roster::new(self))

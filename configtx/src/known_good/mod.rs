@@ -57,6 +57,14 @@ pub enum Rule {
         "its {0} must be strict DER as in RFC 5280, with times in UTC and object identifier arcs below 2^31; have the CA issue it again"
     )]
     Der(&'static str),
+    #[error(
+        "each URI in its subjectAltName must have a scheme, such as https://www.example.org, and only plain characters in its host; have the CA issue it again with such a URI or a DNS name"
+    )]
+    Uri,
+    #[error(
+        "its nameConstraints must have no IP range with host bits (write 192.168.1.0/24, not 192.168.1.1/24), no IPv4-mapped IPv6 range and no quoted mailbox; have the CA issue it again"
+    )]
+    NameConstraint,
     #[error("its key must be ECDSA, Ed25519, or plain RSA of 1024 to 8192 bits; create another key")]
     Key,
     #[error(
@@ -64,7 +72,7 @@ pub enum Rule {
     )]
     SignatureAlgorithm,
     #[error(
-        "its policyMappings, policyConstraints and inhibitAnyPolicy must not be critical, because programs built with Go before 1.24 reject them; have the CA issue it again"
+        "its policyMappings, policyConstraints and inhibitAnyPolicy must not be critical, because programs built with Go before 1.24 reject them; have the CA issue it without these extensions, or use another CA"
     )]
     CriticalPolicy,
     #[error(

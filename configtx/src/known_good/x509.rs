@@ -53,15 +53,13 @@ fn check_one(certificate: &Certificate) -> Result<(), Rule> {
     check_key_info(fields.key.raw)?;
     for extension in &fields.extensions {
         if let Some(name) = go_reader::extension_name(&extension.oid) {
-            require(is_strict(extension.value) && is_usual(extension), Rule::Der(name))?;
+            require(is_strict(extension.value), Rule::Der(name))?;
+            check_usual(extension, name)?;
         }
     }
     let extensions = certificate.extensions();
     if let Some(constraints) = &extensions.name_constraints {
-        require(
-            constraints.are_plain(),
-            Rule::Der("IP range or mailbox in nameConstraints"),
-        )?;
+        require(constraints.are_plain(), Rule::NameConstraint)?;
     }
     require(
         !extensions.policy_rules.is_critical_constraint,
@@ -73,20 +71,26 @@ fn check_one(certificate: &Certificate) -> Result<(), Rule> {
 }
 
 /// Rejects values that Go tolerates but RFC 5280 does not: malformed URIs, and negative or huge numbers of certificates.
-fn is_usual(extension: &X509Extension<'_>) -> bool {
+fn check_usual(extension: &X509Extension<'_>, name: &'static str) -> Result<(), Rule> {
     let is_count = |number: &[u8]| matches!(number, [0..0x80, ..]) && number.len() <= 4;
+    let is_malformed_uri =
+        |name: &GeneralName<'_>| matches!(name, GeneralName::URI(text) if !go_reader::uri::is_plain(text));
     match extension.parsed_extension() {
-        ParsedExtension::SubjectAlternativeName(names) => !names
-            .general_names
-            .iter()
-            .any(|name| matches!(name, GeneralName::URI(text) if !go_reader::uri::is_plain(text))),
-        ParsedExtension::PolicyConstraints(_) => members(extension.value)
-            .iter()
-            .all(|(_, number)| is_count(number)),
-        ParsedExtension::InhibitAnyPolicy(_) => {
-            Reader::new(extension.value).read(INTEGER).is_some_and(is_count)
+        ParsedExtension::SubjectAlternativeName(names) => {
+            require(!names.general_names.iter().any(is_malformed_uri), Rule::Uri)
         }
-        _ => true,
+        ParsedExtension::PolicyConstraints(_) => {
+            let numbers = members(extension.value);
+            require(
+                numbers.iter().all(|(_, number)| is_count(number)),
+                Rule::Der(name),
+            )
+        }
+        ParsedExtension::InhibitAnyPolicy(_) => {
+            let number = Reader::new(extension.value).read(INTEGER);
+            require(number.is_some_and(is_count), Rule::Der(name))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -14,7 +14,7 @@ use protos::envelope::Opened;
 use protos::id::ChannelIdError;
 use protos::limits::{LimitError, contents};
 use protos::status::NO_CHANNEL;
-use protos::wire::common::{Block, HeaderType};
+use protos::wire::common::{Block, ConfigGroup, HeaderType};
 use protos::{BlockNumber, ChannelId, block};
 
 pub use template::template;
@@ -24,7 +24,7 @@ use crate::compute_update::ComputeUpdateError;
 use crate::consensus_metadata::{ETCDRAFT, SOLO};
 use crate::validator::consenters::{address, entries};
 use crate::validator::{IntakeRefusal, ProposeError, open_update, propose_config_update};
-use crate::{Bundle, known_good, limits, outline};
+use crate::{Bundle, keys, known_good, limits, outline};
 
 /// Why a request creates no channel. Tools match the texts that begin with a capital letter.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +55,14 @@ pub enum CreationError {
         "a new channel must have the system channel's consensus type, {0}; migrate the channel afterwards"
     )]
     ConsensusType(String),
+    #[error(
+        "a new channel cannot have the capability V3_0 unless the system channel has it, because Fabric v2.5 orderers would stop; enable it in the new channel afterwards"
+    )]
+    Capability,
+    #[error(
+        "a new channel cannot have the value Orderers unless the system channel has the capability V3_0, because Fabric v2.5 orderers would stop; migrate the channel afterwards"
+    )]
+    Orderers,
     #[error("new channel has consenter that is not part of system consenter set: {0}")]
     Consenter(String),
     #[error(transparent)]
@@ -77,6 +85,13 @@ pub fn propose(system: &Bundle, template: &Bundle, request: &Opened) -> Result<B
     if new.orderer().consensus_type.kind != *kind {
         return Err(CreationError::ConsensusType(kind.clone()));
     }
+    if new.capabilities().v3() && !system.capabilities().v3() {
+        return Err(CreationError::Capability);
+    }
+    // Other checks allow this value in maintenance mode, which a request can select too.
+    if !system.capabilities().v3() && has_orderers_value(&new) && !has_orderers_value(system) {
+        return Err(CreationError::Orderers);
+    }
     let known = entries(system);
     for consenter in entries(&new) {
         if !known
@@ -87,6 +102,12 @@ pub fn propose(system: &Bundle, template: &Bundle, request: &Opened) -> Result<B
         }
     }
     Ok(new)
+}
+
+fn has_orderers_value(config: &Bundle) -> bool {
+    let has_value = |group: &ConfigGroup| group.values.contains_key(keys::ORDERERS);
+    let root = config.config().channel_group.as_ref();
+    root.is_some_and(|root| has_value(root) || root.groups.values().any(has_value))
 }
 
 fn apply(system: &Bundle, template: &Bundle, request: &Opened) -> Result<Bundle, ProposeError> {

@@ -177,3 +177,51 @@ fn consortium_member_that_could_halt_peers_is_refused() {
     let error = create(system, &plain_request("Trade"), &[&org1_admin(), &org2_admin()]).unwrap_err();
     assert!(error.to_string().contains("could halt"), "{error}");
 }
+
+#[test]
+fn new_channel_has_v3_only_if_the_system_channel_has_it() {
+    let with_capability = |root: &mut ConfigGroup, name: &str, version: u64| {
+        let value = ConfigValue {
+            version,
+            value: crate::capability::encode_capabilities([name]),
+            mod_policy: "Admins".to_owned(),
+        };
+        root.values.insert("Capabilities".to_owned(), value);
+    };
+    let create_with = |in_system: &str, requested: &str| {
+        let mut system = roots().1;
+        with_capability(&mut system, in_system, 0);
+        system.policies.get_mut("Admins").unwrap().policy =
+            Some(crate::genesis::implicit(Rule::Any, "Admins"));
+        let mut update = plain_request("Trade");
+        with_capability(update.write_set.as_mut().unwrap(), requested, 1);
+        create(system, &update, &[&org1_admin(), &org2_admin(), &orderer_admin()])
+    };
+    create_with("V2_0", "V2_0").unwrap();
+    create_with("V3_0", "V3_0").unwrap();
+    let refused = create_with("V2_0", "V3_0");
+    assert!(matches!(refused, Err(CreationError::Capability)), "{refused:?}");
+}
+
+#[test]
+fn request_for_maintenance_mode_cannot_add_the_orderers_value() {
+    let mut system = roots().1;
+    system.values.get_mut("Capabilities").unwrap().value = crate::capability::encode_capabilities(["V2_0"]);
+    let mut update = plain_request("Trade");
+    let mut orderer = system.groups["Orderer"].clone();
+    let read = update.read_set.as_mut().unwrap();
+    read.groups.insert("Orderer".to_owned(), orderer.clone());
+    let consensus = orderer.values.get_mut("ConsensusType").unwrap();
+    edit(&mut consensus.value, |value: &mut ConsensusType| value.state = 1);
+    consensus.version += 1;
+    let value = ConfigValue {
+        mod_policy: "Admins".to_owned(),
+        ..ConfigValue::default()
+    };
+    orderer.values.insert("Orderers".to_owned(), value);
+    orderer.version += 1;
+    let written = update.write_set.as_mut().unwrap();
+    written.groups.insert("Orderer".to_owned(), orderer);
+    let refused = create(system, &update, &[&org1_admin(), &org2_admin(), &orderer_admin()]).map(drop);
+    assert!(matches!(refused, Err(CreationError::Orderers)), "{refused:?}");
+}

@@ -7,8 +7,8 @@ use protos::ChannelId;
 use crate::policy::SignerName;
 use crate::tree::{IllegalKey, Key, KeyError, MissingMember};
 
-/// Maximum number of unmet policies named in a message. The rest are only counted.
-const SHOWN_MAX: usize = 3;
+/// Maximum number of unmet policies, and of invalid signatures, named in a message.
+pub(super) const SHOWN_MAX: usize = 3;
 
 /// An error from applying an update. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -122,6 +122,8 @@ pub struct Denied {
     pub given: usize,
     /// Each signer whose signature counts.
     pub counted: Vec<SignerName>,
+    /// Why some signatures satisfy no policy.
+    pub(super) faults: Vec<String>,
 }
 
 /// A changed element, and the policy that does not allow the change.
@@ -163,6 +165,9 @@ impl fmt::Display for Denied {
         if counted > 0 {
             let names: Vec<_> = self.counted.iter().map(SignerName::to_string).collect();
             write!(f, ": {}", names.join(", "))?;
+        }
+        for fault in &self.faults {
+            write!(f, "; {fault}")?;
         }
         Ok(())
     }

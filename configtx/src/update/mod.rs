@@ -13,6 +13,7 @@ mod error;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
 use crate::{Bundle, outline};
 
+use error::SHOWN_MAX;
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 
 /// If the old or the new config contains this value, empty mod policies are filled in.
@@ -43,6 +45,11 @@ const SMALL_ELEMENTS_MAX: usize = 2000;
 /// The limit on policy rules times signers for an update that is not committed yet, about a second of CPU time. It allows
 /// 1,000 signers in a config in which several organisations have the largest allowed policies.
 const WORK_MAX: u64 = 1 << 27;
+
+/// Maximum number of signers that are validated to explain a refusal.
+const VALIDATED_MAX: usize = 32;
+/// A reason can quote the sender's input.
+const REASON_CHARS_MAX: usize = 500;
 
 /// A `common.ConfigUpdateEnvelope` whose signatures are validated and counted without allocating memory.
 #[derive(Message)]
@@ -92,6 +99,8 @@ pub struct Signers {
     pub given: usize,
     /// The distinct identities whose signatures are valid, in order.
     pub accepted: Vec<AnyIdentity>,
+    /// Why the first few other signatures were skipped.
+    skipped: Vec<String>,
 }
 
 impl Update {
@@ -256,6 +265,15 @@ impl Update {
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
         let (mut given, mut accepted) = (0, Vec::new());
         let (mut counted, mut verified) = (BTreeSet::new(), BTreeSet::new());
+        let mut skipped = Vec::new();
+        let mut skip = |index: usize, reason: &dyn Display| {
+            if skipped.len() < SHOWN_MAX {
+                let reason = reason.to_string();
+                skipped.push(format!(
+                    "signature {index} is invalid: {reason:.REASON_CHARS_MAX$}"
+                ));
+            }
+        };
         let mut message = SignedMessage::new(&self.signed);
         for (index, encoded) in contents(&self.envelope, SIGNATURES).enumerate() {
             given += 1;
@@ -263,22 +281,34 @@ impl Update {
                 .map_err(undecodable("config update envelope"))?;
             let header = decode::<SignatureHeader>(one.signature_header.clone())
                 .map_err(|source| UpdateError::SignatureHeader { index, source })?;
-            let Ok(signer) = msps.any_identity(&header.creator) else {
-                continue;
+            let signer = match msps.any_identity(&header.creator) {
+                Ok(signer) => signer,
+                Err(error) => {
+                    skip(index, &error);
+                    continue;
+                }
             };
             let (msp_id, certificate) = signer.signer_key();
             let key = (msp_id.to_owned(), certificate.to_vec());
             // Verifying hashes the whole update, so skip signatures that cannot change the result.
-            if !counted.contains(&key)
-                && !one.signature.is_empty()
-                && verified.insert(encoded)
-                && signer.verify(message.with_header(&one.signature_header), &one.signature)
-            {
+            if counted.contains(&key) || one.signature.is_empty() || !verified.insert(encoded) {
+                continue;
+            }
+            if signer.verify(message.with_header(&one.signature_header), &one.signature) {
                 counted.insert(key);
                 accepted.push(signer);
+            } else {
+                skip(
+                    index,
+                    &"it does not match the update and the signer's certificate",
+                );
             }
         }
-        Ok(Signers { given, accepted })
+        Ok(Signers {
+            given,
+            accepted,
+            skipped,
+        })
     }
 }
 
@@ -343,6 +373,7 @@ fn authorize(
         unmet,
         given: signers.given,
         counted: signers.names(),
+        faults: signers.faults(),
     };
     if !cfg!(feature = "idemix") && current.msps().has_idemix() {
         return Err(UpdateError::IdemixDisabled(denied));
@@ -413,6 +444,20 @@ impl Signers {
     /// Returns the names of the accepted signers.
     pub fn names(&self) -> Vec<SignerName> {
         self.accepted.iter().map(AnyIdentity::name).collect()
+    }
+
+    /// Explains the first few signatures that satisfy no policy. Anyone can add signers, so few are validated.
+    fn faults(&self) -> Vec<String> {
+        let validated = self.accepted.iter().take(VALIDATED_MAX);
+        let invalid = validated.filter_map(|signer| signer.validate().err());
+        let invalid =
+            invalid.map(|error| format!("a signer is invalid: {:.REASON_CHARS_MAX$}", error.to_string()));
+        self.skipped
+            .iter()
+            .cloned()
+            .chain(invalid)
+            .take(SHOWN_MAX)
+            .collect()
     }
 }
 

@@ -87,6 +87,7 @@ impl MetadataValidator for BftValidator {
     /// now.
     fn validate_for_ordering(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         self.validate_proposal(change)?;
+        check_issuers(change)?;
         match change.old.and_then(|old| new_shared_key(old, change.new)) {
             Some(fault) => Err(MetadataError::Settings {
                 reason: fault.to_string(),
@@ -132,6 +133,26 @@ fn check_keys(change: &ConfigChange<'_>) -> Result<(), BftMetadataError> {
     match consenters.find(is_refused).map(address) {
         Some(address) => Err(BftMetadataError::Ed25519 { address }),
         None => Ok(()),
+    }
+}
+
+/// Rejects a channel's first consenter with an RSA-signed certificate, which would exclude Fabric's orderers. This does not
+/// apply to proposals and joins, because earlier releases accept such consenters.
+fn check_issuers(change: &ConfigChange<'_>) -> Result<(), MetadataError> {
+    let find_rsa = |bundle: &Bundle| {
+        let is_rsa = |one: &&Consenter| {
+            Certificate::from_pem(&one.identity).is_ok_and(|certificate| certificate.has_rsa_signature())
+        };
+        bundle.orderer().consenters.iter().find(is_rsa).map(address)
+    };
+    match (change.old.map(find_rsa), find_rsa(change.new)) {
+        (Some(None), Some(address)) => Err(MetadataError::Settings {
+            reason: format!(
+                "consenter {address} has an enrolment certificate with an RSA signature, which BFT does not \
+                 support; next: use a certificate whose key and CA are P-256"
+            ),
+        }),
+        _ => Ok(()),
     }
 }
 

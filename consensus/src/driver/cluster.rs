@@ -50,6 +50,9 @@ pub(crate) trait ClusterDriver {
     /// Publishes changed state for the chain.
     fn publish(&mut self);
 
+    /// Asks the other members to replace this one, if it leads. Must not depend on a further write.
+    fn resign(&mut self);
+
     /// Returns the log write that saves pending envelopes for the next run.
     fn last_write(&mut self, ended: &Ended) -> Option<LogWrite>;
 
@@ -204,6 +207,11 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
 async fn shut_down(driver: &mut impl ClusterDriver, exit: &DriverExit) {
     let last = match exit {
         DriverExit::Ended(ended) => save_pending(driver, ended),
+        DriverExit::Failed(ChainFailure::Write(_) | ChainFailure::Log { .. }) => {
+            driver.resign();
+            None
+        }
+        // The core's state may be invalid, so nothing that depends on it is sent.
         DriverExit::Failed(_) => None,
     };
     let io = driver.io();

@@ -2,7 +2,7 @@
 //! a driver task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures::future::{BoxFuture, FutureExt};
@@ -60,8 +60,6 @@ pub(crate) trait Protocol: Send + Sync + 'static {
         None
     }
 
-    fn transfer_leadership(&self) {}
-
     /// Called after the driver has exited, including after a panic.
     fn close(&self) {}
 }
@@ -72,6 +70,7 @@ pub(crate) struct SharedState<P> {
     pub(crate) lifecycle: Lifecycle,
     /// Submissions dropped since the start.
     pub(crate) dropped: AtomicU64,
+    must_transfer_leadership: AtomicBool,
     published: Mutex<Published>,
     ended: OnceLock<Ended>,
 }
@@ -84,6 +83,11 @@ struct Published {
 }
 
 impl<P> SharedState<P> {
+    /// Returns whether [`Chain::transfer_leadership`] was called since the last check.
+    pub(crate) fn take_transfer_request(&self) -> bool {
+        self.must_transfer_leadership.swap(false, Ordering::Relaxed)
+    }
+
     pub(crate) fn publish(&self, cluster: ClusterStatus, members: Members, load: ChainLoad) {
         let cluster = Some(cluster);
         *lock(&self.published) = Published {
@@ -124,6 +128,7 @@ impl<P: Protocol> ChainShell<P> {
             protocol,
             lifecycle: Lifecycle::new(),
             dropped: AtomicU64::new(0),
+            must_transfer_leadership: AtomicBool::new(false),
             published: Mutex::default(),
             ended: OnceLock::new(),
         });
@@ -227,7 +232,9 @@ impl<P: Protocol> Chain for ChainShell<P> {
     }
 
     fn transfer_leadership(&self) {
-        self.shared.protocol.transfer_leadership();
+        self.shared
+            .must_transfer_leadership
+            .store(true, Ordering::Relaxed);
     }
 
     fn halt(&self) -> BoxFuture<'_, ()> {

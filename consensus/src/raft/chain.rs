@@ -1,7 +1,6 @@
 //! The Raft side of a chain: submissions wait for a leader, and messages go into the inbox.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protos::ConsenterId;
@@ -25,8 +24,6 @@ use crate::wal::SharedWal;
 pub(super) struct RaftProtocol {
     pub(super) intake: watch::Sender<Intake>,
     pub(super) inbox: Inbox,
-    /// The driver transfers leadership at its next tick.
-    pub(super) must_transfer_leadership: AtomicBool,
     pub(super) leader_wait: watch::Sender<Duration>,
 }
 
@@ -49,7 +46,6 @@ pub(super) fn open(
     let protocol = RaftProtocol {
         intake: watch::Sender::new(core.intake()),
         inbox: Inbox::default(),
-        must_transfer_leadership: AtomicBool::new(false),
         leader_wait: watch::Sender::new(timing.leader_wait()),
     };
     Ok(ChainShell::new(protocol, |link| {
@@ -140,10 +136,6 @@ impl Protocol for RaftProtocol {
             }),
             Intake::Open | Intake::Paused => Ok(()),
         }
-    }
-
-    fn transfer_leadership(&self) {
-        self.must_transfer_leadership.store(true, Ordering::Relaxed);
     }
 
     fn close(&self) {

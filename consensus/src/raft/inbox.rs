@@ -29,9 +29,11 @@ const MESSAGE_OVERHEAD_BYTES: usize = 128;
 const ENTRIES_TAKEN_BYTES: usize = 1 << 20;
 const SUBMITTED_TAKEN_MAX: usize = 256;
 
-/// `raftpb.MessageType` of appends and snapshots; all others are urgent.
+/// `raftpb.MessageType` of appends and snapshots, and of the leadership transfer, which must not overtake them. All
+/// others are urgent.
 const APPEND: u8 = 3;
 const SNAPSHOT: u8 = 7;
+const TIMEOUT_NOW: u8 = 14;
 /// Field 1 of `raftpb.Message`, its type, as a varint. Senders write it first.
 const TYPE_FIELD: u8 = 0x08;
 
@@ -179,7 +181,7 @@ impl Queues {
 }
 
 fn is_urgent(payload: &[u8]) -> bool {
-    matches!(payload, [TYPE_FIELD, kind, ..] if !matches!(*kind, APPEND | SNAPSHOT))
+    matches!(payload, [TYPE_FIELD, kind, ..] if !matches!(*kind, APPEND | SNAPSHOT | TIMEOUT_NOW))
 }
 
 fn size(message: &ClusterMessage) -> usize {
@@ -249,6 +251,16 @@ mod tests {
         assert!(inbox.ready(true).now_or_never().is_some());
         assert_eq!(take(&inbox), [heartbeat, append, snapshot, submitted]);
         assert!(inbox.ready(true).now_or_never().is_none());
+    }
+
+    #[test]
+    fn leadership_transfer_stays_behind_entries() {
+        let inbox = Inbox::default();
+        let sent = [consensus(APPEND, 10), consensus(TIMEOUT_NOW, 10)];
+        for message in sent.clone() {
+            inbox.put(ONE, message).unwrap();
+        }
+        assert_eq!(take(&inbox), sent.map(|message| (ONE, message)));
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub struct Limits {
     pub transfers: u32,
     /// Bytes of committed entries that raft hands over at a time.
     pub committed_bytes: usize,
+    /// Bytes of entries from which a leader asks a follower what has arrived, instead of sending more on a heartbeat.
+    pub large_append_bytes: usize,
     /// Bytes of pending envelopes, sized for high-latency links. Two batches are always allowed.
     pub pending_bytes: usize,
     /// Pending envelopes expire after this time, or after four election timeouts if that is longer.
@@ -63,6 +65,7 @@ impl Default for Limits {
             runs: 1 << 16,
             transfers: 5,
             committed_bytes: 16 << 20,
+            large_append_bytes: 64 << 10,
             pending_bytes: 16 << 20,
             pending_timeout: Duration::from_mins(1),
             checkpoint_bytes: 16 << 20,

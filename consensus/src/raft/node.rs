@@ -11,6 +11,8 @@
 //! only over entries from a `Ready`. This member does not campaign while it has unpersisted entries or an unapplied
 //! snapshot (`may_campaign`). [`wire`](super::wire) validates messages.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use protos::ConsenterId;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
@@ -21,6 +23,8 @@ use super::Limits;
 use super::wire::{Incoming, MessageClass, Outgoing, encode};
 use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry, VoterChange};
 
+mod early;
+mod probe;
 pub(super) mod window;
 
 pub(super) use window::Window;
@@ -78,6 +82,9 @@ pub(super) struct Node {
     settings: Settings,
     /// Ticks since this leader's last heartbeat.
     heartbeat_elapsed: usize,
+    has_campaigned_early: bool,
+    /// For each follower that waits for large entries, its heartbeat responses since its last append response.
+    waiting_followers: BTreeMap<u64, u32>,
 }
 
 impl std::fmt::Debug for Node {
@@ -115,6 +122,8 @@ impl Node {
             voters: Vec::new(),
             settings: *settings,
             heartbeat_elapsed: 0,
+            has_campaigned_early: false,
+            waiting_followers: BTreeMap::new(),
         };
         node.voters = node.read_voters();
         node.set_timeout();
@@ -235,7 +244,8 @@ impl Node {
         let elapsed = self.raw.raft.election_elapsed.min(2 * ELECTION_UNITS);
         self.raw.raft.election_elapsed = elapsed + self.units_per_tick() - 1; // the last unit is added below
         if led || (may_campaign && self.raw.raft.promotable()) {
-            self.raw.tick();
+            let has_timed_out = self.raw.tick();
+            self.has_campaigned_early &= !has_timed_out;
         } else {
             let raft = &mut self.raw.raft;
             raft.election_elapsed += 1;
@@ -255,6 +265,7 @@ impl Node {
     fn tick_leader(&mut self) {
         if !self.leads() {
             self.heartbeat_elapsed = 0;
+            self.waiting_followers.clear();
             return;
         }
         // raft-rs gives added voters the limit that it was created with.
@@ -278,13 +289,19 @@ impl Node {
     pub(super) fn campaign(&mut self) {
         // Cannot fail: the message is valid in any state.
         let _ = self.raw.campaign();
+        self.has_campaigned_early = false;
         self.set_timeout();
     }
 
     /// Processes a validated message. Responses from non-members are ignored.
     pub(super) fn step(&mut self, message: Incoming) {
         let may_restore = message.class == MessageClass::Snapshot;
-        let _ = self.raw.step(message.into_message());
+        let message = message.into_message();
+        if self.probe_instead_of_resending(&message) {
+            return;
+        }
+        self.note_append_response(&message);
+        let _ = self.raw.step(message);
         if may_restore {
             self.voters = self.read_voters();
         }
@@ -386,6 +403,20 @@ impl Node {
     /// Raft aborts the transfer after an election timeout.
     pub(super) fn transfer(&mut self, to: ConsenterId) {
         self.raw.transfer_leader(to.0);
+    }
+
+    /// Returns the message that makes `to` start an election immediately.
+    pub(super) fn timeout_now(&self, to: ConsenterId) -> Outgoing {
+        encode(self.message(MessageType::MsgTimeoutNow, to.0))
+    }
+
+    fn message(&self, kind: MessageType, to: u64) -> Message {
+        let mut message = Message::default();
+        message.set_msg_type(kind);
+        message.from = self.raw.raft.id;
+        message.to = to;
+        message.term = self.term();
+        message
     }
 
     pub(super) fn unreachable(&mut self, id: ConsenterId) {

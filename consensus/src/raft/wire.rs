@@ -100,6 +100,15 @@ impl Incoming {
         self.message.index
     }
 
+    /// The term of the entry at [`index`](Self::index).
+    pub(super) fn log_term(&self) -> u64 {
+        self.message.log_term
+    }
+
+    pub(super) fn is_pre_vote_request(&self) -> bool {
+        self.message.get_msg_type() == MessageType::MsgRequestPreVote
+    }
+
     /// Returns true for pre-vote responses, which do not bind the sender.
     pub(super) fn is_not_binding(&self) -> bool {
         self.message.get_msg_type() == MessageType::MsgRequestPreVoteResponse

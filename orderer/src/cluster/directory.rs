@@ -66,6 +66,16 @@ pub(super) enum CallerKey {
     Enrolment(ConsenterId, Arc<PublicKey>),
 }
 
+impl CallerKey {
+    /// Returns the same value for all channels, in each of which a member may have a different ID.
+    pub(super) fn without_id(&self) -> Self {
+        match self {
+            Self::Tls(_) => self.clone(),
+            Self::Enrolment(_, key) => Self::Enrolment(ConsenterId(0), Arc::clone(key)),
+        }
+    }
+}
+
 /// A peer that is authorized to call this node.
 #[derive(Debug)]
 pub(super) struct Caller {
@@ -150,6 +160,14 @@ impl Directory {
             .iter()
             .filter_map(|(channel, callers)| Some((channel.clone(), callers.peers.get(key)?.id)));
         found.collect()
+    }
+
+    /// Returns the number of channels in which a peer has this key, under any ID.
+    pub(super) fn count_channels(&self, key: &CallerKey) -> usize {
+        let key = key.without_id();
+        let channels = self.channels.read();
+        let has_key = |callers: &&Callers| callers.peers.keys().any(|peer| peer.without_id() == key);
+        channels.values().filter(has_key).count()
     }
 
     /// Whether a peer of any channel has this key.

@@ -9,7 +9,9 @@ use consensus::transport::{MessageKind, SendError};
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
+use super::copies::{Copies, Fingerprint, LARGE_BYTES_MIN};
 use super::counters::Counters;
 use super::link::Shared;
 use super::message::{self, Outgoing, QueuedMessage};
@@ -24,8 +26,8 @@ const SUBMIT_BYTES_MAX: usize = 16 << 20;
 const APPEND_BYTES_MAX: usize = 64 << 20;
 /// Number of heartbeats and votes retained while disconnected; only the newest matter.
 const HEARTBEATS_KEPT: usize = 16;
-/// Maximum number of bytes dequeued per batch.
-const BATCH_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of bytes dequeued per batch. A large message ends its batch.
+const BATCH_BYTES_MAX: usize = LARGE_BYTES_MIN;
 
 /// Number of submit streams that were opened to each peer.
 pub(super) type SubmitStreams = Arc<watch::Sender<BTreeMap<ConsenterId, u64>>>;
@@ -53,6 +55,9 @@ struct State {
     phase: Phase,
     queue: VecDeque<QueuedMessage>,
     bytes: usize,
+    copies: Copies,
+    /// The large message that ends the batch being written.
+    writing: Option<Fingerprint>,
     /// Whether this lane is registered with the link.
     is_registered: bool,
     /// Open a stream even before the first message is queued.
@@ -89,6 +94,8 @@ impl Lane {
                 phase: Phase::Ready,
                 queue: VecDeque::new(),
                 bytes: 0,
+                copies: Copies::default(),
+                writing: None,
                 is_registered: false,
                 eager: false,
             }),
@@ -101,8 +108,39 @@ impl Lane {
         })
     }
 
-    /// Queues a message. See [`Transport::send`](consensus::Transport::send).
+    /// Raft limits its own retransmissions.
+    fn fingerprint(&self, message: &QueuedMessage) -> Option<Fingerprint> {
+        match self.protocol {
+            Protocol::Cluster => None,
+            Protocol::Node(_) => Fingerprint::new(message),
+        }
+    }
+
+    /// Like [`send`](Self::send), but queues a copy of a large message in `spare`, so that no vote waits behind it.
+    pub(super) fn send_or_divert(
+        self: &Arc<Self>,
+        message: QueuedMessage,
+        spare: &Arc<Self>,
+    ) -> Result<(), SendError> {
+        let now = Instant::now();
+        let is_due_copy = |fingerprint: &Fingerprint| {
+            let copies = &mut self.state.lock().copies;
+            copies.contains(*fingerprint) && !copies.is_in_flight(*fingerprint, now)
+        };
+        let Some(fingerprint) = self.fingerprint(&message).filter(is_due_copy) else {
+            return self.send(message);
+        };
+        spare.send(message)?;
+        let copies = &mut self.state.lock().copies;
+        copies.note_queued(fingerprint);
+        copies.note_written(fingerprint, Duration::ZERO, now);
+        Ok(())
+    }
+
+    /// Queues a message, unless it is a copy of a large message in flight. See
+    /// [`Transport::send`](consensus::Transport::send).
     pub(super) fn send(self: &Arc<Self>, message: QueuedMessage) -> Result<(), SendError> {
+        let fingerprint = self.fingerprint(&message);
         let mut state = self.state.lock();
         self.request_stream_locked(&mut state);
         let is_connected = match state.phase {
@@ -120,10 +158,16 @@ impl Lane {
             MessageKind::Heartbeat if !is_connected => self.drop_oldest(&mut state),
             _ => {}
         }
+        if fingerprint.is_some_and(|one| state.copies.is_in_flight(one, Instant::now())) {
+            return Ok(());
+        }
         let size = message::size(&message);
         if self.is_full(&state, size) {
             self.count_dropped();
             return Err(SendError::Full(self.to));
+        }
+        if let Some(fingerprint) = fingerprint {
+            state.copies.note_queued(fingerprint);
         }
         state.bytes += size;
         state.queue.push_back(message);
@@ -176,6 +220,10 @@ impl Lane {
     /// Counts sent messages; `elapsed` is their time in the queue.
     pub(super) fn sent(&self, count: u64, elapsed: Duration) {
         self.series.send_time.observe_many(elapsed.as_secs_f64(), count);
+        let mut state = self.state.lock();
+        if let Some(fingerprint) = state.writing.take() {
+            state.copies.note_written(fingerprint, elapsed, Instant::now());
+        }
     }
 
     /// Counts an open stream until the result is dropped.
@@ -293,6 +341,7 @@ impl Lane {
                 break;
             };
             state.bytes -= message::size(&message);
+            state.writing = self.fingerprint(&message);
             match &self.protocol {
                 Protocol::Cluster => outgoing.push(self.channel.as_str(), message),
                 Protocol::Node(_) => outgoing.push_node(message),
@@ -404,5 +453,6 @@ fn to_f64(part: usize) -> f64 {
 
 fn clear(state: &mut State) {
     state.queue.clear();
+    state.copies = Copies::default();
     state.bytes = 0;
 }

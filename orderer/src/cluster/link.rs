@@ -39,7 +39,7 @@ use crate::metrics::{Gauge, Metrics};
 
 /// Scripts watch this logger to detect departing members (`docs/spec/bft.md` §7).
 const GRPC: &str = "grpc";
-/// Ping interval and timeout. Fabric servers disconnect callers that ping more often.
+/// Ping interval and initial timeout. Fabric servers disconnect callers that ping more often.
 const PING_INTERVAL: Duration = Duration::from_mins(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Do not log shorter outages: the peer may be restarting.
@@ -70,6 +70,9 @@ pub(super) struct Shared {
     pub(super) messages: Arc<LogLimiter<String>>,
     /// The last attempt to connect failed.
     pub(super) is_down: AtomicBool,
+    /// Like `is_down`, but set only after the first backoff. By then, a fault that affects all links has reached them all.
+    is_lost: AtomicBool,
+    connection_changes: watch::Sender<()>,
     expiry: Arc<Expiry>,
     pub(super) metrics: Arc<Metrics>,
     /// Number of open connections across all links.
@@ -98,6 +101,8 @@ pub(super) struct LinkContext {
     pub(super) messages: Arc<LogLimiter<String>>,
     pub(super) expiry: Arc<Expiry>,
     pub(super) tls: CurrentTls,
+    /// Signals that a link was lost or restored, or that a peer has opened its first stream or closed its last.
+    pub(super) connection_changes: watch::Sender<()>,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -112,6 +117,8 @@ impl Link {
             counters: parts.counters,
             messages: parts.messages,
             is_down: AtomicBool::new(false),
+            is_lost: AtomicBool::new(false),
+            connection_changes: parts.connection_changes,
             expiry: parts.expiry,
             connections: parts.metrics.families().cluster.connections.clone(),
             metrics: parts.metrics,
@@ -127,6 +134,7 @@ impl Link {
             lanes: Vec::new(),
             backoff: DialBackoff::new(parts.settings.backoff),
             failing_since: None,
+            ping_timeout: PING_TIMEOUT,
         };
         Self {
             shared,
@@ -158,6 +166,16 @@ impl Shared {
     pub(super) fn register(&self, lane: Arc<Lane>) {
         // Sending fails if the link has ended, in which case the lane is closed.
         let _ = self.lane_sender.send(lane);
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+    }
+
+    fn set_lost(&self, is_lost: bool) {
+        if self.is_lost.swap(is_lost, Ordering::Relaxed) != is_lost {
+            self.connection_changes.send_replace(());
+        }
     }
 
     /// Records whether the peer rejects a channel's streams.
@@ -198,6 +216,8 @@ struct LinkTask {
     backoff: DialBackoff,
     /// Start of the current run of failed attempts.
     failing_since: Option<Instant>,
+    /// Doubles each time it ends a connection, because on a slow link a ping waits behind megabytes of data.
+    ping_timeout: Duration,
 }
 
 impl LinkTask {
@@ -212,7 +232,10 @@ impl LinkTask {
             };
             match self.dial(&tls).await {
                 Ok(dialled) => self.serve(dialled, &tls).await,
-                Err(delay_min) => self.back_off(delay_min).await,
+                Err(delay_min) => {
+                    self.back_off(delay_min).await;
+                    self.shared.set_lost(true);
+                }
             }
         }
     }
@@ -234,6 +257,7 @@ impl LinkTask {
             Ok(dialled) => {
                 shared.counters.count_connection();
                 shared.is_down.store(false, Ordering::Relaxed);
+                shared.set_lost(false);
                 Ok(dialled)
             }
             Err(error) => {
@@ -319,7 +343,9 @@ impl LinkTask {
             certificate,
         } = dialled;
         let shared = Arc::clone(&self.shared);
-        let pings = keep_alive(connection.ping_pong(), || {
+        // A connection that ends for another reason restores the default.
+        let ping_timeout = std::mem::replace(&mut self.ping_timeout, PING_TIMEOUT);
+        let pings = keep_alive(connection.ping_pong(), ping_timeout, || {
             if let Some(certificate) = &certificate {
                 let whose = format!("server certificate of {}", shared.target);
                 shared.expiry.check(certificate, &whose);
@@ -339,7 +365,10 @@ impl LinkTask {
         loop {
             tokio::select! {
                 ended = connection.as_mut() => return closed(ended),
-                () = pings.as_mut() => return format!("ping timed out after {PING_TIMEOUT:?}"),
+                () = pings.as_mut() => {
+                    self.ping_timeout = ping_timeout.saturating_mul(2);
+                    return format!("ping timed out after {ping_timeout:?}");
+                }
                 () = renewed.as_mut() => return "this node's TLS certificate has changed".to_owned(),
                 () = quiet_timer.as_mut(), if !is_stable => {
                     is_stable = true;
@@ -375,14 +404,14 @@ fn closed(ended: Result<(), h2::Error>) -> String {
 }
 
 /// Completes when a ping times out. Calls `each_time` at the start and about once a minute.
-async fn keep_alive(ping_pong: Option<PingPong>, each_time: impl Fn()) {
+async fn keep_alive(ping_pong: Option<PingPong>, timeout: Duration, each_time: impl Fn()) {
     let Some(mut ping_pong) = ping_pong else {
         return std::future::pending().await; // unreachable: h2 returns the handle on the first call
     };
     loop {
         each_time();
         tokio::time::sleep(PING_INTERVAL).await;
-        let pong = tokio::time::timeout(PING_TIMEOUT, ping_pong.ping(Ping::opaque()));
+        let pong = tokio::time::timeout(timeout, ping_pong.ping(Ping::opaque()));
         match pong.await {
             Ok(Ok(_)) => {}
             // The connection reports its own fault.

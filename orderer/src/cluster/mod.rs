@@ -13,10 +13,13 @@
 //! |---|---|
 //! | [`ingress`] | the services: authorise each message and pass it on |
 //! | `limits` | block size limits, and the budgets of each caller |
+//! | `connections` | the incoming connections of one caller, and their windows |
 //! | `refusal` | reasons for closing a stream |
 //! | `directory` | which peers may call for which channel |
+//! | `presence` | which peers have open streams to this node |
 //! | `transport` | one channel's peers and their lanes |
 //! | `lane` | the queue for one channel, peer and kind |
+//! | `copies` | retransmissions of large BFT messages |
 //! | `link` | one connection, replaced when it breaks |
 //! | `stream` | one `Step` stream |
 //! | `protocol` | differences between the two services |
@@ -29,7 +32,7 @@
 //! | [`catchup`] | fetches blocks that the node lacks |
 //! | [`onboarding`] | follows channels in which this node is not a consenter |
 //!
-//! Flow control: a consenter's connection gets large windows (`http_server::window`), and an unread stream does not
+//! Flow control: two of a consenter's connections get large windows (`http_server::window`), and an unread stream does not
 //! delay other streams. While a chain's inbox is full, only streams with envelopes from other implementations are
 //! paused; other messages are dropped and later resent.
 //!
@@ -38,6 +41,8 @@
 mod backoff;
 pub mod catchup;
 mod client_tls;
+mod connections;
+mod copies;
 pub mod counters;
 mod dial;
 mod directory;
@@ -49,6 +54,7 @@ mod link;
 pub mod message;
 mod node_auth;
 pub mod onboarding;
+mod presence;
 mod protocol;
 mod refusal;
 mod stream;
@@ -83,6 +89,7 @@ use directory::Directory;
 use expiry::Expiry;
 use link::{Link, LinkContext, LinkSettings};
 use node_auth::NodeIdentity;
+use presence::Presence;
 use protocol::Protocol;
 use tls_key::{describe, describe_pem};
 use transport::ChannelTransport;
@@ -142,6 +149,7 @@ pub struct Cluster {
     send_buffer_messages: usize,
     parts: LinkContext,
     directory: Directory,
+    presence: Presence,
     links: Mutex<BTreeMap<(Target, MessageKind), Weak<Link>>>,
     /// A counter that gives each transport a unique token.
     tokens: AtomicU64,
@@ -168,6 +176,7 @@ impl Cluster {
             messages: Arc::new(LogLimiter::new(1, MESSAGE_INTERVAL)),
             expiry: Arc::new(Expiry::new(settings.certificate_warning_time)),
             tls: tls.subscribe(),
+            connection_changes: watch::Sender::new(()),
             metrics,
         };
         Ok(Arc::new(Self {
@@ -182,6 +191,7 @@ impl Cluster {
             send_buffer_messages: settings.send_buffer_messages,
             parts,
             directory: Directory::default(),
+            presence: Presence::default(),
             links: Mutex::default(),
             tokens: AtomicU64::new(0),
         }))

@@ -49,6 +49,7 @@ pub(super) async fn serve(
 ) -> Result<(), StreamsExhausted> {
     let _working = lane.count_worker();
     let mut backoff = StreamBackoff::new();
+    let mut stall_timeout = stall_max(&lane, &link);
     loop {
         lane.wanted().await;
         if lane.is_closed() {
@@ -56,7 +57,7 @@ pub(super) async fn serve(
             return Ok(());
         }
         let started_at = Instant::now();
-        let ended = run_stream(&lane, requests.clone(), &session, &link).await;
+        let ended = run_stream(&lane, requests.clone(), &session, &link, stall_timeout).await;
         let reason = match ended {
             CloseReason::Closed => {
                 link.set_refused(lane.channel(), false);
@@ -69,10 +70,10 @@ pub(super) async fn serve(
             }
             CloseReason::Stalled => {
                 link.counters.count_stalled();
-                format!(
-                    "the peer has not read any data for {:?}",
-                    link.settings.rpc_timeout
-                )
+                let reason = format!("the peer has not read any data for {stall_timeout:?}");
+                // Buffers on the path free their space in steps of megabytes, which can take longer on a slow link.
+                stall_timeout = stall_timeout.saturating_mul(2);
+                reason
             }
         };
         lane.ended(true);
@@ -121,6 +122,7 @@ async fn run_stream(
     requests: SendRequest<Bytes>,
     session: &TlsSession,
     link: &Shared,
+    stall_timeout: Duration,
 ) -> CloseReason {
     let Ok(mut requests) = requests.ready().await else {
         return CloseReason::Connection;
@@ -138,7 +140,7 @@ async fn run_stream(
         biased;
         ended = wait_for_close(response) => ended,
         ended = last(lane, link) => ended,
-        ended = write(lane, opening, &mut body, stall_max(lane, link)) => {
+        ended = write(lane, opening, &mut body, stall_timeout) => {
             match ended {
                 CloseReason::Stalled => body.send_reset(Reason::CANCEL),
                 // Fails if the stream has ended.
@@ -157,7 +159,7 @@ async fn last(lane: &Lane, link: &Shared) -> CloseReason {
     std::future::pending().await
 }
 
-/// Returns the stall timeout. Submit streams have none: a leader that cannot order stops reading envelopes, and closing
+/// Returns the initial stall timeout. Submit streams have none: a leader that cannot order stops reading envelopes, and closing
 /// the stream would lose those in flight. Raft and the connection detect a dead leader.
 fn stall_max(lane: &Lane, link: &Shared) -> Duration {
     match lane.kind() {

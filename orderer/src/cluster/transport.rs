@@ -43,6 +43,8 @@ pub(super) struct ChannelTransport {
 /// The lanes and connections to one peer. Dropping the route closes its streams.
 struct Route {
     target: Target,
+    /// Identifies the peer's calls. `None` if the config has no usable key for them.
+    caller: Option<CallerKey>,
     lanes: [Arc<Lane>; 3],
     /// Keeps the connections open.
     links: [Arc<Link>; 3],
@@ -64,12 +66,12 @@ impl ChannelTransport {
     fn enqueue(&self, to: ConsenterId, kind: MessageKind, message: QueuedMessage) -> Result<(), SendError> {
         let routes = self.routes.lock();
         let route = routes.get(&to).ok_or(SendError::UnknownPeer(to))?;
-        let lane = match kind {
-            MessageKind::Heartbeat => &route.lanes[0],
-            MessageKind::Append => &route.lanes[1],
-            MessageKind::Submit => &route.lanes[2],
-        };
-        lane.send(message)
+        let [heartbeats, appends, submits] = &route.lanes;
+        match kind {
+            MessageKind::Heartbeat => heartbeats.send(message),
+            MessageKind::Append => appends.send_or_divert(message, submits),
+            MessageKind::Submit => submits.send(message),
+        }
     }
 
     /// Returns the route to `peer`, reusing `old` if the target is unchanged.
@@ -120,7 +122,12 @@ impl ChannelTransport {
         let lanes = [lane(0), lane(1), lane(2)];
         // A starting node's first call also prompts the peer to reconnect.
         lanes[0].request_stream();
-        Route { target, lanes, links }
+        Route {
+            target,
+            caller: None,
+            lanes,
+            links,
+        }
     }
 
     /// Installs the route to `peer` and returns the key that identifies its calls.
@@ -130,11 +137,18 @@ impl ChannelTransport {
         old: Option<Route>,
         routes: &mut BTreeMap<ConsenterId, Route>,
     ) -> Result<(CallerKey, Caller), UnusablePeer> {
-        let route = self.route(peer, old)?;
+        let mut route = self.route(peer, old)?;
+        let key = self.protocol.caller_key(peer);
+        route.caller = key.as_ref().ok().cloned();
         let links = weak(&route.links);
         routes.insert(peer.id, route);
         let caller = Caller { id: peer.id, links };
-        Ok((self.protocol.caller_key(peer)?, caller))
+        Ok((key?, caller))
+    }
+
+    fn is_lost(&self, route: &Route) -> bool {
+        let has_streams = |caller| self.cluster.presence.has_streams(caller);
+        route.links[0].shared().is_lost() && !route.caller.as_ref().is_some_and(has_streams)
     }
 }
 
@@ -201,6 +215,23 @@ impl Transport for ChannelTransport {
 
     fn submit_streams(&self) -> watch::Receiver<BTreeMap<ConsenterId, u64>> {
         self.submit_streams.subscribe()
+    }
+
+    fn lost_peers(&self) -> Vec<ConsenterId> {
+        let routes = self.routes.lock();
+        let lost = routes.iter().filter(|(_, route)| self.is_lost(route));
+        lost.map(|(id, _)| *id).collect()
+    }
+
+    fn connection_changes(&self) -> watch::Receiver<()> {
+        self.cluster.parts.connection_changes.subscribe()
+    }
+
+    fn open_streams(&self) {
+        let routes = self.routes.lock();
+        for route in routes.values().filter(|route| !self.is_lost(route)) {
+            route.lanes.iter().for_each(Lane::request_stream);
+        }
     }
 
     fn takes_marks(&self, to: ConsenterId) -> bool {

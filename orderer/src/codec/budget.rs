@@ -38,6 +38,7 @@ pub struct ReceiveBudget {
     bytes: u32,
     waiting: Arc<AtomicUsize>,
     pace_window: Duration,
+    pace_bytes_min: usize,
 }
 
 /// Memory for one message, released when dropped.
@@ -60,6 +61,16 @@ impl ReceiveBudget {
             bytes,
             waiting: Arc::default(),
             pace_window: PACE_WINDOW,
+            pace_bytes_min: PACE_BYTES_MIN,
+        }
+    }
+
+    /// Creates a budget for a single sender. A slow message then delays only the sender's other messages, so it is
+    /// aborted only if none of it arrives.
+    pub(crate) fn of_one_sender(bytes: u32) -> Self {
+        Self {
+            pace_bytes_min: 1,
+            ..Self::with_bytes(bytes)
         }
     }
 
@@ -73,6 +84,7 @@ impl ReceiveBudget {
     pub fn pace(&self) -> TransferRate {
         TransferRate {
             window: self.pace_window,
+            bytes_min: self.pace_bytes_min,
             window_ends: Instant::now() + self.pace_window,
             before: 0,
         }
@@ -135,6 +147,7 @@ pub fn hold(bytes: Vec<u8>, permit: MemoryPermit) -> Bytes {
 #[derive(Debug)]
 pub struct TransferRate {
     window: Duration,
+    bytes_min: usize,
     window_ends: Instant,
     /// Bytes received when the window began.
     before: usize,
@@ -150,11 +163,11 @@ impl TransferRate {
     /// aborted.
     pub fn next_window(&mut self, received: usize, bytes: usize, wanted: bool) -> Result<(), Status> {
         let arrived = received.saturating_sub(self.before);
-        if wanted && arrived < PACE_BYTES_MIN {
+        if wanted && arrived < self.bytes_min {
             return Err(Status::resource_exhausted(format!(
                 "message of {bytes} bytes is arriving too slowly while other requests are waiting for \
-                 memory: received {arrived} bytes within {:?}, but at least {PACE_BYTES_MIN} are required",
-                self.window
+                 memory: received {arrived} bytes within {:?}, but at least {} are required",
+                self.window, self.bytes_min
             )));
         }
         self.before = received;
@@ -200,6 +213,13 @@ mod tests {
         assert!(budget.take(1).now_or_never().is_none(), "a later one went ahead");
         drop(small);
         assert!(large.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn single_sender_may_be_slow_but_not_silent() {
+        let mut pace = ReceiveBudget::of_one_sender(100).pace();
+        pace.next_window(1, 100, true).unwrap();
+        pace.next_window(1, 100, true).unwrap_err();
     }
 
     #[tokio::test]

@@ -126,6 +126,10 @@ impl Deframer {
         whole
     }
 
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.buffered
+    }
+
     /// Returns true if no partial message is buffered.
     pub fn is_empty(&self) -> bool {
         self.buffered == 0 && self.announced.is_none()

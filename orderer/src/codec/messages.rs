@@ -1,6 +1,7 @@
 //! Reads gRPC messages from a request body.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use hyper::body::{Body, Frame};
 use tonic::Status;
 
 use super::budget::{MemoryPermit, ReceiveBudget, hold};
+use super::buffers::{BufferBudget, BufferShare};
 use super::deframe::{Deframed, Deframer, FrameError};
 use crate::metrics::Counter;
 
@@ -21,6 +23,8 @@ pub struct MessageStream<B> {
     keeps_memory: bool,
     /// The reservation of the last large message, unless the message keeps it.
     reservation: Option<MemoryPermit>,
+    /// Counts the buffered bytes and the current batch.
+    buffers: Option<BufferShare>,
     ended: bool,
     received: Counter,
 }
@@ -65,6 +69,7 @@ where
             budget,
             keeps_memory: true,
             reservation: None,
+            buffers: None,
             ended: false,
             received: Counter::default(),
         }
@@ -90,9 +95,17 @@ where
         self.deframer.set_bytes_max(bytes_max);
     }
 
-    /// Releases the reservation of the last large message.
+    /// Releases the memory that is counted for the messages returned so far.
     pub fn release(&mut self) {
         self.reservation = None;
+        if let Some(buffers) = &mut self.buffers {
+            buffers.keep(self.deframer.buffered_bytes());
+        }
+    }
+
+    /// Counts small messages against `budget`, from their first byte until [`release`](Self::release) or the next read.
+    pub(crate) fn limit_buffers(&mut self, budget: Arc<BufferBudget>) {
+        self.buffers = Some(BufferShare::new(budget));
     }
 
     /// After a read has failed on the size limit, lets the next read return that message if it has at most `bytes_max()`
@@ -216,7 +229,7 @@ where
     /// Reads the next chunk of the body, or records that the body has ended.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         match Pin::new(&mut self.body).poll_frame(cx) {
-            Poll::Ready(Some(Ok(frame))) => self.push(frame),
+            Poll::Ready(Some(Ok(frame))) => self.push(frame)?,
             Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(broken(&error))),
             Poll::Ready(None) => self.ended = true,
             Poll::Pending => return Poll::Pending,
@@ -224,10 +237,13 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn push(&mut self, frame: Frame<Bytes>) {
-        if let Ok(chunk) = frame.into_data() {
-            self.deframer.push(chunk);
+    fn push(&mut self, frame: Frame<Bytes>) -> Result<(), Status> {
+        let chunk = frame.into_data().unwrap_or_default();
+        if let Some(buffers) = &mut self.buffers {
+            buffers.add(chunk.len())?;
         }
+        self.deframer.push(chunk);
+        Ok(())
     }
 
     /// Reserves memory for the next large message, then reads it.
@@ -239,7 +255,9 @@ where
             .map_err(|error| Status::resource_exhausted(format!("cannot allocate {bytes} bytes: {error}")))?;
         let mut pace = self.budget.pace();
         loop {
-            if self.deframer.pull_large(&mut message) {
+            let is_complete = self.deframer.pull_large(&mut message);
+            self.release();
+            if is_complete {
                 return Ok(if self.keeps_memory {
                     hold(message, share)
                 } else {
@@ -356,6 +374,37 @@ mod tests {
         stream.release();
         assert!(budget.take(bytes).now_or_never().is_some());
         assert_eq!(held.len(), bytes);
+    }
+
+    #[tokio::test]
+    async fn partial_messages_of_all_streams_share_a_limit() {
+        let budget = BufferBudget::new(|| 2500);
+        let holding = |chunks: Vec<Bytes>| {
+            let chunks = stream::iter(chunks).chain(stream::pending());
+            let body = StreamBody::new(chunks.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
+            let mut stream = MessageStream::new(body, usize::MAX, ReceiveBudget::default());
+            stream.limit_buffers(Arc::clone(&budget));
+            stream
+        };
+        let mut streams = [(); 3].map(|()| holding(vec![framed(&[5; 2000]).slice(..1000)]));
+        let results = streams.each_mut().map(|stream| stream.next().now_or_never());
+        let [None, None, Some(Err(status))] = results else {
+            panic!("{results:?}");
+        };
+        assert_eq!(status.code(), tonic::Code::ResourceExhausted);
+        drop(streams);
+
+        // Neither processed messages nor large ones count.
+        let all = [
+            framed(&[5; 2000]),
+            framed(&[5; 2000]),
+            framed(&vec![5; LARGE_BYTES_MIN + 1]),
+        ]
+        .concat();
+        let mut stream = holding(all.chunks(100).map(Bytes::copy_from_slice).collect());
+        for _ in 0..3 {
+            stream.next().await.unwrap().unwrap();
+        }
     }
 
     #[tokio::test]

@@ -13,10 +13,12 @@
 //! | `messages` | [`MessageStream`]: the messages of a request body |
 //! | `deframe` | [`Deframer`]: splits chunks of bytes into messages; no I/O |
 //! | [`budget`] | [`ReceiveBudget`]: limits the memory for large messages |
+//! | `buffers` | limits the small messages in the streams of one sender |
 //!
 //! Compression is never offered, so a compressed message is a client error.
 
 pub mod budget;
+pub(crate) mod buffers;
 mod deframe;
 mod messages;
 

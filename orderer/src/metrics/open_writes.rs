@@ -1,4 +1,4 @@
-//! Tracks the disk writes in progress, to detect a disk that hangs.
+//! Tracks the disk writes in progress, to detect a disk that hangs or fails.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +38,7 @@ pub(crate) struct OpenWrites {
 #[derive(Debug, Default)]
 struct State {
     started: u64,
+    has_failed: bool,
     now: Duration,
     /// The writes in the order of their start times.
     open: BTreeMap<u64, (Duration, WriteTarget)>,
@@ -50,6 +51,21 @@ impl OpenWrites {
     pub(crate) fn track<T>(&self, target: WriteTarget, write: impl FnOnce() -> T) -> T {
         let _open = self.begin(target);
         write()
+    }
+
+    /// Like [`track`](Self::track), for a write that ordering depends on.
+    pub(crate) fn track_result<E>(
+        &self,
+        target: WriteTarget,
+        write: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.track(target, write)
+            .inspect_err(|_| self.state.lock().has_failed = true)
+    }
+
+    /// Returns whether a write has failed, for any reason, since the last call.
+    pub(crate) fn take_failure(&self) -> bool {
+        std::mem::take(&mut self.state.lock().has_failed)
     }
 
     fn begin(&self, target: WriteTarget) -> OpenWrite<'_> {
@@ -82,6 +98,17 @@ impl Drop for OpenWrite<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failed_write_is_reported_once_despite_other_writes() {
+        let writes = OpenWrites::default();
+        writes.track_result(WriteTarget::Log, || Err(())).unwrap_err();
+        writes
+            .track_result(WriteTarget::Ledger, || Ok::<_, ()>(()))
+            .unwrap();
+        assert!(writes.take_failure());
+        assert!(!writes.take_failure());
+    }
 
     #[test]
     fn only_a_write_that_stays_open_is_a_hang() {

@@ -46,7 +46,7 @@ impl Wal for TimedLog {
         let started_at = Instant::now();
         let written = self
             .open_writes
-            .track(WriteTarget::Log, || self.log.write(writes));
+            .track_result(WriteTarget::Log, || self.log.write(writes));
         if written.as_ref().is_err_and(LogError::is_shortage) {
             self.shortages.fetch_add(1, Ordering::Relaxed);
         }

@@ -1,4 +1,4 @@
-//! Pauses the channels while the process has no free file descriptors.
+//! Limits the number of channels by the file descriptors of the process, and pauses the channels while none are free.
 
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +17,32 @@ const ADVICE: &str = "raise the open file limit (LimitNOFILE, prlimit) or the sy
 /// Enough to start a new file of the ledger or the log.
 const FREE_MIN: usize = 6;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The descriptors of a node without channels, and those of its first connections.
+const BASE_NEED: u64 = 48;
+/// The files of a channel, and one connection.
+const CHANNEL_NEED: u64 = 3;
+/// A BFT channel also has its own log.
+const BFT_CHANNEL_NEED: u64 = 7;
+
+/// Another channel would leave too few descriptors for clients.
+#[derive(Debug, thiserror::Error)]
+#[error("this node has too few file descriptors for another channel; {ADVICE}, or remove a channel")]
+pub(super) struct NoRoom;
+
+/// Counts what the channels can need rather than what is open now, because they open files on demand.
+pub(super) fn check_room_for_channel(manager: &Manager) -> Result<(), NoRoom> {
+    let mut need = BASE_NEED + BFT_CHANNEL_NEED;
+    for channel in manager.channels().values() {
+        let is_bft = channel
+            .view()
+            .is_some_and(|view| view.rules().bundle().orderer().is_bft());
+        need += if is_bft { BFT_CHANNEL_NEED } else { CHANNEL_NEED };
+    }
+    if need > DescriptorShare::Clients.size() {
+        return Err(NoRoom);
+    }
+    Ok(())
+}
 
 /// The result of the last [`check`].
 #[derive(Debug, Default)]

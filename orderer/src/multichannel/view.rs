@@ -24,6 +24,8 @@ use crate::processor::Rules;
 #[derive(Debug)]
 pub struct View {
     rules: ArcSwap<Rules>,
+    /// Signals each change of `rules`.
+    rule_changes: watch::Sender<()>,
     /// Whether this node signs blocks under `rules`.
     may_sign: AtomicBool,
     reader: BlockReader,
@@ -106,6 +108,7 @@ impl View {
         Ok(Self {
             may_sign: node.may_sign(rules.bundle()).into(),
             rules: ArcSwap::from_pointee(rules),
+            rule_changes: watch::Sender::new(()),
             heights: watch_heights(&reader, last_block.clone()),
             last_block,
             newest_hash: Mutex::default(),
@@ -124,6 +127,12 @@ impl View {
         self.may_sign
             .store(node.may_sign(rules.bundle()), Ordering::Relaxed);
         self.rules.store(rules);
+        self.rule_changes.send_replace(());
+    }
+
+    /// Subscribes to changes of the [`rules`](Self::rules).
+    pub fn rule_changes(&self) -> watch::Receiver<()> {
+        self.rule_changes.subscribe()
     }
 
     pub(super) fn may_sign(&self) -> bool {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
 use configtx::update::Update;
-use configtx::validator::consenters::{self, ConsenterError};
+use configtx::validator::consenters::{self, ConsenterError, SharedRaftId};
 use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update, refuse_loss};
 use configtx::{Bundle, maintenance, outline, transition};
 use consensus::{
@@ -75,6 +75,9 @@ pub enum UpdateRefusal {
     /// A consenter entry is not valid under the MSPs of the new config.
     #[error("{INVALID_MAPPING}: {0}")]
     Entry(#[from] ConsenterError),
+    /// Never checked for a forwarded update or a block, because Fabric's orderers accept it.
+    #[error(transparent)]
+    SharedRaftId(#[from] SharedRaftId),
 }
 
 impl AdmittedUpdate {
@@ -104,6 +107,7 @@ impl AdmittedUpdate {
         self.validator(&next.bundle, proposer)?
             .validate_for_ordering(&self.change(&next.bundle, proposer))
             .map_err(ProcessError::Consensus)?;
+        consenters::check_raft_ids(current, &next.bundle).map_err(|error| self.refusal(error.into()))?;
         // The Raft validator has verified its own entries.
         if Requirements::for_config(&next.bundle).listed_identities {
             consenters::check_update(current, &next.bundle, proposer.now)

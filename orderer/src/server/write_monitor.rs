@@ -1,5 +1,6 @@
-//! Transfers Raft leadership to other nodes while this node cannot write blocks: its disk hangs, its HSM is failing, it
-//! has no file descriptors, or a channel refuses its signing identity. Such a leader would soon stall its channel.
+//! Transfers Raft and BFT leadership to other nodes while this node cannot write blocks: a write fails or hangs, disk
+//! space is low, its HSM is failing, it has no file descriptors, or a channel refuses its signing identity. Such a leader
+//! would soon stall its channel. A chain that a failed write stops resigns as part of its shutdown.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,12 +36,13 @@ impl WriteMonitor {
         let writes = &manager.node().metrics.open_writes;
         let before = writes.hang();
         writes.advance(CHECK_INTERVAL);
+        let has_write_failed = writes.take_failure();
         // Transfer first, because the log may be written to the disk that hangs.
         if self
             .last_transfer_at
             .is_none_or(|at| at.elapsed() >= STEP_DOWN_INTERVAL)
         {
-            self.transfer_leadership(manager);
+            self.transfer_leadership(manager, has_write_failed);
         }
         descriptors::check(manager);
         match (before, writes.hang()) {
@@ -54,9 +56,11 @@ impl WriteMonitor {
         }
     }
 
-    fn transfer_leadership(&mut self, manager: &Manager) {
+    fn transfer_leadership(&mut self, manager: &Manager, has_write_failed: bool) {
         let (node, channels) = (manager.node(), manager.channels());
-        let affects_all = node.metrics.open_writes.hang().is_some()
+        let affects_all = has_write_failed
+            || node.metrics.open_writes.hang().is_some()
+            || node.space.low().is_some()
             || node.identity.fault().is_some()
             || node.descriptors.shortage().is_some();
         let affected = channels

@@ -23,7 +23,8 @@ updateStrategy: RollingUpdate
 # The image of the coordinator and of the upgrade check. The default is the nodes' image, which must then be newer than 0.2.0.
 coordinatorImage: ""
 
-# 0 forbids evictions, and any other number allows one at a time. The default is 1 for three or more nodes, otherwise 0.
+# 0 forbids evictions. Any other number allows the eviction of one ready pod at a time, and of every unready pod. The default is 1
+# for three or more nodes, otherwise 0.
 maxUnavailable: null
 
 # Stops all nodes and mounts each volume in an idle pod NAME-maintenance-N, for commands such as `orderer ledger accept-copy`.
@@ -42,6 +43,9 @@ secrets:
     certificate: server.crt
     key: server.key
     ca: ca.crt
+
+# Also runs an agent, NAME-agent-0, with the files in the Secret NAME-agent. It has the nodes' `storage`, `resources` and `service`.
+agent: false
 
 # Additional settings, as environment variables (docs/operating/configuration.md).
 settings: {}

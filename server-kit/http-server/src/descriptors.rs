@@ -18,10 +18,13 @@ pub enum DescriptorShare {
 }
 
 impl DescriptorShare {
-    /// Reads the limit each time, because an operator can change it while the process runs.
     pub fn contains(self, descriptor: &impl AsRawFd) -> bool {
-        let number = u64::from(descriptor.as_raw_fd().unsigned_abs());
+        u64::from(descriptor.as_raw_fd().unsigned_abs()) < self.size()
+    }
+
+    /// Reads the limit each time, because an operator can change it while the process runs.
+    pub fn size(self) -> u64 {
         let limit = getrlimit(Resource::Nofile).current;
-        limit.is_none_or(|limit| number < limit.saturating_mul(self as u64) / 16)
+        limit.map_or(u64::MAX, |limit| limit.saturating_mul(self as u64) / 16)
     }
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash source-path=SCRIPTDIR
-# Functions and tests that the Raft and BFT runs of kubernetes.md share. The caller sets HELM and NODES.
+# Functions and tests that the runs of kubernetes.md share. The caller sets HELM and NODES, and may set MACHINES and VOLUMES (per machine).
 # shellcheck source=steps.sh
 . /tools/steps.sh
 repository=registry.example.com/ordain
@@ -20,9 +20,10 @@ coordinator_reports() { eventually prints "$1" kubectl logs --tail 1 deployment/
 rolled_out() { kubectl rollout status --timeout=8m deployment/ordain-coordinator; }
 pod_ids() { kubectl get pods "$@" --output 'custom-columns=:metadata.uid'; }
 
+# evict POD [QUERY] : a dry run, unless QUERY is empty.
 evict() {
     echo '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"}}' |
-        kubectl create --raw "/api/v1/namespaces/default/pods/$1/eviction?dryRun=All" -f -
+        kubectl create --raw "/api/v1/namespaces/default/pods/$1/eviction${2-?dryRun=All}" -f -
 }
 eviction_is_refused() { eventually prints 'disruption budget' evict "$1"; }
 
@@ -62,15 +63,15 @@ END
 }
 
 cluster_starts() {
-    cluster up
-    cluster image ordain:previous $repository:0.2.0
-    ctr --namespace k8s.io images import --index-name $repository:next /w/source/target/release-files/*.oci.tar
-    cluster volumes 8
+    cluster up "${MACHINES:-1}"
+    cluster import --index-name $repository:next /w/source/target/release-files/*.oci.tar
+    cluster volumes "${VOLUMES:-8}"
     kubectl label namespace default pod-security.kubernetes.io/enforce=restricted
     cd "$(mktemp -d -p /run)" || return
 }
 
 previous_version_installs() {
+    cluster image ordain:previous $repository:0.2.0
     ln -s /w/previous/packaging .
     follow kubernetes/Install/1
     join "$(seq -s ' ' 0 $((NODES - 1)))"

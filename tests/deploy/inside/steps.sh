@@ -40,12 +40,13 @@ page_lines() {
 }
 
 # follow PAGE/HEADING/NUMBER... : runs command blocks of the manual in this shell, after applying the sed script in $edit.
+# If $on names a command, such as `machine`, it runs them instead.
 follow() {
     local block commands
     for block; do
         commands=$(page_lines "${block%%/*}" | grep -F "$block"$'\t' | cut -f2- | sed -e "${edit:-}")
         [[ $commands ]]
-        eval "$commands"
+        if [[ ${on:-} ]]; then "$on" bash -euxc "$commands"; else eval "$commands"; fi
         echo "$block" >>/w/logs/followed
     done
 }

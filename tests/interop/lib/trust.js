@@ -9,6 +9,7 @@ const { test } = require('node:test');
 const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
 const { ChannelConfig } = require('../../../clients/node/lib/config.js');
+const { ConfigFile } = require('../../../clients/node/lib/config-file.js');
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
@@ -171,16 +172,45 @@ test('an organisation gets one vote and displaces nobody', () => {
   }
 });
 
+test('faulty BFT members cannot block a confirmation', () => {
+  for (const kind of ['BFT', 'etcdraft']) {
+    const config = endpoints(kind, '1234', '1 2 3 4');
+    const verdicts = [config.confirms(0, 0), config.confirms(1, 1), config.confirms(2, 2), config.confirms(2, 1)];
+    assert.deepEqual(verdicts, [false, kind === 'BFT', false, true]);
+  }
+});
+
+test('a flood of endpoints is bounded and keeps the listed nodes', (context) => {
+  const folder = mkdtempSync(join(tmpdir(), 'saved-'));
+  context.after(() => rmSync(folder, { recursive: true }));
+  const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), at('1'));
+  const flood = (host) => Array.from({ length: 999 }, (_, port) => `${host}:${port}`);
+  for (const addresses of [at('1'), ...['a', 'b', 'c'.repeat(300)].map(flood)]) file.write(raft[0], addresses, false);
+  const saved = file.read().endpoints;
+  assert.deepEqual([saved.length, saved[0], saved[1]], [1024, 'node:1', 'b:0']);
+});
+
+test('a new own node does not prevent failover to the founders', () => {
+  const genesis = Object.assign(endpoints('etcdraft', '123', '1 2 3'), { number: 0 });
+  for (const [ownNodes, expected] of Object.entries({ 1: '', 19: '23' })) {
+    const selection = new Selection(at('19'), at(ownNodes));
+    selection.observe(genesis.addresses);
+    assert.deepEqual(selection.candidates(genesis), at(expected));
+  }
+});
+
 test('a former member cannot capture the selection', () => {
   for (const [kind, listed, isConfirmed, rounds, expected] of [
     ['BFT', '1239', true, ['1234 1234', '1245 123459'], '1245'],
     ['BFT', '19', true, ['1234 12349'], '1234'],
     ['etcdraft', '1', false, ['123 3'], '1'],
+    ['etcdraft', '7891', false, ['789 ', '123 12'], '12'],
+    ['etcdraft', '7891', false, ['789 ', '123 17'], '7891'],
   ]) {
     const selection = Object.assign(new Selection(at(listed)), { isConfirmed });
     for (const [nodes, reachable] of rounds.map((round) => round.split(' '))) {
       const config = endpoints(kind, nodes, [...nodes].join(' '));
-      selection.observe(config);
+      selection.observe(config.addresses);
       const responding = selection.candidates(config).filter((one) => at(reachable).includes(one));
       selection.update(config, responding);
     }

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
-from tempfile import NamedTemporaryFile
+from tempfile import NamedTemporaryFile, TemporaryDirectory
 from unittest.mock import patch
 
 from ordain_client import (
@@ -28,6 +28,7 @@ from ordain_client import (
 )
 from ordain_client.chain import Chain
 from ordain_client.config import ChannelConfig
+from ordain_client.config_file import ConfigFile
 from ordain_client.connection_file import ConnectionFile
 from ordain_client.discovery import Discovery
 from ordain_client.endpoints import Endpoints, Selection
@@ -226,16 +227,40 @@ class EndpointsTest(unittest.TestCase):
             self.assertEqual(next(iter(discovery._alternatives("node:2", file))), b"1")
             discovery.close()
 
+    def test_faulty_bft_members_cannot_block_a_confirmation(self) -> None:
+        for kind, expected in [("BFT", [False, True, False, True]), ("etcdraft", [False, False, False, True])]:
+            config = endpoints(kind, "1234", "1 2 3 4")
+            self.assertEqual([config.confirms(*votes) for votes in [(0, 0), (1, 1), (2, 2), (2, 1)]], expected)
+
+    def test_flood_of_endpoints_is_bounded_and_keeps_listed_nodes(self) -> None:
+        with TemporaryDirectory() as folder:
+            file = ConfigFile(RAFT[0], Path(folder, "genesis.block"), at("1"))
+            for addresses in [at("1"), *([f"{host}:{port}" for port in range(999)] for host in ("a", "b", "c" * 300))]:
+                file.write(RAFT[0], addresses, may_roll_back=False)
+            saved = file.read().endpoints
+            self.assertEqual((len(saved), saved[0], max(map(len, saved))), (1024, "node:1", 6))
+
+    def test_new_own_node_does_not_prevent_failover_to_the_founders(self) -> None:
+        genesis = endpoints("etcdraft", "123", "1 2 3")
+        genesis.number = 0
+        for own_nodes, expected in [("1", ""), ("19", "23")]:
+            selection = Selection(at("19"), tuple(at(own_nodes)))
+            selection.observe(genesis.addresses)
+            self.assertEqual(selection.candidates(genesis), at(expected))
+
     def test_former_member_cannot_capture_the_selection(self) -> None:
         for kind, listed, is_confirmed, rounds, expected in [
             ("BFT", "1239", True, [("1234", "1234"), ("1245", "123459")], "1245"),
             ("BFT", "19", True, [("1234", "12349")], "1234"),
             ("etcdraft", "1", False, [("123", "3")], "1"),
+            ("etcdraft", "7891", False, [("789", ""), ("123", "12")], "12"),
+            ("etcdraft", "7891", False, [("789", ""), ("123", "17")], "7891"),
         ]:
             selection = Selection(at(listed))
             selection.is_confirmed = is_confirmed
             for nodes, reachable in rounds:
-                selection.observe(config := endpoints(kind, nodes, " ".join(nodes)))
+                config = endpoints(kind, nodes, " ".join(nodes))
+                selection.observe(config.addresses)
                 selection.update(config, [one for one in selection.candidates(config) if one in at(reachable)])
             with self.subTest(listed):
                 self.assertEqual(selection.used, at(expected))

@@ -1,7 +1,7 @@
 //! Writers and readers on every node, which record a timed history.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
@@ -12,7 +12,8 @@ use protos::{BlockNumber, SealedBlock};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tests::fixture::cluster::Cluster;
-use tests::history::{Block, History, Outcome, Read, Write};
+use tests::fixture::recorder::{Recorder, push};
+use tests::history::{Block, Outcome, Read, Write};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -32,29 +33,6 @@ const LARGE_BYTES: usize = 80_000;
 const STREAM_BLOCKS: u64 = 100;
 /// Number of old blocks that a reader requests between two streams. They may be in the archive.
 const OLD_BLOCKS: u64 = 10;
-
-/// The history and its clock.
-pub(crate) struct Recorder {
-    started: Instant,
-    history: Mutex<History>,
-}
-
-impl Recorder {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self {
-            started: Instant::now(),
-            history: Mutex::default(),
-        })
-    }
-
-    pub(crate) fn now(&self) -> Duration {
-        self.started.elapsed()
-    }
-
-    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Starts the clients. They run until they are aborted, which leaves the history consistent.
 pub(crate) fn start(cluster: &Cluster, recorder: &Arc<Recorder>, rng: &mut StdRng) -> JoinSet<()> {
@@ -186,10 +164,4 @@ impl Client {
         }
         count
     }
-}
-
-/// Appends an item and returns its index.
-pub(crate) fn push<T>(items: &mut Vec<T>, item: T) -> usize {
-    items.push(item);
-    items.len() - 1
 }

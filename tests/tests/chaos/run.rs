@@ -12,12 +12,13 @@ use client::verify::ChainVerifier;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tests::fixture::cluster::ClusterSpec;
+use tests::fixture::recorder::Recorder;
 use tests::history::{Block, HealthyPeriod, Outcome, Read};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::Settings;
-use crate::clients::{self, Recorder, summarize};
+use crate::clients::{self, summarize};
 use crate::faults::Testbed;
 use crate::nodes::{panics, save_logs};
 use crate::operator::{Operator, Procedure};

@@ -19,11 +19,11 @@ use rand::RngExt as _;
 use rand::rngs::StdRng;
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::cluster::Cluster;
+use tests::fixture::recorder::{Recorder, push};
 use tests::history::{Block, EnvelopeId, Outcome, Read, Write};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::clients::{Recorder, push};
 use crate::faulty::MSP_ID;
 use crate::nodes::{Checked, Nodes, TIMEOUT};
 

@@ -11,17 +11,22 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 /// Starts a cluster with `hung_disk.c`. Returns the path of the link that selects the hung folder.
 async fn start(spec: &ClusterSpec) -> (Cluster, PathBuf) {
+    start_preloading(spec, "hung_disk.c", "HUNG_LINK").await
+}
+
+/// Starts a cluster with the library built from `source`. Returns the path of the link, which the library finds in `variable`.
+pub(crate) async fn start_preloading(spec: &ClusterSpec, source: &str, variable: &str) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::new(spec);
-    let [library, link] = ["hung_disk.so", "hung"].map(|name| cluster.folder().join(name));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/hung_disk.c");
+    let [library, link] = ["preloaded.so", "link"].map(|name| cluster.folder().join(name));
+    let source = format!("{}/tests/cluster/{source}", env!("CARGO_MANIFEST_DIR"));
     let built = Command::new("cc")
-        .args(["-shared", "-fPIC", source, "-o"])
+        .args(["-shared", "-fPIC", &source, "-o"])
         .arg(&library)
         .status();
     assert!(built.expect("a C compiler").success());
     for member in &mut cluster.members {
         member.node.set_variable("LD_PRELOAD", &library.to_string_lossy());
-        member.node.set_variable("HUNG_LINK", &link.to_string_lossy());
+        member.node.set_variable(variable, &link.to_string_lossy());
     }
     let all = cluster.all();
     cluster.launch(&all);

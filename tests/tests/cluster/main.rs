@@ -15,6 +15,8 @@
 //! | `cutting` | blocks that do not wait for the batch timeout |
 //! | `corrupt_blocks` | corrupt blocks on one disk |
 //! | `hung_disk` | disk syncs that do not return |
+//! | `failing_disk` | leaders whose writes fail |
+//! | `links` | early elections, restarted proxies, limited bandwidth, too many connections |
 //! | `signers` | signing identities that the channel refuses |
 //! | `options` | changed Raft options |
 //! | `proofs` | offline proofs across config changes, new keys, a migration and pruning |
@@ -25,6 +27,7 @@
 //! | `bft` | four members, one of which is crashed, slow or Byzantine |
 //! | `bft_clients` | clients of a BFT channel with one crashed and one slow member |
 //! | `bft_fabric` | BFT channels shared with Fabric's orderer (`ORDAIN_OTHER`) |
+//! | `bft_links` | view changes and catch-up with limited bandwidth |
 //! | `bft_stalled` | the recovery of a BFT channel whose view change has stalled |
 //! | `behind` | late joiners, followers, joins with a later block |
 //! | `recent` | joins at a recent block |
@@ -44,8 +47,8 @@
 //! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Four long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`. Network partitions and slow
-//! links are tested in the `root` suite.
+//! Five long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`, `9_mb`. Network partitions and
+//! throttled network devices are tested in the `root` suite.
 
 mod administrator;
 mod archive;
@@ -53,16 +56,19 @@ mod behind;
 mod bft;
 mod bft_clients;
 mod bft_fabric;
+mod bft_links;
 mod bft_stalled;
 mod channels;
 mod copied;
 mod corrupt_blocks;
 mod corrupt_log;
 mod cutting;
+mod failing_disk;
 mod failover;
 mod faults;
 mod hung_disk;
 mod idempotent;
+mod links;
 mod listeners;
 mod log_texts;
 mod many;
@@ -120,6 +126,7 @@ fn main() -> ExitCode {
     let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
         bft::a_bft_member_10_000_blocks_behind_catches_up,
+        bft_links::view_change_ends_after_a_9_mb_block_on_slow_links,
         random_damage::any_damaged_file_of_bft_member_is_repaired_or_reported,
         many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
     ];
@@ -134,6 +141,8 @@ fn main() -> ExitCode {
         bft::four_members_killed_together_recover,
         bft::paused_leader_is_replaced_and_follows_after_resuming,
         bft_stalled::conflicting_locks_of_one_view_are_cleared_by_an_operator,
+        bft_links::view_change_ends_although_it_exceeds_its_timeout,
+        bft_links::member_fetches_a_block_that_exceeds_the_pull_timeout,
         bft_clients::clients_need_a_quorum_but_no_specific_member,
         bft_clients::config_update_to_all_members_succeeds_until_resubmitted,
         many::one_node_orders_500_channels_with_bounded_resources,
@@ -154,7 +163,7 @@ fn main() -> ExitCode {
         shutdown::leader_shuts_down_in_time_with_follower_down,
         shutdown::shutdown_without_quorum_is_bounded_and_keeps_accepted_envelopes,
         shutdown::second_signal_stops_the_node_immediately,
-        shutdown::graceful_leader_shutdown_disrupts_less_than_killed_leader,
+        shutdown::graceful_leader_shutdown_disrupts_less_than_silent_leader,
         quorum::quorum_loss_is_reported_and_recovery_is_automatic,
         quorum::channel_reports_members_that_never_joined,
         quorum::nodes_connect_despite_unreachable_client_addresses,
@@ -192,6 +201,7 @@ fn main() -> ExitCode {
         shortages::solo_resumes_after_descriptor_shortage,
         shortages::raft_resumes_after_descriptor_shortage,
         shortages::bft_resumes_after_descriptor_shortage,
+        shortages::channel_is_refused_before_descriptors_run_out,
         shortages::solo_orders_despite_leaked_connections,
         shortages::raft_orders_despite_leaked_connections,
         shortages::bft_orders_despite_leaked_connections,
@@ -202,6 +212,24 @@ fn main() -> ExitCode {
         hung_disk::raft_leader_with_hung_log_hands_over,
         hung_disk::raft_leader_with_hung_ledger_hands_over,
         hung_disk::bft_leader_with_hung_log_is_not_ready,
+        failing_disk::raft_leader_hands_over_at_its_ledger_quota,
+        failing_disk::raft_leader_hands_over_without_space_for_its_log,
+        failing_disk::raft_leader_hands_over_with_a_read_only_ledger,
+        failing_disk::raft_leader_hands_over_after_an_io_error_in_its_log,
+        failing_disk::raft_leader_hands_over_without_inodes,
+        failing_disk::raft_leader_hands_over_after_a_failed_ledger_sync,
+        failing_disk::raft_leader_hands_over_after_a_failed_log_sync,
+        failing_disk::bft_leader_hands_over_at_its_ledger_quota,
+        failing_disk::bft_leader_hands_over_without_space_for_its_log,
+        failing_disk::bft_leader_hands_over_with_a_read_only_ledger,
+        failing_disk::bft_leader_hands_over_after_an_io_error_in_its_log,
+        links::killed_leader_of_three_is_replaced_without_a_timeout,
+        links::killed_leader_of_five_is_replaced_without_a_timeout,
+        links::restarted_proxies_do_not_depose_the_leader,
+        links::new_leader_sends_a_large_block_once_over_a_slow_link,
+        links::member_fetches_a_large_block_over_slow_links,
+        links::raft_member_with_many_connections_is_bounded_and_reconnects,
+        links::bft_member_with_many_connections_is_bounded_and_reconnects,
         proofs::proofs_survive_archiving_new_keys_and_migration,
         proofs::proof_comes_from_the_member_that_has_not_pruned,
         proofs::shared_transaction_id_proves_its_first_use,

@@ -82,6 +82,30 @@ pub(crate) async fn bft_resumes_after_descriptor_shortage() {
     resumes_after_descriptor_shortage(ClusterSpec::bft(4)).await;
 }
 
+pub(crate) async fn channel_is_refused_before_descriptors_run_out() {
+    let cluster = start(ClusterSpec::with_members(1)).await;
+    set_limit(&cluster.members[0], Resource::Nofile, 100);
+    let connection = cluster.connection_file(0).display().to_string();
+    let create =
+        |number: usize| cluster.ordain(&["channel", "create", &format!("c{number}"), "-c", &connection]);
+    let mut outcomes = (0..50).map(|number| (number, create(number)));
+    let (number, refusal) = outcomes
+        .find(|(_, outcome)| !outcome.status.success())
+        .expect("a channel should be refused");
+    assert_has(
+        &String::from_utf8_lossy(&refusal.stderr),
+        "too few file descriptors",
+    );
+    assert!(number > 1, "only {number} channels were created");
+
+    let load = Load::start(&cluster, &cluster.all(), &oracle(), LOAD);
+    load.wait_for_progress(10).await;
+    load.stop().await;
+    set_limit(&cluster.members[0], Resource::Nofile, 1024);
+    let repeated = create(number);
+    assert!(repeated.status.success(), "{repeated:?}");
+}
+
 /// The other members restart during the leak, so they need new connections to the affected node.
 async fn orders_despite_leaked_connections(spec: ClusterSpec) {
     let mut cluster = start(spec).await;

@@ -148,7 +148,7 @@ async fn longest_gap(cluster: &Cluster, node: usize, oracle: &Oracle) -> Duratio
 }
 
 /// Prints both durations.
-pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() {
+pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_silent_leader() {
     // Make timeout-driven elections slow enough to distinguish them from a leadership transfer.
     let spec = ClusterSpec::with_members(3).with_stable_leader();
     let mut cluster = Cluster::start(&spec).await;
@@ -160,17 +160,19 @@ pub(crate) async fn graceful_leader_shutdown_disrupts_less_than_killed_leader() 
         if is_asked {
             cluster.members[leader].node.terminate();
         } else {
-            cluster.members[leader].node.kill();
+            cluster.members[leader].node.pause();
         }
         gaps.push(longest_gap(&cluster, (leader + 1) % 3, &oracle).await);
         if is_asked {
             let status = cluster.members[leader].node.wait_for_end(TIMEOUT);
             assert!(status.success(), "{status}");
+            cluster.members[leader].node.start();
+        } else {
+            cluster.members[leader].node.resume();
         }
-        cluster.members[leader].node.start();
     }
     println!(
-        "longest time without an ordered envelope: {:?} after a graceful leader shutdown, {:?} after a kill",
+        "longest time without an ordered envelope: {:?} after a graceful leader shutdown, {:?} after a pause",
         gaps[0], gaps[1]
     );
     assert!(gaps[0] < spec.election_timeout(), "{gaps:?}");

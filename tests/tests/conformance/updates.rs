@@ -65,8 +65,10 @@ const COMPARED: [&str; 9] = [
     "normal transactions are rejected",
 ];
 
-/// Updates that Fabric accepts and Ordain rejects, with the reason (`docs/spec/rules.md` §10.3).
-const REFUSED: [(&str, &str); 2] = [
+/// Updates that Fabric accepts and Ordain rejects, with the reason (`docs/spec/rules.md` §8.6, §10.3).
+const REFUSED: [(&str, &str); 4] = [
+    ("ecdsa/updates/swap-consenter.pb", "would get its Raft ID"),
+    ("ed25519/updates/swap-consenter.pb", "would get its Raft ID"),
     (
         "ed25519/updates/migrate-to-bft.pb",
         "has an Ed25519 enrolment certificate",

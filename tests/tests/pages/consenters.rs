@@ -14,8 +14,8 @@ use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
 use tests::fixture::page::{Shell, Step};
 use tests::fixture::ports;
 
-const ORDERERS: &str = "crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
-const AS_ADMIN: &str = "--msp-id OrdererMSP --msp $ORDERERS";
+pub(super) const ORDERERS: &str = "crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
+pub(super) const AS_ADMIN: &str = "--msp-id OrdererMSP --msp $ORDERERS";
 const FUNCTIONS: &str = r#"
 start_node() { (cd orderer$1 && exec orderer 2>> orderer.log) & echo $! > orderer$1.pid; }
 stop_node() { kill $(cat orderer$1.pid); wait $(cat orderer$1.pid); }
@@ -26,7 +26,7 @@ order() { until echo hello | ordain broadcast --acknowledge committed "$@" > ord
 pub(super) struct Network {
     shell: Shell,
     pub(super) folder: tempfile::TempDir,
-    nodes: Vec<String>,
+    pub(super) nodes: Vec<String>,
 }
 
 impl Network {
@@ -86,7 +86,7 @@ impl Network {
         self.run(block.split_once("```").expect("its end").0)
     }
 
-    fn config(&mut self) -> Bundle {
+    pub(super) fn config(&mut self) -> Bundle {
         self.run("ordain channel fetch mychannel config -o config.block");
         let block = fs::read(self.folder.path().join("config.block")).expect("the block");
         Bundle::from_block(&Block::decode(&block[..]).expect("a block")).expect("a config")
@@ -139,7 +139,7 @@ impl Network {
     }
 
     /// Writes a connection file that lists only one node, like the file that the node's own organisation would use.
-    fn write_connection_of(&self, node: usize, name: &str) {
+    pub(super) fn write_connection_of(&self, node: usize, name: &str) {
         let folder = self.folder.path();
         let mut file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
         file.orderers = vec![file.orderers.remove(node - 1)];

@@ -60,7 +60,7 @@ manipulated_member_files() {
     edited 'exactly one certificate' '.tls_ca[0] += input.tls_ca[0]'
     edited 'TLS key of another node' '.nodes += .nodes | .nodes[1].address = "127.0.0.1:1"'
     edited 'other.test' '.nodes[0].address = "other.test:7050"'
-    for filter in '.nodes = []' '.ca = []' '.tls_ca = []' '.msp_id = "../B"' '.format = "2"' '.policies = 1'; do
+    for filter in '.nodes = [] | .ca = []' '.nodes = [] | .tls_ca = []' '.revocation_lists = ["x"]' '.ca = []' '.tls_ca = []' '.msp_id = "../B"' '.format = "2"' '.policies = 1'; do
         edited 'not a valid member file' "$filter"
     done
 }

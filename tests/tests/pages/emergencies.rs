@@ -1,9 +1,10 @@
 //! Runs the commands of `docs/operating/emergencies.md` for separate organisations.
 
-use crate::runbook::Runbook;
+use crate::runbook::{Runbook, free_address};
 
 const EXPIRED: &str = "Everything has expired";
 const LOST: &str = "A Raft majority is lost";
+const REJOIN: &str = "Bring the other organisations back";
 
 fn open(nodes: usize) -> Runbook {
     let mut book = Runbook::open("emergencies.md", nodes);
@@ -43,6 +44,32 @@ fn force_recovery(book: &mut Runbook) {
     book.verify(LOST, 5);
 }
 
+/// Gives an organisation a new node, next to the recovered node 1.
+fn rejoin(book: &mut Runbook, org: u32) {
+    book.run(&format!("on_node 1; SURVIVOR=$NODE; NEW_NODE={}", free_address()));
+    book.follow_on(&[org], REJOIN, 1);
+    book.run("order");
+    book.follow(REJOIN, 2);
+    book.run("NODE_DIR=$PWD/orderer2");
+    book.follow(REJOIN, 3);
+    book.follow_on(&[1], REJOIN, 4);
+    book.follow_on(&[org], REJOIN, 5);
+    book.verify(REJOIN, 6);
+    book.run(r#"ordain network export; grep -q "$NEW_NODE" $MSP_ID.json"#);
+}
+
+#[test]
+fn every_organisation_returns_after_a_forced_recovery() {
+    let mut book = open(3);
+    book.run("found_members; on_node 1; systemctl stop orderer; on_node 2; order; ordain backup -o $BACKUP");
+    force_recovery(&mut book);
+    book.run("on_node 2; refused 'other endpoints of the channel have failed' ordain deliver");
+    rejoin(&mut book, 2);
+    rejoin(&mut book, 3);
+    book.run("on_node 1; until ordain doctor; do sleep 0.2; done; systemctl stop orderer");
+    book.run("for org in 1 2 3; do on_node $org; order; done");
+}
+
 #[test]
 #[ignore = "needs faketime and openssl"]
 fn raft_recovers_from_expiry_and_a_lost_majority() {
@@ -52,6 +79,7 @@ fn raft_recovers_from_expiry_and_a_lost_majority() {
     // A backup continues only on the same history.
     book.run("ordain backup -o $BACKUP");
     book.run("add_survivor_again");
+    rejoin(&mut book, 3);
     book.finish();
 }
 
@@ -106,7 +134,7 @@ fn fabric_peer_supplies_blocks_and_follows_the_recovery() {
     let mut book = open(3);
     book.run(include_str!("peer.sh"));
     book.run("found_consortium etcdraft; on_node 1; systemctl stop orderer");
-    let address = crate::runbook::free_address();
+    let address = free_address();
     book.run(&format!(
         "start_peer {address} App1 crypto/peer*/*/users/Admin*/msp orderer1/tls genesis.block"
     ));

@@ -81,3 +81,20 @@ add_survivor_again() {
     await_info 'raft member 5'
     order
 }
+
+# Founds a Raft channel as docs/operating/consortium.md does.
+found_members() {
+    count=0
+    for node in $(echo "$NODES" | tr , ' '); do
+        count=$((count + 1))
+        ordain network init-member "$ROOT/org$count" --org "Orderer$count:o$count.test" --nodes "$node"
+        on_node $count
+        systemctl start orderer
+    done
+    ordain network assemble "$ROOT"/org*/Orderer*.json --output "$ROOT/genesis.block"
+    for node in $(seq $count); do
+        on_node "$node"
+        ordain network join "$ROOT/genesis.block" "$ROOT"/org*/Orderer*.json
+    done
+    order
+}

@@ -16,6 +16,8 @@ mod migrate;
 mod monitor;
 mod operations;
 mod relay;
+mod replacement;
+mod routine;
 mod runbook;
 mod services;
 mod start;

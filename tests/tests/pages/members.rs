@@ -84,7 +84,9 @@ fn change_members(consensus: &str) {
         admit_to_second_channel(book);
         book.run("ordain channel create third --plan ../third.plan");
 
-        follow_as(book, &[1], REMOVE, 1);
+        book.run("as_member 1");
+        let review = book.follow(REMOVE, 1);
+        assert!(review.contains("Org4MSP is also a member of second"), "{review}");
         follow_as(book, &[2, 3], SIGN, 0);
         let removal = book.follow(REMOVE, 3);
         let tolerated = if consensus == "bft" { 2 } else { 3 };
@@ -93,6 +95,9 @@ fn change_members(consensus: &str) {
         follow_as(book, &[1], REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
+        book.run(
+            "as_member 4; until ordain status --once 2>&1 | grep -q 'if it was removed'; do sleep 0.2; done",
+        );
     });
     book.finish();
 }

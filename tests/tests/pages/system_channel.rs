@@ -1,6 +1,6 @@
 //! Runs the procedures of `docs/operating/system-channel.md`, and creates channels under faults.
 
-use crate::runbook::{Runbook, free_address};
+use crate::runbook::{Runbook, free_address, read_page};
 
 const SETTLE: &str = "until ordain status --once > status.log 2>&1; do sleep 0.2; done";
 
@@ -15,13 +15,27 @@ fn network(nodes: usize) -> Runbook {
     book
 }
 
+/// Follows the first step of "Add a node". The environment stands in for `/etc/default/orderer`.
+fn start_from_system_block(book: &mut Runbook) {
+    let page = read_page("system-channel.md");
+    for setting in page
+        .lines()
+        .map(str::trim)
+        .filter(|line| line.starts_with("ORDERER_"))
+    {
+        book.run(&format!("export {setting}"));
+    }
+    book.follow("Add a node", 1);
+}
+
 fn add_node(book: &mut Runbook, number: u32) {
     book.run(&format!(
         "ordain network add-node --only-files --address {}; on_node {number}",
         free_address()
     ));
-    book.follow("Add a node", 1);
-    book.follow("Add a node", 2);
+    start_from_system_block(book);
+    book.verify("Add a node", 2);
+    book.follow("Add a node", 3);
     book.run(SETTLE);
 }
 
@@ -37,6 +51,7 @@ fn system_channel_creates_channels_until_it_is_removed() {
 
     add_node(&mut book, 2);
     book.run("ordain channel info audit --admin $ADMIN | grep 'config-tracker inactive *height 1'");
+    book.run("orderer doctor > doctor.log || true; grep system-channel doctor.log; if grep audit doctor.log; then false; fi");
     book.run("ordain channel remove mychannel --admin $ADMIN --yes 2>&1 | grep 'system channel exists'");
     book.run("ordain channel remove third --admin $ADMIN --yes; systemctl restart orderer");
     book.run(SETTLE);
@@ -54,6 +69,141 @@ fn system_channel_creates_channels_until_it_is_removed() {
     );
     book.run("ordain channel create joined");
     book.finish();
+}
+
+#[test]
+fn channels_can_be_created_after_ca_replacements() {
+    let mut book = network(1);
+    book.run("ordain config set-batch --timeout 10ms --yes --channel system-channel");
+    book.run("export ORDERER_GENERAL_CERTRELOADINTERVAL=200ms");
+    for (arguments, channel) in [("OrdererMSP", "one"), ("Org1MSP --channels mychannel,one", "two")] {
+        book.run(&format!(
+            "systemctl restart orderer; {SETTLE}
+             ordain config replace-ca {arguments} --yes
+             systemctl restart orderer; {SETTLE}
+             ordain config replace-ca {arguments} --finish --yes"
+        ));
+        let created = book.run(&format!("ordain channel create {channel}"));
+        assert!(!created.contains("from the system channel"), "{created}");
+    }
+    book.run("order --channel two");
+}
+
+#[test]
+fn msp_changed_in_one_channel_is_reported() {
+    let mut book = network(1);
+    let changed = book.run(
+        "cp -rL crypto/peerOrganizations/org2.example/msp changed
+         cp crypto/peerOrganizations/org1.example/tlsca/*.pem changed/tlscacerts
+         ordain config set-org-msp Org2MSP --org-msp changed --sign-as crypto/*/org2.example/users/Admin*/msp --yes",
+    );
+    assert!(changed.contains("also a member of system-channel"), "{changed}");
+    // Without an orderer identity, only the genesis block reveals the difference.
+    book.run("sed 's/\"admin\": *\"[^\"]*\"/\"admin\": null/' connection.json > member.json");
+    for arguments in ["one --request one.tx", "two -c member.json"] {
+        let created = book.run(&format!("ordain channel create {arguments}"));
+        assert!(
+            created.contains("takes Org2MSP from the system channel"),
+            "{created}"
+        );
+    }
+    book.run("ordain config replace-ca -c member.json --yes 2>&1 | grep 'including the system channel'");
+    book.run("ordain channel create three --plan three.plan 2>&1 | grep 'have the system channel'");
+    book.run("ordain channel list --json | grep '\"systemChannel\":{\"name\":\"system-channel\"'");
+}
+
+#[test]
+fn changes_of_one_channel_mention_the_system_channel() {
+    let mut book = network(1);
+    let (member, node) = (free_address(), free_address());
+    book.run(&format!(
+        "ordain network init-member shop --org ShopMSP:shop.example --nodes {member}
+         ordain network init-member audit --org AuditMSP:audit.example --nodes 0
+         ordain network add-node --only-files --address {node}; on_node 1
+         sed 's/\"admin\": *\"[^\"]*\"/\"admin\": null/' connection.json > member.json"
+    ));
+    let refused = book.run("if ordain config add-member shop/ShopMSP.json --yes; then false; fi");
+    assert!(refused.contains("system-channel.md#add-a-node"), "{refused}");
+    let replace = format!("replace-consenter $NODE {node} --tls-cert orderer2/tls/server.crt");
+    for (command, warning) in [
+        ("add-member audit/AuditMSP.json", "add-org consortium AuditMSP"),
+        (replace.as_str(), "also a consenter of system-channel"),
+        (
+            "replace-ca -c member.json --channels mychannel",
+            "names no system channel",
+        ),
+    ] {
+        let printed = book.run(&format!("ordain config {command} --dry-run"));
+        assert!(printed.contains(warning), "{command}: {printed}");
+    }
+}
+
+#[test]
+fn node_without_the_system_channel_misleads_no_command() {
+    let mut book = network(1);
+    book.run(&format!(
+        "ordain network add-node --only-files --address {}; on_node 2; systemctl start orderer
+         until ordain channel join --admin $ADMIN > join.log 2>&1; do sleep 0.2; done
+         until ordain doctor | grep -q \"system channel is missing on $NODE\"; do sleep 0.2; done",
+        free_address()
+    ));
+    // Either node may respond first.
+    for round in 0..3 {
+        book.run(&format!(
+            "ordain config fetch --channel system-channel; ordain channel create c{round}"
+        ));
+    }
+}
+
+#[test]
+fn restored_and_recovered_network_creates_channels() {
+    let mut book = network(3);
+    book.run(&format!(
+        "{SETTLE}; cp orderer1/system.block system-channel.block; cp genesis.block mychannel.block
+         ADMIN_MSP=$(echo crypto/*/example.com/users/Admin*/msp) CHANNELS='system-channel mychannel'
+         for name in $CHANNELS; do
+             ordain backup --channel $name --msp $ADMIN_MSP --msp-id OrdererMSP -o $name.blocks
+         done
+         for n in 1 2 3; do on_node $n; systemctl stop orderer; rm -r $DATA; done"
+    ));
+    book.run(&format!(
+        "for name in $CHANNELS; do
+             at=$(orderer ledger import ../$name.blocks --dry-run | sed -n 's/.*--all-stopped-at //p')
+             for n in 1 2 3; do on_node $n; orderer ledger import ../$name.blocks --genesis ../$name.block --all-stopped-at $at; done
+         done
+         for n in 1 2 3; do on_node $n; systemctl start orderer; done
+         {SETTLE}; ordain config set-batch --timeout 10ms --channel system-channel --yes
+         for n in 3 2 1; do on_node $n; systemctl stop orderer; done"
+    ));
+    book.run(
+        "for name in $CHANNELS; do
+             orderer ledger force-recovery $name --output ../$name.pb
+             ordain config explain $name.pb --history $name.pb.history
+             ordain config sign $name.pb --sign-as OrdererMSP=$ADMIN_MSP
+             orderer ledger force-recovery $name --update ../$name.pb --yes
+         done
+         systemctl start orderer; order; ordain channel create after",
+    );
+}
+
+#[test]
+fn mistyped_channel_is_named_and_not_called_pruned() {
+    let mut book = network(1);
+    for command in [
+        "deliver --to 1",
+        "deliver --from 3",
+        "block 1",
+        "find abcdef123456",
+        "backup -o typo.blocks",
+        "config fetch",
+        "bench --read",
+    ] {
+        let error = book.run(&format!("if ordain {command} --channel typo; then false; fi"));
+        assert!(
+            error.contains("channel typo") && !error.contains("pruned"),
+            "{command}: {error}"
+        );
+    }
 }
 
 #[test]
@@ -85,7 +235,7 @@ fn wiped_founder_does_not_restart_its_channel_alone() {
     add_node(&mut book, 2);
     add_node(&mut book, 3);
     book.run("order; on_node 1; systemctl stop orderer; rm -r $DATA");
-    book.follow("Add a node", 1);
+    start_from_system_block(&mut book);
     book.run("await_info 'height 5'; order");
     book.run("await_info 'height 6'");
 }

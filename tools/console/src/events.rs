@@ -1,19 +1,39 @@
-//! The event stream that keeps the page up to date.
+//! The live state of a channel, as a snapshot and as an event stream.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::response::IntoResponse;
+use axum::Json;
 use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::app::App;
 use crate::live::{IndexProgress, LiveState};
+use crate::view::block::BlockLine;
 
 /// Minimum interval between events. Changes within one interval are merged.
 const EVENT_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Serialize)]
+struct Snapshot<'a> {
+    newest: Option<&'a BlockLine>,
+    index: &'a IndexProgress,
+    resets: u64,
+}
+
+/// The page polls this, because a stream per tab would use up the six connections that browsers allow per host.
+pub(crate) fn snapshot(app: &App) -> Response {
+    let live = app.live.borrow().clone();
+    let snapshot = Snapshot {
+        newest: live.newest.as_deref(),
+        index: &live.index,
+        resets: live.resets,
+    };
+    Json(snapshot).into_response()
+}
 
 /// Sends the newest block and the progress of the index whenever they change, and `reset` when the chain was replaced.
 pub(crate) fn events(app: &App) -> impl IntoResponse + use<> {
@@ -36,7 +56,7 @@ pub(crate) fn events(app: &App) -> impl IntoResponse + use<> {
     )
 }
 
-/// State last sent to a browser.
+/// State last sent to a client.
 struct EventCursor {
     live: watch::Receiver<LiveState>,
     has_started: bool,

@@ -58,8 +58,7 @@ use channels::Channels;
 use guard::Guard;
 use source::Source;
 
-/// Maximum number of connections, enough for the browser tabs of a few users. Each tab uses one connection for events
-/// and up to five for other requests.
+/// Maximum number of connections, enough for a few dozen browsers. Each uses up to six.
 const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -21,7 +21,7 @@ use transaction_index::Filter;
 
 use crate::app::App;
 use crate::channels::{ChannelList, Channels};
-use crate::events::events;
+use crate::events::{events, snapshot};
 use crate::guard::Guard;
 use crate::live::IndexProgress;
 use crate::page;
@@ -63,6 +63,7 @@ pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
         .route("/config/changes", get(config_changes))
         .route("/config/explain", post(explain_update))
         .route("/cluster", get(cluster_state))
+        .route("/live", get(async |Extension(app): Channel| snapshot(&app)))
         .route("/events", get(async |Extension(app): Channel| events(&app)))
         .route_layer(middleware::from_fn_with_state(
             Arc::clone(&channels),

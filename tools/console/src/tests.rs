@@ -288,6 +288,9 @@ async fn config_and_changes_are_described() {
     assert!(!list(&newest["changes"]).is_empty());
     assert!(newest["by"][0].as_str().unwrap().contains("MSP"), "{changes}");
     assert_eq!(browser.get("/api/blocks/3").await["configChange"], *newest);
+    let row = browser.get("/api/blocks/3/envelopes/0").await;
+    let subject = row["updateSigners"][0]["subject"].as_str().unwrap();
+    assert!(subject.contains("OU=admin"), "{row}");
     assert_eq!(browser.get("/api/blocks/2").await["configChange"], Value::Null);
     let older = browser.get("/api/config/changes?before=3").await;
     assert_eq!(list(&older["changes"]).len(), 1);
@@ -361,6 +364,7 @@ async fn new_blocks_are_sent_as_events() {
     tokio::time::timeout(TIMEOUT, received)
         .await
         .expect("the newest block");
+    assert_eq!(browser.get("/api/live").await["newest"]["number"], 4);
 }
 
 #[tokio::test]

@@ -79,10 +79,7 @@ async fn fetch(connection: ConnectionArgs, number: u64) -> Result<Vec<u8>, Failu
             nodes.address(node),
             file.channel
         ))
-        .hint(
-            "check the channel name; run ordain channel info to see the channel's height and which \
-             blocks have been pruned",
-        )),
+        .hint("run ordain channel info to see the channel's height and which blocks have been pruned")),
         block => Ok(block?.bytes().to_vec()),
     };
     on_any_node(&nodes, fetch).await

@@ -1,12 +1,24 @@
-//! Builds chains of CAs from certificates in any order.
+//! Reads certificates in the forms that CAs return, and builds chains of CAs from certificates in any order.
 
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use configtx::identity::Certificate;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use configtx::Bundle;
+use configtx::identity::{BrokenRule, Certificate, IdentityError};
+use prost::Message as _;
+use protos::der::{OBJECT_IDENTIFIER, Reader, SEQUENCE};
+use protos::wire::msp::SerializedIdentity;
 
-use crate::{Failure, files};
+use crate::crypto::files_below;
+use crate::{Failure, files, output};
 
+/// A file with one of these extensions must contain a certificate.
+const EXTENSIONS: [&str; 6] = ["pem", "crt", "cer", "der", "p7b", "p7c"];
+/// Larger files with other extensions, such as ledgers, are not searched for certificates.
+const GUESSED_BYTES_MAX: u64 = 1 << 20;
 const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const PEM_END: &str = "-----END CERTIFICATE-----";
 /// Longer than any real hierarchy. It also ends a cycle of CAs that have signed each other.
@@ -18,13 +30,121 @@ pub(crate) fn blocks(text: &str) -> impl Iterator<Item = &str> {
         .filter_map(|part| Some(&part[part.find(PEM_BEGIN)?..]))
 }
 
-/// Reads all certificates in a PEM or DER file.
+/// Returns the DER content of a binary or base64 file, or of its PEM blocks that have one of the `labels`.
+pub(crate) fn der_blocks(path: &Path, labels: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
+    let content = files::read(path)?;
+    if matches!(content[..], [SEQUENCE, 0x80..0x85, ..]) {
+        return Ok(vec![content]);
+    }
+    // Comments around the blocks may be in any encoding.
+    let text = files::text(&content).unwrap_or_else(|_| String::from_utf8_lossy(&content).into_owned());
+    let decode = |text: &str| STANDARD.decode(text.split_whitespace().collect::<String>()).ok();
+    let mut found = Vec::from_iter(decode(&text).filter(|der| der.first() == Some(&SEQUENCE)));
+    for block in text.split("-----BEGIN ").skip(1) {
+        if let Some((label, rest)) = block.split_once("-----")
+            && labels.contains(&label)
+        {
+            let der = rest.split_once("-----END ").and_then(|(body, _)| decode(body));
+            found.push(der.ok_or_else(|| {
+                Failure::new(format!(
+                    "{} has a truncated or corrupt {label} block",
+                    path.display()
+                ))
+                .hint("copy the file again")
+            })?);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the certificates in a PKCS #7 bundle, or `None` for other content.
+fn unbundle(der: &[u8]) -> Option<Vec<&[u8]>> {
+    const TAG_0: u8 = 0xa0;
+    let mut outer = Reader::new(der).sequence()?;
+    outer.read(OBJECT_IDENTIFIER)?;
+    let mut signed = Reader::new(outer.read(TAG_0)?).sequence()?;
+    let (_version, _digests, _content) = (signed.any()?, signed.any()?, signed.any()?);
+    let mut certificates = Reader::new(signed.read(TAG_0)?);
+    Some(std::iter::from_fn(|| certificates.element()).collect())
+}
+
+/// Reads the certificates in a PEM, DER or PKCS #7 file; at least one.
 pub(crate) fn read(path: &Path) -> Result<Vec<Arc<Certificate>>, Failure> {
-    let text = Certificate::pem_text(&files::read(path)?).unwrap_or_default();
-    let found: Result<Vec<_>, _> = blocks(&text)
-        .map(|pem| Certificate::from_pem(pem.as_bytes()).map(Arc::new))
-        .collect();
-    found.map_err(|error| Failure::new(format!("{}: {error}", path.display())))
+    let refusal = |cause: &dyn Display| {
+        Failure::new(format!(
+            "cannot read a certificate from {}: {cause}",
+            path.display()
+        ))
+        .hint("use PEM, DER or PKCS #7 files; convert a .pfx or .p12 file with openssl pkcs12 -nokeys")
+    };
+    let mut found = Vec::new();
+    for der in der_blocks(path, &["CERTIFICATE", "X509 CERTIFICATE", "PKCS7"])? {
+        for one in unbundle(&der).unwrap_or_else(|| vec![&der[..]]) {
+            found.push(Arc::new(
+                Certificate::from_der(one).map_err(|error| refusal(&error))?,
+            ));
+        }
+    }
+    if found.is_empty() {
+        return Err(refusal(&"the file contains none"));
+    }
+    Ok(found)
+}
+
+/// Reads the certificates in files and directories. Reports each file that it skips, except for signing requests.
+pub(crate) fn read_all(paths: Vec<PathBuf>) -> Result<Vec<Arc<Certificate>>, Failure> {
+    let mut found = Vec::new();
+    let named = paths.clone();
+    for path in files_below(paths, |file| !has_extension(file, &["csr"]))? {
+        let is_small = path.metadata().is_ok_and(|file| file.len() <= GUESSED_BYTES_MAX);
+        if named.contains(&path) || (has_extension(&path, &EXTENSIONS) && !is_other_pem(&path)) {
+            found.extend(read(&path)?);
+        } else if let Some(Ok(certificates)) = is_small.then(|| read(&path)) {
+            found.extend(certificates);
+        } else {
+            output::warn(&[format!(
+                "skipping {}: it is not a certificate file",
+                path.display()
+            )]);
+        }
+    }
+    Ok(found)
+}
+
+/// Keys and requests are often stored as `.pem` files beside their certificates.
+fn is_other_pem(path: &Path) -> bool {
+    files::read_text(path).is_ok_and(|text| text.contains("-----BEGIN ") && !text.contains(PEM_BEGIN))
+}
+
+/// Whether `file` has one of the `extensions`, in upper or lower case.
+pub(crate) fn has_extension(file: &Path, extensions: &[&str]) -> bool {
+    let own = file.extension().unwrap_or_default();
+    extensions
+        .iter()
+        .any(|extension| own.eq_ignore_ascii_case(extension))
+}
+
+/// Validates an enrolment certificate of the organisation `msp_id`.
+pub(crate) fn validate(
+    config: &Bundle,
+    msp_id: &str,
+    certificate: &Certificate,
+) -> Result<(), IdentityError> {
+    let identity = SerializedIdentity {
+        mspid: msp_id.to_owned(),
+        id_bytes: certificate.to_pem().into(),
+    };
+    config.identify(&identity.encode_to_vec())?.validate()
+}
+
+pub(crate) fn is_revoked(config: &Bundle, msp_id: &str, certificate: &Certificate) -> bool {
+    matches!(
+        validate(config, msp_id, certificate),
+        Err(IdentityError::Invalid {
+            rule: BrokenRule::Revoked,
+            ..
+        })
+    )
 }
 
 /// Returns the CAs of `leaf`, from its issuer to the root. Earlier entries of `cas` take precedence.

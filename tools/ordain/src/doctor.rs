@@ -13,7 +13,7 @@ use client::envelope::EnvelopeSigner;
 use client::participation::BlockChoice;
 use client::status::{ClusterStatus, EXTERNAL, NodeAccess};
 use client::tls::ClientTls;
-use client::tls::expiry::in_configs;
+use client::tls::expiry::{ExpiringCertificate, Role, in_configs};
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use futures::future::join_all;
@@ -33,7 +33,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 /// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
 /// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the
 /// config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum. The
-/// command is read-only. Run orderer doctor on a node's own machine to check its files, ports and settings.
+/// command changes no node or channel. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -72,8 +72,10 @@ impl Args {
 /// Runs all checks. `options` are the flags that specify the connection file, which are included in the advice.
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = nodes.status().await;
-    // The causes of forks come first, since the nodes report only their effects.
-    let (mut findings, of_configs) = check_channels(nodes, &status).await?;
+    // Expired CAs and the causes of forks come first, since the nodes report only their effects.
+    let mut findings = Vec::from_iter(check_own_ca(&nodes.certificates(), SystemTime::now()));
+    let (solo, of_configs) = check_channels(nodes, &status).await?;
+    findings.extend(solo);
     findings.extend(nodes::findings(&status));
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
@@ -115,9 +117,12 @@ async fn check_channels(
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
                 relied_on.extend(in_configs([&config]));
+                findings.extend(check_system_channel(&config, status));
                 solo.extend(check_solo(&config, &nodes));
                 findings
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
+                let failover = super::failover_check::finding(file, &config, &findings).await;
+                findings.extend(failover);
                 findings.extend(config::findings(&config));
                 findings.extend(activity.iter().flatten().find_map(|node| node.finding(&config)));
             }
@@ -130,6 +135,33 @@ async fn check_channels(
     }
     findings.extend(certificates::findings(&relied_on, &expiring, SystemTime::now()));
     Ok((solo, findings))
+}
+
+/// Reports a CA that has expired together with one of the operator's certificates, which therefore cannot be renewed alone.
+fn check_own_ca(all: &[ExpiringCertificate], now: SystemTime) -> Option<Finding> {
+    let mut expired = all.iter().filter(|one| one.remaining(now).is_none());
+    let ca = expired.clone().find(|one| one.role == Role::Authority)?;
+    expired.any(|one| one.role.is_own()).then(|| {
+        let what = format!(
+            "the CA in {} has expired, so renew it before its certificates",
+            ca.location
+        );
+        Finding::problem(Code::CertificateValidity, "certificates", what).with_next(ca.role.advice())
+    })
+}
+
+/// Reports nodes that lack the system channel, and therefore learn of no new channel.
+fn check_system_channel(config: &Bundle, status: &ClusterStatus) -> Option<Finding> {
+    let name = config.channel_id().as_str();
+    let lacking = status.nodes.iter().filter(|node| {
+        !node.channels.is_empty() && node.channels.iter().all(|channel| channel.said.info.name != name)
+    });
+    let lacking: Vec<_> = lacking.map(|node| node.node.as_str()).collect();
+    (config.has_consortiums() && !lacking.is_empty()).then(|| {
+        let what = format!("the system channel is missing on {}", lacking.join(", "));
+        Finding::warning(Code::ChannelMissing, format!("channel {name}"), what)
+            .with_next("give it to all nodes, or remove it from all; see docs/operating/system-channel.md")
+    })
 }
 
 /// Reports a problem if a solo channel exists on several `nodes`.
@@ -208,4 +240,30 @@ async fn delivered_config(file: &ConnectionFile, channel: ChannelId) -> Result<B
     let connection = reached.map_err(|failure| failure.to_string())?.connection;
     let fetched = config_update::newest_config(&connection, &signer).await;
     Ok(fetched.map_err(|error| error.to_string())?.bundle)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_ca_is_a_problem_only_with_an_expired_certificate() {
+        let certificate = |role, not_after| ExpiringCertificate {
+            role,
+            location: String::new(),
+            subject: String::new(),
+            serial: String::new(),
+            not_before: 0,
+            not_after,
+        };
+        let advice = |own, ca| {
+            let all = [
+                certificate(Role::Enrollment, own),
+                certificate(Role::Authority, ca),
+            ];
+            check_own_ca(&all, SystemTime::UNIX_EPOCH + Duration::from_secs(2))?.next
+        };
+        assert!(advice(1, 1).unwrap().contains("emergencies.md"));
+        assert_eq!((advice(1, 3), advice(3, 1)), (None, None));
+    }
 }

@@ -86,11 +86,33 @@ fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Returns the text of a file, without the byte-order mark that some editors add.
-pub(super) fn text(content: &[u8]) -> Result<&str, Failure> {
-    let text = std::str::from_utf8(content)
-        .map_err(|error| Failure::new(format!("not valid UTF-8: {error}")).hint("save the file as UTF-8"))?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
+/// Returns the text of a file in UTF-8 or UTF-16, without a byte-order mark and without a surrounding code fence.
+pub(super) fn text(content: &[u8]) -> Result<String, Failure> {
+    let text = yaml::pasted::decode(content)
+        .ok_or_else(|| Failure::new("not valid UTF-8 or UTF-16").hint("save the file as UTF-8"))?;
+    Ok(inside_fence(&text).map(str::to_owned).unwrap_or(text))
+}
+
+/// Returns the content of a Markdown code block. The closing fence is missing from a truncated copy.
+fn inside_fence(text: &str) -> Option<&str> {
+    let (_language, content) = text.trim().strip_prefix("```")?.split_once('\n')?;
+    Some(content.trim_end_matches('`'))
+}
+
+/// Reads a file as [`text`].
+pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
+    text(&read(path)?).map_err(|failure| {
+        let message = format!("cannot read {}: {failure}", path.display());
+        failure.with_message(message)
+    })
+}
+
+/// Reads a file that may be text or binary, such as PEM or DER. Returns text in the form of [`text`].
+pub(super) fn read_text_or_binary(path: &Path) -> Result<Vec<u8>, Failure> {
+    let content = read(path)?;
+    let is_binary = |character: char| character.is_control() && !character.is_whitespace();
+    let text = text(&content).ok().filter(|text| !text.contains(is_binary));
+    Ok(text.map_or(content, String::into_bytes))
 }
 
 /// Replaces the advice of a failure to decode the binary `content`, if there is an ordinary explanation.
@@ -182,6 +204,26 @@ mod tests {
         replace(&link, b"after", NEW_FILE_MODE).unwrap();
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
         assert_eq!(fs::read(&file).unwrap(), b"after");
+    }
+
+    #[test]
+    fn saved_forms_read_as_the_same_text() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |content: &[u8]| {
+            fs::write(file.path(), content).unwrap();
+            read_text_or_binary(file.path()).unwrap()
+        };
+        let utf16 = |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
+        for saved in [
+            "\u{feff}zwölf\r\n".into(),
+            utf16("\u{feff}zwölf\r\n"),
+            "\r\n```json\r\nzwölf\r\n```\r\n".into(),
+        ] {
+            assert_eq!(read(&saved), "zwölf\r\n".as_bytes());
+        }
+        for binary in [b"\x30\x82\x01".to_vec(), utf16("\u{feff}\n\u{2}ab")] {
+            assert_eq!(read(&binary), binary);
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ mod diff;
 mod doctor;
 mod encode;
 mod enrolment;
+mod failover_check;
 mod failure;
 mod files;
 mod find;

@@ -106,7 +106,7 @@ fn explain(error: sdk::Error) -> Failure {
             "list all orderers in the connection file, and check them with ordain status"
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => {
-            "check the channel and the position; a pruned block needs a node with an archive or the full chain"
+            "check the channel name and the position; an old block may need a node with an archive or the full chain"
         }
         sdk::Error::Refused { status, .. } if status == "REQUEST_ENTITY_TOO_LARGE" => {
             "pass --from-config with the number of a recent config block that the verifier trusts"

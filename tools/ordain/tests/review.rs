@@ -92,6 +92,25 @@ fn every_kind_of_file_is_shown_before_signing() {
 }
 
 #[test]
+fn plan_saved_by_other_tools_is_recognised() {
+    let channel = Channel::new();
+    let [_, plan] = channel.files(&channel.takeover());
+    let plan = serde_json::to_string_pretty(&serde_json::from_slice::<serde_json::Value>(&plan).unwrap());
+    let plan = plan.unwrap().replace('\n', "\r\n");
+    let marked = format!("\u{feff}{plan}");
+    for saved in [
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        marked.into_bytes(),
+        format!("```json\r\n{plan}\r\n```\r\n").into_bytes(),
+    ] {
+        assert!(channel.sign(&saved, "").contains(TAKEOVER));
+        fs::write(channel.folder.path().join("file"), &saved[..100]).unwrap();
+        let error = stderr(&ordain(channel.folder.path(), SIGN));
+        assert!(error.contains("is not a valid plan"), "{error}");
+    }
+}
+
+#[test]
 fn update_disguised_as_creation_request_is_shown_in_full() {
     let channel = Channel::new();
     let mut update = channel.takeover();

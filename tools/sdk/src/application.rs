@@ -14,7 +14,7 @@ use crate::broadcast::{Acknowledge, BroadcastAnswers, BroadcastGroup, BroadcastO
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection_file::ConnectionFileError;
 use crate::consensus::Consensus;
-use crate::discovery::Discovery;
+use crate::discovery::{Discovery, read_certificates};
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::watch::Watch;
 use crate::submit::{Prepared, Submissions, confirmed};
@@ -24,7 +24,8 @@ use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Target, Tra
 /// A client for one channel, with failover between its orderers.
 ///
 /// If the connection file has a genesis block, the client learns further orderers and their TLS CAs from the verified
-/// config. It also switches to renewed certificate files once the orderers accept them.
+/// config. It saves that config beside the genesis block, as `NAME.latest`, and the next client starts from there. It
+/// also switches to renewed certificate files once the orderers accept them.
 ///
 /// Cheap to clone; clones share connections. Use it on one tokio runtime, from any number of tasks.
 #[derive(Clone, Debug)]
@@ -43,14 +44,15 @@ impl Client {
 
     /// Creates a client from a parsed connection file, with custom limits.
     pub fn new(file: &ConnectionFile, options: Options) -> Result<Self, Error> {
-        let discovery = Arc::new(Discovery::new(file.clone()));
-        let certificate_files = discovery.read_certificates();
+        let certificate_files = read_certificates(file);
         let (targets, signer) = (file.targets()?, file.signer()?);
+        let genesis = file.genesis.as_deref().map(read_genesis).transpose()?;
+        let discovery = Arc::new(Discovery::new(file.clone(), genesis.as_ref()));
         let channel = Arc::new(Channel {
             group: BroadcastGroup::new(targets.clone()).stating_heights([signer.clone()]),
             targets,
             signer,
-            genesis: file.genesis.as_deref().map(read_genesis).transpose()?,
+            genesis,
             options,
             learned: Arc::default(),
             acknowledged: watch::Sender::default(),
@@ -91,7 +93,7 @@ impl Client {
         self.current()
     }
 
-    async fn channel(&self) -> Arc<Channel> {
+    pub(crate) async fn channel(&self) -> Arc<Channel> {
         Arc::clone(&self.discovered().await.channel)
     }
 

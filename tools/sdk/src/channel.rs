@@ -121,8 +121,14 @@ impl Channel {
     pub(crate) async fn connect(&self, node: usize) -> Result<Connection, NodeError> {
         let target = &self.targets[node];
         let connected = timeout(self.options.connect, target.connect()).await;
-        let late = || NodeError::Temporary(format!("timed out connecting to {}", target.address));
-        Ok(connected.map_err(|_| late())??)
+        let error = match connected {
+            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("timed out connecting to {}", target.address),
+        };
+        Err(NodeError::Temporary(
+            error + self.discovery.failover_error().as_str(),
+        ))
     }
 
     /// Returns the index of each orderer, skipping duplicate addresses.

@@ -180,6 +180,9 @@ pub(crate) fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
         let reason = format!("the file exceeds the limit of {} MiB", BYTES_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
+    // Windows PowerShell writes UTF-16.
+    #[cfg(feature = "admin")]
+    let text = ::yaml::pasted::decode(&text).map_or(text, String::into_bytes);
     Ok(text)
 }
 
@@ -203,6 +206,12 @@ impl ConnectionFile {
 
     /// Writes the file. Paths inside its folder become relative, so that the folder can be moved.
     pub fn write(&self, path: &Path) -> Result<(), ConnectionFileError> {
+        fs::write(path, self.to_json(path)?).map_err(io_error(path))
+    }
+
+    /// Returns the text that [`write`](Self::write) puts into `path`. Not part of the API.
+    #[doc(hidden)]
+    pub fn to_json(&self, path: &Path) -> Result<String, ConnectionFileError> {
         let folder = path.parent().unwrap_or(Path::new(""));
         let mut file = self.clone();
         file.paths().for_each(|inner| {
@@ -214,7 +223,7 @@ impl ConnectionFile {
             path: path.to_owned(),
             source,
         })?;
-        fs::write(path, text + "\n").map_err(io_error(path))
+        Ok(text + "\n")
     }
 
     fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {

@@ -61,6 +61,8 @@ pub struct Milestones {
     pub first_quorum: Option<ChainVerifier>,
     /// The state after the last config block.
     pub last_config: Option<ChainVerifier>,
+    /// The last config block.
+    pub(crate) config_block: Option<SealedBlock>,
     /// Header hash of the block that migrates the channel to BFT, unless a quorum-signed block links to it. Without
     /// that link, a single member could have forged it by replaying the real update at the number of a later config
     /// block.
@@ -74,6 +76,7 @@ impl Milestones {
         jump(chain, block)?;
         if chain.check(block)?.is_some() {
             self.last_config = Some(chain.clone());
+            self.config_block = Some(block.clone());
         }
         if !needs_quorum {
             self.unlinked_migration = chain.is_bft().then(|| *block.hash());

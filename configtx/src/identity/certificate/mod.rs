@@ -197,6 +197,12 @@ impl Certificate {
             || self.signature_algorithm == SignatureAlgorithm::Ed25519
     }
 
+    /// Returns true if the issuer's key is RSA.
+    pub fn has_rsa_signature(&self) -> bool {
+        use SignatureAlgorithm::{Rsa, RsaPss, RsaSha1};
+        matches!(self.signature_algorithm, Rsa(_) | RsaSha1 | RsaPss(_))
+    }
+
     /// The subject in human-readable form.
     pub fn subject(&self) -> &str {
         &self.subject_text

@@ -106,6 +106,20 @@ fn forms_that_older_go_rejects_parse_but_are_not_known_good() {
 }
 
 #[test]
+fn unusual_names_are_refused_with_their_own_rule() {
+    let without_scheme = sequence(&encode(0x86, &[b"www.example.org"]));
+    let range = encode(0x87, &[&[192, 168, 1, 1, 255, 255, 255, 0]]);
+    let with_host_bits = sequence(&encode(0xa0, &[&sequence(&range)]));
+    for (last, value, rule) in [
+        (17, without_scheme, Rule::Uri),
+        (30, with_host_bits, Rule::NameConstraint),
+    ] {
+        let root = Issuer::root(&with(last, false, value), p256());
+        assert_eq!(known_good::check_root(&root.pem()), Err(rule));
+    }
+}
+
+#[test]
 fn forms_that_go_cannot_parse_are_rejected() {
     let policy = |id: &[u8]| sequence(&encode(OBJECT_IDENTIFIER, &[id]));
     let twice = sequence(&[policy(&[0x2a, 3]), policy(&[0x2a, 3])].concat());

@@ -62,6 +62,18 @@ fn a_refusal_names_policies_and_the_signers_that_count() {
 }
 
 #[test]
+fn a_refusal_explains_why_a_signer_is_invalid() {
+    let current = channel("raft-three");
+    let update = with_value(&current, "BatchSize", &batch_size());
+    for (msp_id, cause) in [("GhostMSP", "GhostMSP"), ("OrdererMSP", "unknown authority")] {
+        let signed = signed(&update, &[&identity(msp_id, "admin-org2")]);
+        let error = apply(&current, signed).unwrap_err().to_string();
+        let (_, explanation) = error.split_once(" is invalid: ").expect(&error);
+        assert!(explanation.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn stale_update_error_reports_versions() {
     let current = channel("raft-three");
     let mut update = with_value(&current, "BatchSize", &batch_size());

@@ -12,7 +12,8 @@ use protos::address::host_port;
 use protos::wire::common::Consenter;
 use protos::wire::msp::SerializedIdentity;
 
-use crate::consensus_metadata::{Consenters, consenters_of};
+use crate::address::Address;
+use crate::consensus_metadata::{Consenters, ETCDRAFT, consenters_of};
 use crate::identity::{
     BrokenRule, Certificate, IdentityError, PublicKey, TlsAuthorities, TlsCertificateError,
 };
@@ -63,6 +64,18 @@ pub enum ConsenterError {
         quorum: usize,
         first: Box<Fault>,
     },
+}
+
+/// An update that gives a Raft consenter's ID to another node, which lacks the log that the members rely on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the update changes both the address and the TLS client key of consenter {old}, so the node at {new} would get its \
+     Raft ID, which can fork the channel; for another node, remove and add the consenters in separate updates (ordain \
+     config replace-consenter); for the same node, change the key and the address in separate updates"
+)]
+pub struct SharedRaftId {
+    old: String,
+    new: String,
 }
 
 impl Problem {
@@ -200,6 +213,39 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<F
     }
 }
 
+/// Fails if the update replaces a Raft consenter with another node: one with a different address and client key. All
+/// members treat such an update as a certificate rotation, which keeps the Raft ID.
+pub fn check_raft_ids(old: &Bundle, new: &Bundle) -> Result<(), SharedRaftId> {
+    let is_raft = |config: &Bundle| config.orderer().consensus_type.kind == ETCDRAFT;
+    if !is_raft(old) || !is_raft(new) {
+        return Ok(());
+    }
+    let only_in = |config: &Bundle, other: &Bundle| {
+        let others = entries(other);
+        let mut own = entries(config);
+        own.retain(|entry| {
+            others
+                .iter()
+                .all(|other| other.client_tls_cert != entry.client_tls_cert)
+        });
+        own
+    };
+    match (&only_in(old, new)[..], &only_in(new, old)[..]) {
+        ([removed], [added]) if !is_same_raft_node(removed, added) => Err(SharedRaftId {
+            old: address(removed),
+            new: address(added),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn is_same_raft_node(one: &Consenter, other: &Consenter) -> bool {
+    let parse = |entry: &Consenter| address(entry).parse::<Address>().ok();
+    let addresses = parse(one).zip(parse(other));
+    addresses.is_some_and(|(one, other)| one.is_same(&other))
+        || public_key(&one.client_tls_cert) == public_key(&other.client_tls_cert)
+}
+
 /// Returns an entry that shares its enrolment key with another entry in `new` but not in `old`.
 pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
     only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
@@ -218,7 +264,11 @@ pub fn count_valid(config: &Bundle, faults: &[Fault]) -> usize {
 }
 
 fn enrolment_key(entry: &Consenter) -> Option<PublicKey> {
-    Some(Certificate::from_pem(&entry.identity).ok()?.public_key().clone())
+    public_key(&entry.identity)
+}
+
+fn public_key(pem: &[u8]) -> Option<PublicKey> {
+    Some(Certificate::from_pem(pem).ok()?.public_key().clone())
 }
 
 fn only_new(after: &[Fault], before: &[Fault]) -> Vec<Fault> {

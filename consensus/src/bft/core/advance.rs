@@ -213,6 +213,9 @@ impl BftCore {
         let state = self.snapshot();
         self.log
             .record_view_change(state, self.round.accepted().is_some(), ctx);
+        let in_flight = self.round.accepted().map_or(0, |one| one.proposal.payload.len());
+        let last = self.ledger.tip().decision.proposal.payload.len();
+        self.views.expect_blocks(last + in_flight, self.members.config());
         self.new_view.reset();
         self.new_view.await_view(state.current);
         self.verifier.cancel();

@@ -48,8 +48,10 @@ pub enum Event {
     ConfigApplied { number: BlockNumber, config: BftConfig },
     /// A config block that changes the consensus type is durable. The core stops.
     TypeChanged { number: BlockNumber, kind: String },
-    /// A block could not be written, or the channel has forked. No further events follow.
+    /// A block could not be written, or the channel has forked. Only `TransferLeadership` may follow.
     WriteFailed(WriteError),
+    /// This node cannot write blocks, or soon will not: a leader requests the next view.
+    TransferLeadership,
     /// A block fetched by [`Action::CatchUp`](super::Action::CatchUp). Reported in order, before `CaughtUp`.
     Pulled { block: Block },
     /// The ledger has all blocks that [`Action::CatchUp`](super::Action::CatchUp) found.

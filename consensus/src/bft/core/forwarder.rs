@@ -37,12 +37,18 @@ pub(super) struct Forwarder {
     /// stated heights might order them again, so they are held until the forward timeout.
     is_lagging: bool,
     has_overdue: bool,
+    longest_wait: u64,
 }
 
 impl Forwarder {
     /// Whether a pending request had exceeded the complain timeout at the last tick.
     pub(super) fn has_overdue(&self) -> bool {
         self.has_overdue
+    }
+
+    /// The ticks for which the oldest request had waited at the last tick in a view.
+    pub(super) fn longest_wait(&self) -> u64 {
+        self.longest_wait
     }
 
     pub(super) fn enqueue(&mut self, ids: impl IntoIterator<Item = RequestId>) {
@@ -130,6 +136,7 @@ impl Forwarder {
     pub(super) fn tick(
         &mut self,
         state: Snapshot,
+        complain_ticks: u64,
         is_leader_slow: bool,
         pool: &mut Pool,
         members: &Membership,
@@ -140,16 +147,18 @@ impl Forwarder {
         }
         let config = members.config();
         self.release_expired(config, ctx.now);
-        let (resend, complain) = (ticks(config.forward_timeout), ticks(config.complain_timeout));
-        let remove = complain.saturating_add(ticks(config.remove_timeout));
+        let resend = ticks(config.forward_timeout);
+        let remove = complain_ticks.saturating_add(ticks(config.remove_timeout));
         let (mut late, mut overdue, mut expired) = (Vec::new(), Vec::new(), Vec::new());
         self.has_overdue = false;
+        self.longest_wait = 0;
         for (request, _, timer) in pool.timers() {
             if ctx.now - timer.since >= remove {
                 expired.push(request.id);
                 continue;
             }
-            if ctx.now - timer.waiting_since >= complain || is_leader_slow && !self.has_overdue {
+            self.longest_wait = self.longest_wait.max(ctx.now - timer.since);
+            if ctx.now - timer.since >= complain_ticks || is_leader_slow && !self.has_overdue {
                 self.has_overdue = true;
                 if !std::mem::replace(&mut timer.is_overdue, true) {
                     overdue.push(request.id);
@@ -170,16 +179,6 @@ impl Forwarder {
                 ctx.notice(Notice::ForwardingLate { request, to });
             }
             self.enqueue(late);
-        }
-    }
-}
-
-/// Restarts the complain timeouts after a full block. An overloaded leader has a backlog of two batches from each member,
-/// so only a request that has waited for more blocks than that indicates censorship.
-pub(super) fn note_full_block(pool: &mut Pool, config: &BftConfig, now: u64) {
-    for (_, _, timer) in pool.timers() {
-        if timer.restarts < 2 * config.members.len() {
-            (timer.waiting_since, timer.restarts) = (now, timer.restarts + 1);
         }
     }
 }

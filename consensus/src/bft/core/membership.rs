@@ -75,6 +75,11 @@ impl Membership {
         ticks(self.config.heartbeat_timeout)
     }
 
+    /// Whether `id` is this member, or has sent a message during or after `tick`.
+    pub(super) fn is_seen_since(&self, id: ConsenterId, tick: u64) -> bool {
+        id == self.own || self.peers.get(&id).and_then(|peer| peer.last_seen_at) >= Some(tick)
+    }
+
     pub(super) fn note_message(&mut self, from: ConsenterId, now: u64) {
         self.peers.entry(from).or_default().last_seen_at = Some(now);
     }

@@ -59,6 +59,7 @@ mod sync;
 mod tests;
 mod verifier;
 mod view_change;
+mod view_timeout;
 mod votes;
 
 pub use action::{Action, Notice};
@@ -90,7 +91,7 @@ use queue::Share;
 use round::Round;
 use shutdown::{RunState, Shutdown};
 use silence::Silence;
-use step::Step;
+use step::{Step, ticks};
 use sync::Synchronizer;
 use verifier::Verifier;
 use view_change::{Complaints, ViewChanger};
@@ -171,7 +172,7 @@ impl BftCore {
 
     /// Handles an event and appends the resulting actions. `keys` belong to the current config.
     pub fn step(&mut self, event: Event, keys: &dyn Keys, actions: &mut Vec<Action>) {
-        if self.shutdown.is_active() {
+        if self.shutdown.is_active() || matches!(event, Event::TransferLeadership) {
             self.now += u64::from(matches!(event, Event::Tick));
             self.run(keys, actions, |core, ctx| core.handle(event, ctx));
         }
@@ -200,9 +201,7 @@ impl BftCore {
     fn resume(&mut self, has_records: bool, saved: Vec<Request>, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         ctx.push(Action::SetPeers(self.members.peers()));
-        if has_records {
-            self.views.note_restart(&self.members);
-        } else {
+        if !has_records {
             self.log.initialize(state, ctx);
         }
         self.round.prune_decided(state.decided);
@@ -252,6 +251,7 @@ impl BftCore {
                 self.shutdown.end(Ended::OtherType, ctx);
             }
             Event::WriteFailed(error) => self.shutdown.fail(Action::Errored(error), ctx),
+            Event::TransferLeadership => self.resign(ctx),
             Event::Pulled { block } => self.on_fetched(&block, ctx),
             Event::CaughtUp { tip, config } => self.on_synced(tip, config, ctx),
             Event::CaughtUpToOtherType => self.shutdown.end(Ended::OtherType, ctx),
@@ -268,6 +268,7 @@ impl BftCore {
         self.tick_requests(ctx);
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
+        self.discard_early_messages(ctx.now);
         let (state, members, config) = (self.snapshot(), &self.members, self.members.config());
         self.lag
             .tick(state, self.round.votes(), members, &mut self.sync, ctx);
@@ -295,8 +296,26 @@ impl BftCore {
         let is_busy = !self.may_vote() || self.verifier.is_pending() || self.forwarder.is_lagging();
         let awaits_leader = !is_busy && self.round.awaits_leader(state);
         self.pace.tick(self.pool.queue(), awaits_leader, ctx.now);
+        let config = self.members.config();
+        let mut complain = ticks(self.pace.extend(config.complain_timeout, config));
+        if state.is_leader() {
+            complain += self.views.leader_grace(complain, config, ctx.now);
+            // A leader orders its oldest requests first. While it decides blocks, they are late only because of overload.
+            if self.monitor.block_age(ctx.now) < complain {
+                complain = u64::MAX;
+            }
+        }
+        let is_slow = self.pace.is_slow();
         self.forwarder
-            .tick(state, self.pace.is_slow(), &mut self.pool, &self.members, ctx);
+            .tick(state, complain, is_slow, &mut self.pool, &self.members, ctx);
+    }
+
+    /// Messages for the next view are buffered unverified, so a faulty member must not be able to park them here.
+    fn discard_early_messages(&mut self, now: u64) {
+        if !self.views.is_changing(self.members.config(), now) {
+            self.new_view.discard_received();
+            self.round.discard_proposals_after(self.views.current());
+        }
     }
 
     fn tick_silence(&mut self, ctx: &mut Step<'_>) {
@@ -318,8 +337,10 @@ impl BftCore {
         if state.is_silent {
             return;
         }
+        let config = members.config();
+        let heartbeat_ticks = ticks(self.pace.extend(config.heartbeat_timeout, config));
         let complaints = Complaints {
-            is_leader_timed_out: self.monitor.is_leader_timed_out(members.config(), ctx.now),
+            is_leader_timed_out: self.monitor.is_leader_timed_out(heartbeat_ticks, ctx.now),
             has_overdue_request: self.forwarder.has_overdue(),
             is_handing_over: *self.shutdown.state() == RunState::HandingOver,
         };
@@ -330,6 +351,13 @@ impl BftCore {
         }
         if self.views.check_timeout(members, ctx) {
             self.sync.schedule();
+        }
+    }
+
+    fn resign(&mut self, ctx: &mut Step<'_>) {
+        let state = self.snapshot();
+        if state.leads() && !state.is_silent && self.members.config().members.len() > 1 {
+            self.views.request_next_view(&self.members, ctx);
         }
     }
 
@@ -358,9 +386,6 @@ impl BftCore {
         self.pool.remove_ordered(block, ctx);
         let (count, bytes) = (block.ids.len(), block.bytes);
         let (batch, config) = (Share { count, bytes }, self.members.config());
-        if batch.is_full_batch(config) {
-            forwarder::note_full_block(&mut self.pool, config, ctx.now);
-        }
         if let Some(delay) = self.pace.note_block(batch, self.pool.queue(), config, ctx.now) {
             let leader = self.snapshot().leader;
             ctx.notice(Notice::LeaderSlow { leader, delay });
@@ -427,6 +452,7 @@ impl BftCore {
         if config == *self.members.config() {
             return;
         }
+        let old_leader = self.snapshot().leader;
         self.round.reconfigure(self.members.config(), &config);
         let restarts_view = self.members.reconfigure(config, ctx);
         if self.members.is_evicted() {
@@ -444,6 +470,10 @@ impl BftCore {
         if restarts_view {
             ctx.counts.reconfigured += 1;
             self.views.clear_decision();
+            // A leader that stays must not gain time for pending requests by ordering config blocks.
+            if self.snapshot().leader != old_leader {
+                self.restart_requests(ctx.now);
+            }
             self.start_view(ctx);
         }
     }
@@ -455,21 +485,29 @@ impl BftCore {
     }
 
     fn enter_view(&mut self, view: u64, ctx: &mut Step<'_>) {
-        self.views.enter(view);
+        let is_leader = self.members.config().leader(view) == self.members.own();
+        let is_idle_follower = !is_leader && self.pool.queue().len() == 0;
+        self.views.enter(view, is_idle_follower, ctx.now);
         self.verifier.cancel();
         self.new_view.enter(view);
         self.round.abandon_before(view);
         self.round.prune_views(view);
+        self.restart_requests(ctx.now);
         self.start_view(ctx);
+    }
+
+    /// Restarts the request timeouts for a new leader.
+    fn restart_requests(&mut self, now: u64) {
+        self.pace
+            .restart(&self.forwarder, self.pool.queue(), self.members.config(), now);
+        self.forwarder.restart(self.members.own(), &mut self.pool, now);
     }
 
     /// Resets the state that refers to the leader, which may have changed.
     fn start_view(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         self.monitor.restart(ctx.now);
-        self.pace.restart(ctx.now);
         self.views.clear_resignation();
-        self.forwarder.restart(state.own, &mut self.pool, ctx.now);
         ctx.notice(Notice::ViewStarted {
             view: state.running,
             sequence: state.sequence(),

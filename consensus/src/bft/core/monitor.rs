@@ -41,12 +41,16 @@ impl Monitor {
         self.behind_since = None;
     }
 
+    pub(super) fn block_age(&self, now: u64) -> u64 {
+        now - self.last_block_at
+    }
+
     pub(super) fn retain_members(&mut self, members: &Membership) {
         self.in_later_view.retain(|id| members.contains(*id));
     }
 
-    pub(super) fn is_leader_timed_out(&self, config: &BftConfig, now: u64) -> bool {
-        now - self.leader_seen_at >= ticks(config.heartbeat_timeout)
+    pub(super) fn is_leader_timed_out(&self, timeout_ticks: u64, now: u64) -> bool {
+        now - self.leader_seen_at >= timeout_ticks
     }
 
     /// Whether two heartbeats in a row are missing.
@@ -121,7 +125,7 @@ impl Monitor {
         limits: &Limits,
         now: u64,
     ) -> bool {
-        let (idle, faulty_max) = (now - self.last_block_at, config.faulty_max());
+        let (idle, faulty_max) = (self.block_age(now), config.faulty_max());
         idle >= limits.stall_ticks && votes.ahead_of(state.position()) > faulty_max
             || idle >= limits.undecided_ticks && votes.committed_from(state.sequence()) > faulty_max
     }

@@ -33,6 +33,7 @@ pub(super) struct NewViewExchange {
     view_data: BTreeMap<ConsenterId, Received<SignedViewData>>,
     /// The newest `NewView` of each leader.
     new_views: BTreeMap<ConsenterId, Received<NewView>>,
+    own: OwnViewData,
     has_sent_data: bool,
     has_built_new_view: bool,
     /// The number of entries from other members at the last time that the in-flight rule gave no result.
@@ -47,6 +48,20 @@ pub(super) struct NewViewExchange {
     resent_at: BTreeMap<ConsenterId, u64>,
     /// The decoded entries of `view_data` that passed verification.
     valid: BTreeMap<ConsenterId, ViewData>,
+}
+
+/// This member's last signed view data. A new signature would differ, and the transport would not recognise a
+/// retransmission.
+#[derive(Clone, Debug, Default)]
+struct OwnViewData(Option<(ViewData, SignedViewData)>);
+
+impl OwnViewData {
+    fn sign(&mut self, data: &ViewData, own: ConsenterId, keys: &dyn Keys) -> Option<SignedViewData> {
+        if self.0.as_ref().is_none_or(|(last, _)| last != data) {
+            self.0 = Some((data.clone(), sign_view_data(data, own, keys)?));
+        }
+        self.0.as_ref().map(|(_, signed)| signed.clone())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -89,6 +104,7 @@ impl NewViewExchange {
     pub(super) fn reset(&mut self) {
         self.reverify();
         self.announced = None;
+        self.own = OwnViewData::default();
     }
 
     /// Schedules this member's view data for resending, because it has changed or may be lost.
@@ -111,7 +127,14 @@ impl NewViewExchange {
         self.discredited.clear();
     }
 
+    pub(super) fn discard_received(&mut self) {
+        self.view_data.clear();
+        self.new_views.clear();
+        self.valid.clear();
+    }
+
     pub(super) fn enter(&mut self, view: u64) {
+        self.own = OwnViewData::default();
         self.await_view(view.saturating_add(1));
         self.has_sent_data = false;
         self.has_built_new_view = false;
@@ -222,7 +245,7 @@ impl NewViewExchange {
         if self.has_sent_data {
             return false;
         }
-        let Some(signed) = sign_view_data(&own_data(), members.own(), ctx.keys) else {
+        let Some(signed) = self.own.sign(&own_data(), members.own(), ctx.keys) else {
             return false;
         };
         self.has_sent_data = true;
@@ -259,7 +282,7 @@ impl NewViewExchange {
             };
             others.retain(|(_, data)| is_compatible(data, chosen));
         }
-        let Some(own) = sign_view_data(&data[0], members.own(), ctx.keys) else {
+        let Some(own) = self.own.sign(&data[0], members.own(), ctx.keys) else {
             return false;
         };
         let others = others.into_iter().map(|(signed, _)| signed.clone());

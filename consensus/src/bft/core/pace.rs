@@ -3,10 +3,13 @@
 //! A follower counts the time during which the leader has one of its requests. Each block pays for some of that time, and
 //! the rest accumulates as the leader's *delay*. The allowance grows with the time that the follower itself needs, so a load
 //! or a network that slows all members is not attributed to the leader.
+//!
+//! One of f+1 consecutive leaders is correct. If all of them fail, the timeouts are too short for the network, and grow.
 
 use std::time::Duration;
 
 use super::TICK;
+use super::forwarder::Forwarder;
 use super::queue::{RequestQueue, Share};
 use super::step::ticks;
 use crate::bft::options::BftConfig;
@@ -22,7 +25,7 @@ const TIME_PER_BYTE: Duration = Duration::from_nanos(500);
 /// The allowance doubles with each slow leader, because the network may be the cause. After this many doublings, it
 /// reaches the complain timeout.
 const DOUBLINGS_MAX: u32 = 4;
-/// Time without a slow leader after which the allowance is reset.
+/// Time without a slow or failed leader after which the allowance and the timeouts are reset.
 const DOUBLING_TIME: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Debug, Default)]
@@ -37,6 +40,10 @@ pub(super) struct Pace {
     /// Ticks of the last doubling and of the last block.
     doubled_at: u64,
     block_at: u64,
+    /// Consecutive leaders that were replaced while they left requests waiting, and the tick of the last replacement.
+    failed_leaders: u32,
+    failed_at: u64,
+    has_block: bool,
 }
 
 impl Pace {
@@ -44,8 +51,31 @@ impl Pace {
         self.is_slow
     }
 
-    pub(super) fn restart(&mut self, now: u64) {
+    /// Extends a timeout by its configured length for every f+1 consecutive failed leaders.
+    pub(super) fn extend(&self, timeout: Duration, config: &BftConfig) -> Duration {
+        timeout.saturating_mul(1 + self.failed_leaders / saturated(config.faulty_max() + 1))
+    }
+
+    /// Starts to measure a new leader. Its predecessor may have been replaced before this member's own timeout expired.
+    pub(super) fn restart(
+        &mut self,
+        forwarder: &Forwarder,
+        queue: &RequestQueue,
+        config: &BftConfig,
+        now: u64,
+    ) {
+        let waited = forwarder.longest_wait();
+        let has_failed = forwarder.has_overdue()
+            || waited >= ticks(self.extend(config.complain_timeout, config))
+            || !self.has_block && queue.len() > 0;
+        let failed_leaders = if has_failed {
+            self.failed_leaders + 1
+        } else {
+            self.failed_leaders.min(failures_to_cover(waited, config))
+        };
         *self = Self {
+            failed_leaders,
+            failed_at: now,
             doublings: (self.doublings + u32::from(self.is_slow)).min(DOUBLINGS_MAX),
             doubled_at: if self.is_slow { now } else { self.doubled_at },
             ..Self::default()
@@ -71,7 +101,11 @@ impl Pace {
         config: &BftConfig,
         now: u64,
     ) -> Option<Duration> {
-        let base = ALLOWANCE_MIN.max(config.complain_timeout / ALLOWANCES_MAX);
+        self.has_block = true;
+        if now - self.failed_at >= ticks(DOUBLING_TIME) {
+            self.failed_leaders = 0;
+        }
+        let base = ALLOWANCE_MIN.max(self.extend(config.complain_timeout, config) / ALLOWANCES_MAX);
         let limit = base * ALLOWANCES_MAX;
         let earned = self.earned(base * (1 << self.doublings), block, queue, config);
         // One or two late blocks, for example after an outage, do not exceed the limit.
@@ -91,7 +125,7 @@ impl Pace {
         queue: &RequestQueue,
         config: &BftConfig,
     ) -> Duration {
-        let transfer = TIME_PER_BYTE * saturated(block.bytes);
+        let transfer = transfer_time(block.bytes);
         let (round, work) = (allowance + config.batch_interval, self.work * WORK_FACTOR);
         if block.is_full_batch(config) || block.count >= config.pool_size {
             return transfer + round + allowance + work.min(self.elapsed);
@@ -101,6 +135,19 @@ impl Pace {
         let share = |time: Duration| time / saturated(due.max(1)) * saturated(block.count);
         transfer + share(round) + share(work).min(self.elapsed)
     }
+}
+
+/// The number of failed leaders that extends the complain timeout by `waited` ticks, rounded to whole timeouts. A member
+/// keeps that many when others replace the leader first. If it kept none, the members would reset each other's timeouts
+/// for as long as an overload lasts.
+fn failures_to_cover(waited: u64, config: &BftConfig) -> u32 {
+    let timeout = ticks(config.complain_timeout);
+    let timeouts = u32::try_from((waited + timeout / 2) / timeout).unwrap_or(u32::MAX);
+    timeouts.saturating_mul(saturated(config.faulty_max() + 1))
+}
+
+pub(super) fn transfer_time(bytes: usize) -> Duration {
+    TIME_PER_BYTE * saturated(bytes)
 }
 
 fn saturated(value: usize) -> u32 {

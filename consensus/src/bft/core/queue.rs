@@ -61,9 +61,6 @@ pub(super) struct Pending {
 #[derive(Clone, Debug)]
 pub(super) struct Timer {
     pub(super) since: u64,
-    /// Start of the complain timeout, and the number of full blocks that have restarted it.
-    pub(super) waiting_since: u64,
-    pub(super) restarts: usize,
     /// When the request was last forwarded to the current leader.
     pub(super) forwarded_at: Option<u64>,
     pub(super) first_forwarded_at: Option<u64>,
@@ -78,8 +75,6 @@ impl Timer {
     pub(super) fn new(since: u64) -> Self {
         Self {
             since,
-            waiting_since: since,
-            restarts: 0,
             forwarded_at: None,
             first_forwarded_at: None,
             is_overdue: false,

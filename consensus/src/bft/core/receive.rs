@@ -27,12 +27,13 @@ impl BftCore {
         }
         self.members.note_message(from, ctx.now);
         match self.ledger.limits(self.members.config()).read(payload) {
-            Ok(content) => self.dispatch(from, content, ctx),
+            Ok(content) => self.dispatch(from, content, payload.len(), ctx),
             Err(error) => self.members.refuse(from, &error, ctx),
         }
     }
 
-    fn dispatch(&mut self, from: ConsenterId, content: Content, ctx: &mut Step<'_>) {
+    /// `bytes` is the size of the received message, all of which `content` keeps in memory.
+    fn dispatch(&mut self, from: ConsenterId, content: Content, bytes: usize, ctx: &mut Step<'_>) {
         let (state, config) = (self.snapshot(), self.members.config());
         // A vote or proposal from the leader serves as a heartbeat. If it is for a later view, the running view has
         // probably ended.
@@ -45,7 +46,7 @@ impl BftCore {
             Content::PrePrepare(message) => {
                 if from == config.leader(message.view) {
                     let bytes_max = self.ledger.limits(config).proposal_bytes.saturating_mul(2);
-                    self.round.receive_proposal(state, message, bytes_max);
+                    self.round.receive_proposal(state, message, bytes, bytes_max);
                 }
             }
             Content::Prepare(vote) => {

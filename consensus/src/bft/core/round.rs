@@ -110,13 +110,23 @@ impl Round {
     }
 
     /// Buffers a leader's proposal for the current view or the one after it.
-    pub(super) fn receive_proposal(&mut self, state: Snapshot, mut message: PrePrepare, bytes_max: usize) {
+    pub(super) fn receive_proposal(
+        &mut self,
+        state: Snapshot,
+        mut message: PrePrepare,
+        bytes: usize,
+        bytes_max: usize,
+    ) {
         let at = Position::new(message.view, message.seq);
         let is_expected = at.view == state.current || at.view == state.current.saturating_add(1);
         if is_expected && at.sequence > state.decided && self.accepted_at(at).is_none() {
             message.prev_commit_signatures.clear(); // only leader rotation uses them
-            self.votes.add_proposal(message, bytes_max);
+            self.votes.add_proposal(message, bytes, bytes_max);
         }
+    }
+
+    pub(super) fn discard_proposals_after(&mut self, view: u64) {
+        self.votes.discard_proposals_after(view);
     }
 
     pub(super) fn take_proposal(&mut self, at: Position) -> Option<Proposal> {

@@ -8,6 +8,7 @@
 //! A member keeps voting until a quorum requests the next view.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protos::ConsenterId;
 use protos::wire::smartbftprotos::ViewChange;
@@ -16,11 +17,12 @@ use protos::wire::smartbftprotos::message::Content;
 use super::Notice;
 use super::membership::Membership;
 use super::step::{Snapshot, Step, ticks};
+use super::view_timeout::ViewTimeout;
 use super::votes::Position;
 use crate::bft::options::BftConfig;
 
-/// The view-change timeout grows with each consecutive failure, up to this factor.
-const TIMEOUT_FACTOR_MAX: u64 = 4;
+/// A leader resigns for a departed member only after this time in its view, because a faulty member can claim to have left.
+const TENURE_MIN: Duration = Duration::from_secs(30);
 
 /// Times are in ticks.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +36,7 @@ pub(super) struct ViewChanger {
     is_requesting: bool,
     /// Start of the view-change timeout.
     waiting_since: Option<u64>,
-    failures: u64,
+    timeout: ViewTimeout,
     sent_at: u64,
     /// The highest view that each member has requested, and the tick of its latest request.
     requests: BTreeMap<ConsenterId, (u64, u64)>,
@@ -42,8 +44,6 @@ pub(super) struct ViewChanger {
     bad_proposal: Option<Position>,
     /// When the leader of the running view last requested the next view.
     resigned_at: Option<u64>,
-    /// The view that this member led when it restarted. It may have resigned from that view: requests are not logged.
-    led_at_restart: Option<u64>,
 }
 
 /// Reasons to complain about the leader, as detected by other components.
@@ -102,9 +102,23 @@ impl ViewChanger {
         self.bad_proposal = Some(at);
     }
 
-    pub(super) fn note_restart(&mut self, members: &Membership) {
-        let is_leader = members.config().leader(self.current) == members.own();
-        self.led_at_restart = is_leader.then_some(self.current);
+    /// `bytes` is the size of the blocks in this member's view data.
+    pub(super) fn expect_blocks(&mut self, bytes: usize, config: &BftConfig) {
+        self.timeout.expect_blocks(bytes, config);
+    }
+
+    /// The ticks that a new leader adds to its complain timeout, because its `NewView` may still be in flight.
+    pub(super) fn leader_grace(&self, complain_ticks: u64, config: &BftConfig, now: u64) -> u64 {
+        let timeout = self.timeout.ticks(config);
+        match self.timeout.view_age(now) {
+            Some(age) if age < timeout + complain_ticks => timeout,
+            _ => 0,
+        }
+    }
+
+    /// Whether a correct member has requested or left for a later view.
+    pub(super) fn is_changing(&self, config: &BftConfig, now: u64) -> bool {
+        self.requested() > self.running || self.later_requests(config, now).count() > config.faulty_max()
     }
 
     pub(super) fn clear_resignation(&mut self) {
@@ -175,11 +189,14 @@ impl ViewChanger {
             return joins;
         }
         if state.is_leader() {
-            // A member that left during an interrupted handover can vote again only in a later view.
-            let resumes_handover =
-                self.led_at_restart == Some(self.current) && self.departed(config, ctx.now).next().is_some();
+            // A departed member votes again only in a later view. Until then, the quorum may need a faulty member.
+            let is_new = self
+                .timeout
+                .view_age(ctx.now)
+                .is_some_and(|age| age < ticks(TENURE_MIN));
+            let recalls_member = !is_new && self.departed(config, ctx.now).next().is_some();
             // Stopping the heartbeats is not enough: followers also count the leader's repeated votes as heartbeats.
-            return complaints.has_overdue_request || complaints.is_handing_over || resumes_handover;
+            return complaints.has_overdue_request || complaints.is_handing_over || recalls_member;
         }
         if complaints.is_leader_timed_out && !self.is_requesting {
             let (leader, timeout) = (state.leader, config.heartbeat_timeout);
@@ -216,13 +233,23 @@ impl ViewChanger {
 
     /// Requests the next view if none has started in time. Returns whether the timeout expired.
     pub(super) fn check_timeout(&mut self, members: &Membership, ctx: &mut Step<'_>) -> bool {
-        let factor = (self.failures + 1).min(TIMEOUT_FACTOR_MAX);
-        let timeout = ticks(members.config().view_change_timeout) * factor;
-        if self.waiting_since.is_none_or(|since| ctx.now < since + timeout) {
+        let (config, Some(since)) = (members.config(), self.waiting_since) else {
+            return false;
+        };
+        let is_between_views = self.running != self.current;
+        if is_between_views && members.summary(ctx.now).active.len() >= config.quorum() {
+            self.timeout.count_tick();
+        }
+        // Small messages have their own connection, so a slow link does not explain a leader that sends nothing.
+        let timeout = if members.is_seen_since(config.leader(self.current), since) {
+            self.timeout.ticks(config)
+        } else {
+            ticks(config.view_change_timeout)
+        };
+        if ctx.now < since + timeout {
             return false;
         }
         ctx.notice(Notice::ViewChangeTimedOut { view: self.current });
-        self.failures += 1;
         self.waiting_since = Some(ctx.now);
         self.request_next_view(members, ctx);
         true
@@ -264,6 +291,7 @@ impl ViewChanger {
         views.sort_unstable();
         let view = views.into_iter().nth_back(config.quorum().checked_sub(2)?)?;
         let has_requested = self.is_requesting && view == self.next();
+        self.timeout.leave_view(self.has_decided(), config, now);
         self.current = view;
         self.is_requesting = false;
         self.waiting_since = Some(now);
@@ -280,7 +308,8 @@ impl ViewChanger {
         self.waiting_since.get_or_insert(now);
     }
 
-    pub(super) fn enter(&mut self, view: u64) {
+    pub(super) fn enter(&mut self, view: u64, is_idle_follower: bool, now: u64) {
+        self.timeout.enter_view(is_idle_follower, now);
         (self.running, self.current) = (view, view);
         self.has_decided = false;
         self.bad_proposal = None;
@@ -290,7 +319,6 @@ impl ViewChanger {
     fn stop_waiting(&mut self) {
         self.is_requesting = false;
         self.waiting_since = None;
-        self.failures = 0;
     }
 }
 

@@ -26,8 +26,8 @@ impl Position {
 #[derive(Clone, Debug)]
 pub(super) struct Votes {
     kept_max: usize,
-    /// Each proposal is from the leader of its view.
-    proposals: VecDeque<PrePrepare>,
+    /// Each proposal is from the leader of its view, and has the size of the received message.
+    proposals: VecDeque<(PrePrepare, usize)>,
     prepares: BTreeMap<ConsenterId, VecDeque<Prepare>>,
     commits: BTreeMap<ConsenterId, VecDeque<CommitVote>>,
 }
@@ -73,26 +73,36 @@ impl Votes {
         }
     }
 
-    /// Buffers a leader's proposal, unless its position already has one or the proposals of its view would exceed
-    /// `bytes_max`.
-    pub(super) fn add_proposal(&mut self, message: PrePrepare, bytes_max: usize) {
-        let same_view = self.proposals.iter().filter(|kept| kept.view == message.view);
-        let (mut count, mut bytes) = (0, payload_bytes(&message));
-        for kept in same_view {
+    /// Buffers a leader's proposal that arrived in a message of `bytes` bytes, unless its position already has one or
+    /// the messages of its view would exceed `bytes_max`.
+    pub(super) fn add_proposal(&mut self, message: PrePrepare, bytes: usize, bytes_max: usize) {
+        let same_view = self
+            .proposals
+            .iter()
+            .filter(|(kept, _)| kept.view == message.view);
+        let (mut count, mut total) = (0, bytes);
+        for (kept, kept_bytes) in same_view {
             if kept.seq == message.seq {
                 return;
             }
             count += 1;
-            bytes += payload_bytes(kept);
+            total += kept_bytes;
         }
-        if count == 0 || count < self.kept_max && bytes <= bytes_max {
-            self.proposals.push_back(message);
+        if count == 0 || count < self.kept_max && total <= bytes_max {
+            self.proposals.push_back((message, bytes));
         }
     }
 
     pub(super) fn take_proposal(&mut self, at: Position) -> Option<PrePrepare> {
-        let index = self.proposals.iter().position(|kept| kept.position() == at)?;
-        self.proposals.remove(index)
+        let index = self
+            .proposals
+            .iter()
+            .position(|(kept, _)| kept.position() == at)?;
+        self.proposals.remove(index).map(|(message, _)| message)
+    }
+
+    pub(super) fn discard_proposals_after(&mut self, view: u64) {
+        self.proposals.retain(|(kept, _)| kept.view <= view);
     }
 
     /// Stores a member's first Prepare for each position. Returns false for a duplicate.
@@ -210,7 +220,7 @@ impl Votes {
 
     /// Drops the messages for sequences up to and including `decided`.
     pub(super) fn prune(&mut self, decided: u64) {
-        self.proposals.retain(|kept| kept.seq > decided);
+        self.proposals.retain(|(kept, _)| kept.seq > decided);
         for votes in self.prepares.values_mut() {
             votes.retain(|vote| vote.seq > decided);
         }
@@ -221,7 +231,7 @@ impl Votes {
 
     /// Drops proposals and Prepares of views before this one.
     pub(super) fn prune_views(&mut self, view: u64) {
-        self.proposals.retain(|kept| kept.view >= view);
+        self.proposals.retain(|(kept, _)| kept.view >= view);
         for votes in self.prepares.values_mut() {
             votes.retain(|vote| vote.view >= view);
         }
@@ -234,7 +244,7 @@ impl Votes {
                 [old, new].map(|config| Some(&config.member(id)?.identity.as_ref()?.certificate));
             before == after
         };
-        self.proposals.retain(|kept| {
+        self.proposals.retain(|(kept, _)| {
             let sender = old.leader(kept.view);
             sender == new.leader(kept.view) && stays(sender)
         });
@@ -255,13 +265,6 @@ fn voters<T>(
 ) -> impl Iterator<Item = ConsenterId> {
     let matching = votes.iter().filter(move |(_, votes)| votes.iter().any(&matches));
     matching.map(|(from, _)| *from)
-}
-
-fn payload_bytes(message: &PrePrepare) -> usize {
-    message
-        .proposal
-        .as_ref()
-        .map_or(0, |proposal| proposal.payload.len())
 }
 
 fn has<T: Vote>(votes: Option<&VecDeque<T>>, at: Position) -> bool {

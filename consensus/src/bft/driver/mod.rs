@@ -111,6 +111,9 @@ impl Driver {
     fn tick(&mut self) {
         self.pull.end_if_idle();
         self.step(Event::Tick);
+        if self.shared.take_transfer_request() && self.io.exit.is_none() {
+            self.resign();
+        }
         self.io.has_changed = true;
     }
 
@@ -278,6 +281,10 @@ impl ClusterDriver for Driver {
             .message_bytes_max
             .store(bytes_max, Ordering::Relaxed);
         *lock(&self.shared.protocol.state) = self.core.state();
+    }
+
+    fn resign(&mut self) {
+        self.step(Event::TransferLeadership);
     }
 
     fn last_write(&mut self, ended: &Ended) -> Option<LogWrite> {

@@ -40,6 +40,8 @@ pub enum Action {
         to: ConsenterId,
         message: ClusterMessage,
     },
+    /// Open the streams to all peers, so that the next leader's first messages do not wait for handshakes.
+    OpenStreams,
     /// Run the job and report the event that it returns.
     Build(BlockJob),
     /// Replace the list of peers. This is a member's first action, and is repeated whenever the peers change.

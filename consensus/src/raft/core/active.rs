@@ -1,6 +1,8 @@
 //! The leader's list of active members, which it sends to followers together with the members seen so far
 //! (`seen_members`).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ConsenterId;
@@ -11,6 +13,10 @@ use super::context::{StepContext, View};
 use super::peer_tracker::PeerTracker;
 use super::seen_members::SeenMembers;
 use crate::raft::wire::{Outgoing, VoteMetadata};
+
+/// The longest interval at which an unchanged list is sent. A restarted follower needs the list to validate membership
+/// updates, and lets them wait only a few seconds for it.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The list of active members, as sent by a leader or received by a follower.
 #[derive(Debug, Default)]
@@ -100,7 +106,9 @@ impl ActiveList {
         }
         let has_spare_vote = outgoing.is_vote_request && view.node.has_spare_vote(outgoing.to);
         let mut metadata = VoteMetadata { has_spare_vote }.encode_to_vec();
-        if outgoing.is_vote_request && tracker.needs_new_members(view, seen) {
+        // Members that still follow the leader ignore an early election, so missing responses prove nothing.
+        let is_regular_request = outgoing.is_vote_request && !view.node.has_campaigned_early();
+        if is_regular_request && tracker.needs_new_members(view, seen) {
             metadata.extend(Self::encode(view, seen, &tracker.recently_active(view)));
         }
         metadata.into()
@@ -129,6 +137,13 @@ impl ActiveList {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(list));
+        } else if list == self.sent
+            && view
+                .clock
+                .now
+                .is_multiple_of(view.clock.to_ticks(REPEAT_INTERVAL))
+        {
+            self.sent_to.retain(|id| !list.contains(id));
         }
     }
 

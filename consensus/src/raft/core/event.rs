@@ -51,6 +51,8 @@ pub enum Event {
     },
     /// Messages to a peer were dropped or its stream broke.
     Unreachable { to: ConsenterId },
+    /// The transport's current list of [lost peers](crate::transport::Transport::lost_peers), which may be wrong.
+    PeersLost(Vec<ConsenterId>),
     /// This node cannot write blocks, or soon will not: transfer leadership if possible.
     TransferLeadership,
     /// The result of [`Action::Build`](super::Action::Build).

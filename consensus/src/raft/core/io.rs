@@ -82,6 +82,7 @@ impl RaftCore {
         match read {
             Ok(incoming) => {
                 self.tracker.lag.record(view!(self), &incoming);
+                self.failover.note_message(&self.node, &incoming);
                 if incoming.is_from_leader() && wire::declares_deduplication(payload) {
                     self.forwarding.note_deduplication(incoming.term);
                 }
@@ -90,8 +91,13 @@ impl RaftCore {
                 }
                 self.seen
                     .update(view!(self), &self.voting, from, &incoming, taken_part);
-                if self.may_step(&incoming, vote, ctx) {
-                    self.step_or_delay(from, incoming);
+                if !self.may_step(&incoming, vote, ctx) {
+                    return;
+                }
+                match incoming.class {
+                    MessageClass::VoteRequest => self.step_vote_request(incoming),
+                    MessageClass::VoteResponse => self.step_vote_response(incoming),
+                    _ => self.step_or_delay(from, incoming),
                 }
             }
             Err(Refusal::Lost { commit, last }) => {

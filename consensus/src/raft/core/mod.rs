@@ -21,6 +21,7 @@
 //! | `member` | consenter ids |
 //! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
 //! | `peer_tracker`, `active`, `refusals` | the leader and the peers; active members; rejected messages |
+//! | `failover` | the early election after the connections to the leader are lost |
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `lag`, `options` | how far this member is behind its leader; changes of the Raft options |
 //! | `invariants` | runtime checks of raft's safety rules |
@@ -41,6 +42,7 @@ mod config_facts;
 mod context;
 pub mod event;
 mod eviction;
+mod failover;
 mod forwarding;
 mod halt;
 mod invariants;
@@ -81,6 +83,7 @@ use apply::ApplyState;
 use compact::Checkpoints;
 use context::{Clock, StepContext, view};
 use eviction::Eviction;
+use failover::Failover;
 use forwarding::Forwarder;
 use halt::HaltProgress;
 use invariants::{Invariants, ObservedState};
@@ -115,6 +118,7 @@ pub struct RaftCore {
     /// Members of `config`.
     members: Membership,
     tracker: PeerTracker,
+    failover: Failover,
     active: ActiveList,
     refusals: Refusals,
     pending: PendingQueue,
@@ -167,6 +171,7 @@ impl RaftCore {
             }
             Event::Unsent { to, numbers } => self.pending.mark_unsent(view!(self), to, &numbers),
             Event::Unreachable { to } => self.node.unreachable(to),
+            Event::PeersLost(lost) => self.peers_lost(lost, ctx),
             Event::Built(block) => self.leadership.block_built(block),
             Event::HistoryRead(older) => self.pending.history.extend(older),
             Event::BatchTimerFired { token } => self.leadership.timer_fired(token),
@@ -257,9 +262,7 @@ impl RaftCore {
         if self.tracker.old_certificates_expire(self.clock.now) {
             self.set_peers(ctx);
         }
-        let may_campaign = self.voting.may_campaign(view!(self)) && !self.log.is_full();
-        // Voters of version 0.2.0 without a log read a candidate's config from its ledger.
-        let may_campaign = may_campaign && !self.apply.awaits_config();
+        let may_campaign = self.may_campaign();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.lose_quorum(ctx);
         }
@@ -267,11 +270,18 @@ impl RaftCore {
         if may_campaign && !self.node.is_candidate() && self.is_campaign_due() {
             self.node.campaign();
         }
+        self.repeat_early_campaign();
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
         self.forwarding
             .retransmit_if_late(view!(self), &mut self.pending, ctx);
         self.tracker.compare_while_leaderless(view!(self), ctx);
         self.leadership.discard(&self.pending.expire(view!(self), ctx));
+    }
+
+    fn may_campaign(&self) -> bool {
+        let may_campaign = self.voting.may_campaign(view!(self)) && !self.log.is_full();
+        // Voters of version 0.2.0 without a log read a candidate's config from its ledger.
+        may_campaign && !self.apply.awaits_config()
     }
 
     /// Returns whether to campaign before the election timeout. The first leader of a new channel campaigns every two

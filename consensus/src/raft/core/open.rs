@@ -19,6 +19,7 @@ use super::compact::Checkpoints;
 use super::context::{Clock, StepContext};
 use super::event::Start;
 use super::eviction::Eviction;
+use super::failover::Failover;
 use super::forwarding::Forwarder;
 use super::halt::HaltProgress;
 use super::invariants::Invariants;
@@ -193,6 +194,7 @@ impl RaftCore {
             config: start.config,
             members,
             tracker: PeerTracker::new(start.removed.filter(|removed| removed.id != start.id)),
+            failover: Failover::default(),
             pending: PendingQueue::new(start.seed, start.limits.history_requests),
             forwarding: Forwarder::new(start.incarnation),
             leadership: Leadership::default(),

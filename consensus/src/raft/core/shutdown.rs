@@ -1,10 +1,13 @@
 //! Stops the core on graceful shutdown, eviction, log loss or failure.
 
+use bytes::Bytes;
+
 use super::context::{StepContext, view};
 use super::event::ActiveConfig;
 use super::{Action, RaftCore};
 use crate::chain::{Ended, Submission};
 use crate::support::WriteError;
+use crate::transport::{MessageKind, VectoredMessage};
 use crate::wal::{LogWrite, Loss};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +78,23 @@ impl RaftCore {
         if let Some(to) = self.tracker.next_offer(view!(self), ctx) {
             self.node.transfer(to);
         }
+    }
+
+    /// Returns the last message of a leader whose write has failed permanently. Unlike a regular transfer, it cannot
+    /// wait until the successor has acknowledged all entries, so the message follows them on their stream.
+    pub fn resignation(&self) -> Option<Action> {
+        let to = self
+            .tracker
+            .successor(view!(self))
+            .filter(|_| self.node.leads())?;
+        Some(Action::Send {
+            to,
+            kind: MessageKind::Append,
+            message: VectoredMessage {
+                payload: self.node.timeout_now(to).payload,
+                metadata: Bytes::new(),
+            },
+        })
     }
 
     /// Stops this member. Its pending envelopes are saved until it becomes a member again.

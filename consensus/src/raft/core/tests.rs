@@ -9,6 +9,7 @@ mod builds;
 mod catch_up;
 mod elections;
 mod eviction;
+mod failover;
 mod forks;
 mod forwarding;
 mod hung_disk;
@@ -25,6 +26,7 @@ mod saved;
 mod search;
 mod seeds;
 mod seen_members;
+mod slow_links;
 mod wiped;
 
 use crate::wal::LogState;

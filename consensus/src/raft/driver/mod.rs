@@ -69,6 +69,7 @@ pub(super) struct Driver {
     pulling_through: Option<BlockNumber>,
     submit_streams: watch::Receiver<BTreeMap<ConsenterId, u64>>,
     streams_seen: BTreeMap<ConsenterId, u64>,
+    connection_changes: watch::Receiver<()>,
     /// Peers reported as unreachable since the last tick.
     unreachable: BTreeSet<ConsenterId>,
     /// Numbers of forwarded envelopes that could not be sent.
@@ -97,6 +98,7 @@ impl Driver {
         Self {
             queries: PeerQueries::new(Arc::clone(&io.support).block_source()),
             submit_streams: io.transport.submit_streams(),
+            connection_changes: io.transport.connection_changes(),
             notices: Notices::new(io.support.channel_id().clone(), core.status().id),
             io,
             core,
@@ -121,12 +123,7 @@ impl Driver {
     fn tick(&mut self) {
         self.unreachable.clear();
         self.step(Event::Tick);
-        if self
-            .shared
-            .protocol
-            .must_transfer_leadership
-            .swap(false, Ordering::Relaxed)
-        {
+        if self.shared.take_transfer_request() {
             self.step(Event::TransferLeadership);
         }
         self.io.has_changed = true;
@@ -222,6 +219,10 @@ impl Driver {
         }
     }
 
+    fn connections_changed(&mut self) {
+        self.step(Event::PeersLost(self.io.transport.lost_peers()));
+    }
+
     /// Passes an event to the core, and executes the resulting actions.
     fn step(&mut self, event: Event) {
         if matches!(event, Event::BatchTimerFired { .. }) {
@@ -289,6 +290,8 @@ impl ClusterDriver for Driver {
             event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
             () = self.shared.protocol.inbox.ready(wants_unmarked) => self.receive(),
+            // After the inbox, because the core takes a message from a lost leader as proof that the leader is back.
+            Ok(()) = self.connection_changes.changed() => self.connections_changed(),
             Ok(()) = self.submit_streams.changed() => self.streams_changed(),
             response = self.queries.next_result() => self.query_done(response),
             () = self.io.backlog.fill(), if wants_more => {
@@ -353,6 +356,11 @@ impl ClusterDriver for Driver {
         }
         let load = self.load();
         self.shared.publish(status, self.core.members(), load);
+    }
+
+    fn resign(&mut self) {
+        self.actions.extend(self.core.resignation());
+        self.execute_actions();
     }
 
     fn last_write(&mut self, _ended: &Ended) -> Option<LogWrite> {

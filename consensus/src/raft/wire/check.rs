@@ -19,6 +19,9 @@ const ENTRY_BYTES_MIN: usize = 8;
 /// Enough for 90,000 voters.
 const SNAPSHOT_METADATA_BYTES_MAX: usize = 1 << 20;
 
+/// Upper limit for the fields of an append without entries.
+const HEADER_BYTES_MAX: usize = 128;
+
 /// Maximum term or index. Real clusters stay far below it; larger values could overflow in additions.
 const NUMBER_MAX: u64 = 1 << 62;
 
@@ -114,6 +117,7 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
         MessageClass::Response => check_response(&mut message, node)?,
         MessageClass::VoteRequest | MessageClass::VoteResponse | MessageClass::TimeoutNow => {}
     }
+    detach_from_padding(&mut message, payload.len(), node);
     let incoming = Incoming {
         class,
         term: message.term,
@@ -128,6 +132,26 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     };
     check_leader(from, &incoming, node)?;
     Ok(incoming)
+}
+
+/// Copies the blocks out of a message of `received` bytes, unless the new ones make up most of it. The log counts only the
+/// blocks that it keeps, so they must not keep padding or known entries in memory.
+fn detach_from_padding(message: &mut raftpb::Message, received: usize, node: &Node) {
+    let entries = message
+        .entries
+        .iter()
+        .filter(|entry| entry.index > node.last_index());
+    let snapshot = message.snapshot.iter().map(|snapshot| &snapshot.data);
+    let new = entries.map(|entry| &entry.data).chain(snapshot);
+    let new_bytes: usize = new.flatten().map(Bytes::len).sum();
+    if received <= new_bytes + new_bytes / 8 + HEADER_BYTES_MAX {
+        return;
+    }
+    let entries = message.entries.iter_mut().map(|entry| &mut entry.data);
+    let snapshot = message.snapshot.iter_mut().map(|snapshot| &mut snapshot.data);
+    for block in entries.chain(snapshot).flatten() {
+        *block = Bytes::copy_from_slice(block);
+    }
 }
 
 /// Limits the memory used for decoding. Every message from a correct member is within these limits.

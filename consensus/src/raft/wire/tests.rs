@@ -726,3 +726,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_an_unpadded_new_block_shares_its_message() {
+    let data = block::next(BlockNumber(4), &[7; 32], vec![vec![1; 10_000].into()]).encode_to_vec();
+    for (padding, is_shared) in [(0, true), (10_000, false)] {
+        let append = message(Type::App, |append| {
+            (append.index, append.log_term) = (6, 2);
+            append.context = Some(vec![0; padding].into());
+            append.entries.push(Entry {
+                index: 7,
+                term: 2,
+                data: Some(data.clone().into()),
+                ..Entry::default()
+            });
+        });
+        let payload = Bytes::from(append.encode_to_vec());
+        let kept = read(PEER, &payload, &follower()).unwrap().into_message();
+        let block = &kept.entries[0].data;
+        assert_eq!(block[..], data[..]);
+        assert_eq!(payload.as_ptr_range().contains(&block.as_ptr()), is_shared);
+    }
+}

@@ -62,6 +62,10 @@ impl Source for ChannelSource {
         self.view.rules()
     }
 
+    fn rule_changes(&self) -> watch::Receiver<()> {
+        self.view.rule_changes()
+    }
+
     fn heights(&self) -> watch::Receiver<Height> {
         self.view.heights()
     }

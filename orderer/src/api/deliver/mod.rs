@@ -263,15 +263,17 @@ impl Deliver {
     }
 
     fn log_unserved(&self, request: &SeekRequest, client: &Client, status: WireStatus) {
-        let status = status.as_str_name();
-        if let Some(more) = self.refusals.admit(request.channel(), status) {
-            let channel = Excerpt::name(request.channel());
-            tracing::warn!(
-                target: LOGGER,
-                "rejecting deliver for channel '{channel}' from {} with {status}: channel does not exist on \
-                 this node or cannot be read{more}",
-                client.address
-            );
+        let channel = Excerpt::name(request.channel());
+        let name = status.as_str_name();
+        let refusal = format!(
+            "rejecting deliver for channel '{channel}' from {} with {name}",
+            client.address
+        );
+        // In a healthy network, nodes ask each other for channels that they do not serve.
+        if status == WireStatus::NotFound {
+            tracing::debug!(target: LOGGER, "{refusal}: channel does not exist on this node");
+        } else if let Some(more) = self.refusals.admit(request.channel(), name) {
+            tracing::warn!(target: LOGGER, "{refusal}: channel cannot be read on this node{more}");
         }
     }
 }

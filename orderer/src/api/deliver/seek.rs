@@ -32,6 +32,7 @@ pub(super) struct Seek {
     access: Access,
     cursor: Cursor,
     heights: watch::Receiver<Height>,
+    rule_changes: watch::Receiver<()>,
     /// Set for requests that must fail when the chain is in an error state.
     errored: Option<watch::Receiver<bool>>,
     headers_only: bool,
@@ -90,6 +91,7 @@ impl Seek {
         if errored.as_ref().is_some_and(|errored| *errored.borrow()) {
             return Err(WireStatus::ServiceUnavailable);
         }
+        let rule_changes = source.rule_changes();
         let mut access = Access::new(&request, service.no_expiration_checks);
         access
             .check(&request, &source.rules(), SystemTime::now())
@@ -104,6 +106,7 @@ impl Seek {
             access,
             cursor,
             heights,
+            rule_changes,
             errored,
             read_ahead: VecDeque::new(),
             stopping: service.stopping.clone(),
@@ -204,7 +207,7 @@ impl Seek {
             .then_some(telemetry)
     }
 
-    /// Waits for the next block. Returns a status if the request ends first.
+    /// Waits for the next block or config. Returns a status if the request ends first.
     async fn wait(&mut self, sink: &ReplySink) -> Result<Option<WireStatus>, ClientGone> {
         let unavailable = Ok(Some(WireStatus::ServiceUnavailable));
         tokio::select! {
@@ -213,6 +216,8 @@ impl Seek {
                 Ok(()) => Ok(None),
                 Err(_) => unavailable, // the channel was removed
             },
+            // A config becomes active after its block is readable, and a quiet channel has no further block.
+            Ok(()) = self.rule_changes.changed() => Ok(self.check_access().err()),
             () = sink.closed() => Err(ClientGone),
             () = errored(&mut self.errored) => unavailable,
             () = tasks::stop_requested(&mut self.stopping) => unavailable,

@@ -28,6 +28,11 @@ pub trait Channels: Send + Sync {
 pub trait Source: Send + Sync {
     fn rules(&self) -> Arc<Rules>;
 
+    /// Subscribes to changes of the rules. A closed channel means that none are reported.
+    fn rule_changes(&self) -> watch::Receiver<()> {
+        watch::channel(()).1
+    }
+
     /// Subscribes to the durable height.
     fn heights(&self) -> watch::Receiver<Height>;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use configtx::Bundle;
@@ -30,11 +31,17 @@ const STALL_PULL_TIMEOUTS: u32 = 4;
 pub struct ChannelSource {
     puller: Arc<Puller>,
     appender: Arc<dyn Appender>,
+    /// The timeout factor of the next search for the newest block.
+    search_factor: Arc<AtomicU32>,
 }
 
 impl ChannelSource {
     pub fn new(puller: Arc<Puller>, appender: Arc<dyn Appender>) -> Self {
-        Self { puller, appender }
+        Self {
+            puller,
+            appender,
+            search_factor: Arc::new(AtomicU32::new(1)),
+        }
     }
 
     fn link(&self, endpoint: Endpoint) -> Link {
@@ -70,10 +77,14 @@ impl ChannelSource {
     }
 }
 
-/// Stops a fetch when its future completes.
-struct StopWhen(BoxFuture<'static, ()>);
+/// Watches a search for the newest block.
+struct Search {
+    /// Stops the search when it completes.
+    enough: BoxFuture<'static, ()>,
+    factor: Arc<AtomicU32>,
+}
 
-impl Watcher for StopWhen {
+impl Watcher for Search {
     fn config_applied(&mut self, _number: BlockNumber, _config: &Arc<Bundle>) -> bool {
         true
     }
@@ -81,7 +92,15 @@ impl Watcher for StopWhen {
     fn report_error(&mut self, _error: Option<String>) {}
 
     fn should_stop(&mut self) -> BoxFuture<'_, ()> {
-        Box::pin(&mut self.0)
+        Box::pin(&mut self.enough)
+    }
+
+    fn timeout_factor(&self) -> u32 {
+        self.factor.load(Ordering::Relaxed)
+    }
+
+    fn set_timeout_factor(&mut self, factor: u32) {
+        self.factor.store(factor, Ordering::Relaxed);
     }
 }
 
@@ -167,7 +186,8 @@ impl BlockSource for ChannelSource {
         &self,
         enough: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, Result<(), WriteError>> {
-        self.fetch(Goal::Newest, StopWhen(enough))
+        let factor = Arc::clone(&self.search_factor);
+        self.fetch(Goal::Newest, Search { enough, factor })
     }
 
     fn newest_config(&self) -> BoxFuture<'static, Option<Block>> {

@@ -70,6 +70,14 @@ pub trait Watcher: Send {
     fn stall_timeout(&self) -> Duration {
         Duration::MAX
     }
+
+    /// Returns the number of pull timeouts that a block may initially take.
+    fn timeout_factor(&self) -> u32 {
+        1
+    }
+
+    /// Called when the fetch has reached its goal, with the factor for the next fetch.
+    fn set_timeout_factor(&mut self, _factor: u32) {}
 }
 
 pub struct NoWatcher;
@@ -97,7 +105,9 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
     let mut verifier = Verifier::new(chain, job.anchor);
     let trusted = job.anchor.filter(|_| job.has_quorum);
     verifier.ancestry = trusted.map(|anchor| Ancestry::new((anchor.number, anchor.hash)));
-    Driver::new(job, &bundle, verifier).run(watcher).await
+    Driver::new(job, &bundle, verifier, watcher.timeout_factor())
+        .run(watcher)
+        .await
 }
 
 /// The result of one request to a source.
@@ -135,6 +145,7 @@ struct Driver {
     /// When the fetch started, or the last block became durable.
     progress_at: Instant,
     plan: Plan,
+    timeout_factor: u32,
     slots: Vec<Slot>,
     steps: FuturesUnordered<Step>,
     /// `None` while a verification is running.
@@ -150,10 +161,11 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(job: Job, bundle: &Bundle, verifier: Verifier) -> Self {
+    fn new(job: Job, bundle: &Bundle, verifier: Verifier, timeout_factor: u32) -> Self {
         let channel = job.appender.channel().clone();
         let mut driver = Self {
             plan: Plan::new(job.puller.limits(), job.goal, job.appender.tip().height, 0),
+            timeout_factor,
             job,
             channel,
             block_log: LogLimiter::new(BLOCK_LOGS_MAX, Duration::from_secs(1)),
@@ -195,7 +207,8 @@ impl Driver {
         }
         wanted.rotate_left(turn);
         let (puller, height) = (&self.job.puller, self.job.appender.tip().height);
-        self.plan = Plan::new(limits, self.job.goal, height, wanted.len());
+        self.plan =
+            Plan::new(limits, self.job.goal, height, wanted.len()).with_timeout_factor(self.timeout_factor);
         self.steps = FuturesUnordered::new();
         let slot = |endpoint| Slot {
             link: Arc::new(Link::new(Arc::clone(puller), endpoint, self.channel.clone()).under(bundle)),
@@ -219,10 +232,12 @@ impl Driver {
             watcher.height_known(self.plan.height_claimed());
             self.execute(actions, watcher);
             if self.plan.is_done() && self.writes.is_empty() {
+                watcher.set_timeout_factor(self.plan.next_timeout_factor());
                 return Ok(());
             }
             let wake = self.started_at + self.plan.wake(now);
-            let until_stalled = watcher.stall_timeout().saturating_sub(self.progress_at.elapsed());
+            let stall_timeout = watcher.stall_timeout().saturating_mul(self.plan.timeout_factor());
+            let until_stalled = stall_timeout.saturating_sub(self.progress_at.elapsed());
             let is_idle = self.verifying.is_none() && self.comparing.is_none() && self.writes.is_empty();
             tokio::select! {
                 Some(step) = self.steps.next() => self.stepped(step),

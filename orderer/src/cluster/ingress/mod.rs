@@ -17,6 +17,7 @@ use consensus::Chain;
 use futures::FutureExt as _;
 use http::header::USER_AGENT;
 use http::{HeaderMap, Request, Response};
+use http_server::window::ReceiveWindow;
 use hyper::body::Body;
 use logging::Excerpt;
 use protos::{ChannelId, ConsenterId};
@@ -26,6 +27,7 @@ use tonic::{Code, Status};
 use super::counters::RefusalReason;
 use super::directory::CallerKey;
 use super::limits::{ANY_CONFIG_BLOCK_BYTES, CallerBudget, CallerBudgets, block_bytes_max};
+use super::presence::OpenStream;
 use super::refusal::Refusal;
 use super::tls_key::TlsKey;
 use super::{Cluster, LOGGER, node_auth};
@@ -39,6 +41,8 @@ use crate::tls::Peer;
 /// Maximum number of messages per batch.
 const BATCH_COUNT_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// A batch of this size shows that its connection carries blocks or envelopes, and so needs large windows.
+const BULK_BYTES_MIN: usize = 16 << 10;
 /// Upper bound on the framing overhead of a consensus message, in bytes.
 const FRAMING_BYTES: usize = 64;
 
@@ -116,20 +120,17 @@ impl Step {
         directory.runs(&key, is_other(request.headers()));
         // An unknown caller is rejected after its first message, which may not use the large-message budget.
         let bytes_max = if directory.knows(&key) {
-            peer.window.widen();
             self.recv_bytes_max
         } else {
             self.recv_bytes_max.min(LARGE_BYTES_MIN)
         };
         let messages = Self::messages(request, bytes_max, &call);
-        let stream = Stream {
-            budget: self.budgets.get(&key),
-            step: self.clone(),
-            origin,
-            key,
-            channel: None,
-        };
-        self.serve(call, Arc::new(stream).run(messages))
+        let open = OpenStream::new(Arc::clone(&self.cluster), key.clone());
+        let stream = self.admit(peer, origin, key, None);
+        self.serve(call, peer, async move {
+            let _open = open;
+            Arc::new(stream).run(messages).await
+        })
     }
 
     /// Serves one call of `ClusterNodeService/Step`.
@@ -140,9 +141,9 @@ impl Step {
     {
         let call = self.metrics().families().grpc.node_step.begin();
         let mut messages = Self::messages(request, self.recv_bytes_max.min(LARGE_BYTES_MIN), &call);
-        let (step, peer) = (self.clone(), peer.clone());
-        self.serve(call, async move {
-            match step.authenticate(&peer, &mut messages).await {
+        let (step, caller) = (self.clone(), peer.clone());
+        self.serve(call, peer, async move {
+            match step.authenticate(&caller, &mut messages).await {
                 Ok(stream) => Arc::new(stream).run(messages).await,
                 Err(status) => status,
             }
@@ -164,12 +165,17 @@ impl Step {
     fn serve(
         &self,
         call: Call,
+        peer: &Peer,
         stream: impl Future<Output = Status> + Send + 'static,
     ) -> Response<ReplyBody> {
         let (sink, response) = codec::reply_channel(1, call);
         let counted = self.metrics().families().cluster.ingress_streams.count_one();
+        let window = peer.window.clone();
         tokio::spawn(async move {
-            let status = stream.await;
+            let status = tokio::select! {
+                status = stream => status,
+                () = window.closed() => Status::resource_exhausted("the caller has too many connections"),
+            };
             drop(counted);
             sink.end(status).await;
         });
@@ -193,15 +199,36 @@ impl Step {
         let (channel, key) =
             proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
         directory.record_call(&key, Instant::now());
-        peer.window.widen();
         messages.set_bytes_max(self.recv_bytes_max);
-        Ok(Stream {
-            budget: self.budgets.get(&key),
+        Ok(self.admit(peer, origin, key, Some(channel)))
+    }
+
+    /// Charges a new stream and its connection to the caller with `key`.
+    fn admit(&self, peer: &Peer, origin: Origin, key: CallerKey, channel: Option<String>) -> Stream {
+        let budget = self.budgets.get(&key, &self.cluster);
+        let count_channels = || self.cluster.directory.count_channels(&key);
+        if budget.connections.admit(&peer.window, count_channels) {
+            let text = format!(
+                "Closed the oldest connection of an orderer at {}: it has too many",
+                origin.address.ip()
+            );
+            if self
+                .cluster
+                .messages()
+                .admit(text.clone(), Instant::now())
+                .is_some()
+            {
+                tracing::info!(target: LOGGER, "{text}");
+            }
+        }
+        Stream {
             step: self.clone(),
             origin,
             key,
-            channel: Some(channel),
-        })
+            budget,
+            window: peer.window.clone(),
+            channel,
+        }
     }
 
     /// Counts and logs a rejection, and returns the status that closes the stream.
@@ -277,6 +304,7 @@ struct Stream {
     origin: Origin,
     key: CallerKey,
     budget: Arc<CallerBudget>,
+    window: ReceiveWindow,
     /// `None` if each message names its channel.
     channel: Option<String>,
 }
@@ -293,6 +321,7 @@ impl Stream {
         let mut checked_at = None;
         let mut leaderless = None;
         messages.set_budget(self.budget.memory.clone());
+        messages.limit_buffers(Arc::clone(&self.budget.buffers));
         loop {
             let read = tokio::select! {
                 biased;
@@ -301,6 +330,7 @@ impl Stream {
                 () = tasks::stop_requested(&mut stopping) => return Status::unavailable("the node is stopping"),
             };
             let half_closed = batch.is_empty() && read.is_ok();
+            let is_bulk = batch.iter().map(Bytes::len).sum::<usize>() >= BULK_BYTES_MIN;
             self.check_certificate(&mut checked_at);
             match self
                 .take_within_budget(std::mem::take(&mut batch), || messages.release())
@@ -314,6 +344,10 @@ impl Stream {
             }
             if half_closed {
                 break;
+            }
+            // Only now, because a message from an outsider ends the stream.
+            if is_bulk && !self.window.is_wide() {
+                self.budget.connections.widen(&self.window);
             }
             // Look up the limits of the channels only now, because a config may change while the stream is idle.
             if let Err(status) = read

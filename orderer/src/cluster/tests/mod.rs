@@ -3,6 +3,7 @@
 mod egress;
 mod ingress;
 mod limits;
+mod lost_peers;
 mod node_service;
 mod support;
 

@@ -102,6 +102,36 @@ async fn messages_come_from_the_member_that_signed_for_them() {
     }
 }
 
+/// The runtime has one thread, so nothing is written until all messages are queued.
+#[tokio::test]
+async fn copies_of_a_queued_large_message_are_dropped() {
+    let mut members = Members::start().await;
+    let nodes = &mut members.nodes;
+    let sender = nodes[0].join_bft("ch", &[&nodes[1]]);
+    let (large, vote) = (consensus(&vec![7; 100_000], b""), consensus(b"vote", b""));
+    for message in [&large, &vote, &large, &vote] {
+        sender
+            .send(ConsenterId(2), MessageKind::Append, message.clone())
+            .unwrap();
+    }
+    for expected in [&large, &vote, &vote] {
+        assert!(nodes[1].next("ch").await.1 == *expected);
+    }
+
+    // The receiver may have discarded the original, so a later copy arrives.
+    let repeat = async {
+        loop {
+            let _ = sender.send(ConsenterId(2), MessageKind::Append, large.clone()); // its stream may not be open yet
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        () = repeat => {}
+        (_, copy) = nodes[1].next("ch") => assert!(copy == large),
+    }
+    assert_eq!(sender.submit_streams().borrow().get(&ConsenterId(2)), Some(&1));
+}
+
 #[tokio::test]
 async fn envelope_waits_until_chain_has_capacity() {
     let mut members = Members::start().await;

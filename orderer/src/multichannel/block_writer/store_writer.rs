@@ -330,7 +330,7 @@ impl StoreWriter {
         given_up: Option<&'static str>,
     ) {
         let writes = self.open_writes();
-        let persisted = match writes.track(WriteTarget::Ledger, || self.append_and_sync(&blocks)) {
+        let persisted = match writes.track_result(WriteTarget::Ledger, || self.append_and_sync(&blocks)) {
             Err(error) if (error.is_disk_full() || error.is_out_of_descriptors()) && given_up.is_none() => {
                 let is_same =
                     |old: &Shortage| matches!(old, Shortage::DiskSpace { .. }) == error.is_disk_full();

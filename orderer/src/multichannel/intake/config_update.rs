@@ -21,8 +21,8 @@ use crate::multichannel::health::Health;
 use crate::multichannel::manager::Manager;
 use crate::processor::{self, ProcessError};
 
-/// How long an update waits for the chain to learn which members are alive. The leader reports this after an election
-/// timeout.
+/// How long an update waits for the chain to learn which members are alive. The leader reports this at least every
+/// three seconds.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 const MEMBERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -90,15 +90,6 @@ impl Manager {
         &self.node.signatures
     }
 
-    /// Offers the leadership of each channel to its other members.
-    pub fn transfer_leadership(&self) {
-        for channel in self.channels().values() {
-            if let Some(chain) = channel.chain() {
-                chain.transfer_leadership();
-            }
-        }
-    }
-
     pub fn node(&self) -> &Arc<NodeContext> {
         &self.node
     }

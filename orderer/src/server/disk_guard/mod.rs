@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file systems of FileLedger.Location, WALDir, SnapDir ─ each second ─> Guard (pure) ─> DiskSpace ─> intake refuses
-//!                                                                                          └─> leaders offer leadership
+//!                                                                                          └─> write monitor
 //! ```
 //!
 //! Fabric runs until a write fails and then exits. Ordain stops intake while there is still space for accepted
@@ -18,7 +18,6 @@ pub mod guard;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use rustix::fs::statvfs;
 use supervisor::Task;
@@ -29,9 +28,6 @@ use crate::metrics::Gauge;
 use crate::multichannel::Manager;
 use crate::multichannel::disk_space::DiskSpace;
 use guard::{DataFolder, Guard, GuardStep};
-
-/// Interval between leadership transfer attempts while disk space is low.
-const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns the bytes available to this user on the file system of `folder`.
 pub fn free_bytes(folder: &Path) -> std::io::Result<u64> {
@@ -57,7 +53,6 @@ pub fn start(config: &Config, manager: &Arc<Manager>) {
             .intake_stopped
             .clone(),
         manager: Arc::downgrade(manager),
-        last_transfer_at: None,
     };
     task.check();
     let work = move || {
@@ -87,8 +82,6 @@ struct GuardTask {
     stopped: Gauge,
     /// A weak reference, because shutdown waits until the `Manager` is dropped.
     manager: Weak<Manager>,
-    /// Time of the last leadership transfer attempt.
-    last_transfer_at: Option<Instant>,
 }
 
 impl GuardTask {
@@ -101,15 +94,11 @@ impl GuardTask {
             }
             GuardStep::Resume => {
                 self.space.set_low(None);
-                self.last_transfer_at = None;
                 tracing::info!(target: LOGGER, "intake resumed: enough disk space is available again");
             }
             GuardStep::Nothing => {}
         }
         self.stopped.set_flag(self.guard.is_low());
-        if self.guard.is_low() {
-            self.transfer_leadership(Instant::now());
-        }
     }
 
     /// Skips unreadable folders: their writers report the error.
@@ -122,20 +111,5 @@ impl GuardTask {
             })
         };
         self.folders.iter().filter_map(data_folder).collect()
-    }
-
-    /// Transfers leadership to other members, which may have space. Otherwise this node would keep ordering envelopes
-    /// forwarded by followers.
-    fn transfer_leadership(&mut self, now: Instant) {
-        let recently = self
-            .last_transfer_at
-            .is_some_and(|then| now.duration_since(then) < STEP_DOWN_INTERVAL);
-        if recently {
-            return;
-        }
-        self.last_transfer_at = Some(now);
-        if let Some(manager) = self.manager.upgrade() {
-            manager.transfer_leadership();
-        }
     }
 }

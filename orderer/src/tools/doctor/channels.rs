@@ -149,7 +149,7 @@ fn read_config(file: &Path) -> Result<Bundle, AccessError> {
 async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>, Vec<Finding>) {
     let listing = async {
         let admin = admin(config)?;
-        let list = timeout(RESPONSE_TIMEOUT, admin.list()).await??;
+        let list = timeout(RESPONSE_TIMEOUT, admin.all_channels()).await??;
         Ok::<_, AccessError>((admin, list))
     };
     let (admin, list) = match listing.await {
@@ -165,12 +165,16 @@ async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>
         }
     };
     let (mut configs, mut findings) = (Vec::new(), Vec::new());
-    for entry in list.channels {
+    for entry in list {
         let location = format!("channel {}", entry.name);
         let channel = status
             .channels
             .iter()
             .find(|channel| channel.said.info.name == entry.name);
+        if channel.is_some_and(|channel| channel.said.info.consensus_relation == "config-tracker") {
+            // The node does not serve this channel, and has only its genesis block.
+            continue;
+        }
         let problems = channel
             .map(|channel| nodes::of_channel(&location, channel))
             .unwrap_or_default();

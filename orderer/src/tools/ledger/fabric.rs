@@ -20,6 +20,7 @@ use protos::{ChannelId, SealedBlock};
 
 use super::folder::{self, Folder};
 use super::members::{Logs, MemberArguments, OwnKey, describe};
+use super::origin::Origin;
 use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, print_line, progress};
 
@@ -199,7 +200,9 @@ impl Source {
 
     fn describe(&self, channel: &ChannelId, own: &OwnKey) -> Result<(), Failure> {
         let (mut blocks, bar) = self.blocks(channel)?;
-        describe(Some(channel.clone()), Some(own), &mut || next(&mut blocks, &bar))?;
+        describe(&Origin::Fabric(channel.clone()), Some(own), &mut || {
+            next(&mut blocks, &bar)
+        })?;
         bar.finish_and_clear();
         if blocks.torn_bytes() > 0 {
             let bytes = blocks.torn_bytes();
@@ -216,7 +219,7 @@ impl Source {
         logs: &Logs<'_>,
     ) -> Result<ImportReport, Failure> {
         let (mut blocks, bar) = self.blocks(channel)?;
-        let taken = take(factory, target, Some(channel.clone()), &mut || {
+        let taken = take(factory, target, &Origin::Fabric(channel.clone()), &mut || {
             next(&mut blocks, &bar)
         })?;
         bar.finish_and_clear();

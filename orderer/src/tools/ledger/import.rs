@@ -12,6 +12,7 @@ use protos::SealedBlock;
 use super::fabric::{self, FabricArguments};
 use super::folder::{FolderArguments, format_throughput};
 use super::members::{MemberArguments, OwnKey, describe};
+use super::origin::Origin;
 use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
 use super::staging::{ImportReport, print_report, refused, take};
@@ -86,11 +87,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if members.dry_run {
         let own = folder.config.as_ref().map(|config| OwnKey::read(&config.general));
         let own = own.transpose()?;
-        return describe(None, own.as_ref(), &mut next);
+        return describe(&Origin::Backup, own.as_ref(), &mut next);
     }
     let factory = folder.open()?;
     let logs = members.open_logs(&folder)?;
-    let taken = take(&factory, &folder, None, &mut next)?;
+    let taken = take(&factory, &folder, &Origin::Backup, &mut next)?;
     let imported = ImportReport {
         channel: taken.channel.to_string(),
         height: taken.height().0,

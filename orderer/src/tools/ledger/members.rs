@@ -16,6 +16,7 @@ use consensus::{Member, consenters};
 use protos::{BlockNumber, ChannelId, SealedBlock};
 
 use super::folder::Folder;
+use super::origin::Origin;
 use super::sequence::{Job, Sequence};
 use super::staging::StagedChain;
 use super::{damaged, pipeline, print_line};
@@ -143,11 +144,11 @@ impl OwnKey {
 
 /// Verifies a chain and prints the values that must be the same on all members.
 pub(super) fn describe(
-    channel: Option<ChannelId>,
+    origin: &Origin,
     own: Option<&OwnKey>,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
 ) -> Result<(), Failure> {
-    let sequence = RefCell::new(Sequence::for_channel(channel));
+    let sequence = RefCell::new(Sequence::for_channel(origin.channel()));
     pipeline::run(
         || Ok(next()?.map(|block| sequence.borrow_mut().take(block, None))),
         |job| refuse_faults(&job),
@@ -158,6 +159,7 @@ pub(super) fn describe(
     else {
         return Err(damaged("the input contains no blocks"));
     };
+    origin.check_updatable(bundle)?;
     let (height, hash) = (newest.height(), hex::encode(newest.hash()));
     print_line(format!("channel {channel}: height {height}, newest hash {hash}"));
     let Some(own) = own else { return Ok(()) };

@@ -18,6 +18,7 @@
 //! | `records` | reads a portable copy |
 //! | `overlap` | skips blocks that are duplicated across copies |
 //! | `export`, `import` | the `export` and `import` commands |
+//! | `origin` | the source of an import, and the configs that it may end with |
 //! | `staging` | stages a chain during import |
 //! | `members` | this node's membership in a channel, and its initial Raft log |
 //! | `fabric` | `import --fabric`: channels of a Fabric orderer |
@@ -39,6 +40,7 @@ mod folder;
 mod force_recovery;
 mod import;
 mod members;
+mod origin;
 mod overlap;
 mod pipeline;
 mod problem;

@@ -10,6 +10,7 @@ use protos::{ChannelId, Height, SealedBlock};
 use serde::Serialize;
 
 use super::folder::Folder;
+use super::origin::Origin;
 use super::sequence::{Job, Sequence};
 use super::{damaged, pipeline, print_line};
 use crate::multichannel::manager::system::markers::Markers;
@@ -37,10 +38,10 @@ impl StagedChain<'_> {
 pub(super) fn take<'a>(
     factory: &'a LedgerFactory,
     target: &Folder,
-    channel: Option<ChannelId>,
+    origin: &Origin,
     next: &mut dyn FnMut() -> Result<Option<SealedBlock>, Failure>,
 ) -> Result<StagedChain<'a>, Failure> {
-    let sequence = RefCell::new(Sequence::for_channel(channel));
+    let sequence = RefCell::new(Sequence::for_channel(origin.channel()));
     let mut writing = ImportWriter::new(factory);
     pipeline::run(
         || {
@@ -62,6 +63,9 @@ pub(super) fn take<'a>(
     )?;
     writing.sync()?;
     let sequence = sequence.into_inner();
+    if let Some(config) = sequence.bundle() {
+        origin.check_updatable(config)?;
+    }
     if let Some(system) = sequence.bundle().filter(|config| config.has_consortiums()) {
         mark_system_channel(system, target)?;
     }

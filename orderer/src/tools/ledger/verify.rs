@@ -50,7 +50,14 @@ const NEXT_KEPT: &str = "start the node, which restores a corrupt block from its
      the channel from this node and join it again";
 
 /// Name prefixes of the files that Ordain creates in a channel's directory.
-const PREFIXES: [&str; 5] = ["blocks-", "kept-", "config.", "archive.", "newest.anchor"];
+const PREFIXES: [&str; 6] = [
+    "blocks-",
+    "kept-",
+    "tail-",
+    "config.",
+    "archive.",
+    "newest.anchor",
+];
 
 /// Arguments of `orderer ledger verify`.
 #[derive(Clone, Debug, clap::Args)]

@@ -35,6 +35,8 @@ pub(super) enum ConnectionError {
     Http2(#[from] h2::Error),
     #[error("keepalive ping timed out")]
     PingTimeout,
+    #[error("the peer has too many connections")]
+    Closed,
 }
 
 /// Runs `handler` for each call, in a task of its own. After `stop`, accepts no new calls and returns when the running
@@ -63,6 +65,7 @@ where
         &is_active
     ));
     let mut widened = pin!(window.widened().fuse());
+    let mut closed = pin!(window.closed());
     let mut must_widen = false;
     loop {
         let next_call = poll_fn(|context| {
@@ -87,6 +90,7 @@ where
                 tokio::spawn(respond(handler(request), sender));
             }
             () = &mut widened => must_widen = true,
+            () = &mut closed => return Err(ConnectionError::Closed),
             () = &mut stop => connection.graceful_shutdown(),
             error = &mut keepalive => return Err(error),
         }

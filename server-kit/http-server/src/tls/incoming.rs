@@ -22,6 +22,8 @@ use crate::descriptors::DescriptorShare;
 
 /// Maximum number of excess connections being rejected concurrently. Further ones are closed immediately.
 const SURPLUS_MAX: usize = 64;
+/// Idle connections are probed after this time, so that half-open connections are closed.
+const TCP_IDLE_TIME: Duration = Duration::from_secs(15);
 
 /// Maximum number of accepted connections queued for the server.
 const READY_MAX: usize = 64;
@@ -279,6 +281,10 @@ async fn handshake(
     };
     // Without `TCP_NODELAY`, a client that waits for each response would see 40 ms of extra latency.
     let _ = stream.set_nodelay(true);
+    let keepalive = socket2::TcpKeepalive::new()
+        .with_time(TCP_IDLE_TIME)
+        .with_interval(TCP_IDLE_TIME);
+    let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
     match acceptor.accept(stream).await {
         Ok(mut connection) => {
             connection.hold_slot(slot);

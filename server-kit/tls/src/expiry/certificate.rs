@@ -62,8 +62,8 @@ impl Role {
     pub fn advice(self) -> &'static str {
         match self {
             Self::Authority | Self::ChannelAuthority => {
-                "the CA's organisation must renew it (ordain crypto renew --ca), replace it or remove it, in its files and \
-                 in the channel configs; see docs/operating/replace-ca.md"
+                "the CA's organisation must renew it with ordain crypto renew --ca (or remove it, if it is unused), in its \
+                 files and in the channel configs; see docs/operating/emergencies.md#everything-has-expired"
             }
             Self::Admin | Self::ChannelAdmin => {
                 "the administrator's organisation must renew the certificate (ordain crypto renew), and replace it in \
@@ -72,10 +72,11 @@ impl Role {
             Self::Consenter => "ask the operator of that node to renew the certificate: ordain crypto renew",
             Self::Enrollment => {
                 "run ordain crypto renew FILE on the machine that has the CA key, and restart any node or agent that \
-                 signs with the certificate"
+                 signs with the certificate. If its CA expires too, run ordain crypto renew --ca instead"
             }
             Self::Server(_) | Self::Client | Self::Caller => {
-                "run ordain crypto renew FILE on the machine that has the CA key"
+                "run ordain crypto renew FILE on the machine that has the CA key. If its CA expires too, run ordain crypto \
+                 renew --ca instead"
             }
         }
     }

@@ -188,6 +188,7 @@ def main(consensus: str, *names: str) -> None:
         print("pass", consensus, name, flush=True)
 
 
-# Stops the nodes when the runner's timeout ends this script.
-signal.signal(signal.SIGTERM, signal.default_int_handler)
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    # Stops the nodes when the runner's timeout ends this script.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    main(*sys.argv[1:])

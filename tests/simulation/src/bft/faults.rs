@@ -15,6 +15,8 @@ pub enum BftFault {
     Filter,
     /// The minority chosen for this seed is cut off, often for many timeout periods.
     CutOffMinority,
+    /// A node's writes are about to fail, so it resigns if it leads.
+    Resign,
 }
 
 /// A set of field numbers of `smartbftprotos.Message`.

@@ -278,6 +278,8 @@ impl Protocol for Bft {
             BftFault::Prune => world.prune(run.node),
             BftFault::Filter => world.start_filter(),
             BftFault::CutOffMinority => world.cut_off_minority(),
+            BftFault::Resign if world.member(run).is_some() => world.step(run, Event::TransferLeadership)?,
+            BftFault::Resign => {}
         }
         Ok(())
     }

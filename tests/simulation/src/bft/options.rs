@@ -215,6 +215,10 @@ fn draw_faults(rng: &mut Rng, is_steady: bool) -> Vec<(Fault<BftFault>, Option<M
             Fault::Protocol(BftFault::CutOffMinority),
             rng.maybe_interval(cut_offs, 500, 4_000),
         ),
+        (
+            Fault::Protocol(BftFault::Resign),
+            rng.maybe_interval(200, 300, 3_000),
+        ),
     ]
 }
 

@@ -177,6 +177,9 @@ impl World<Raft> {
         let height = Height::of_tip(BlockNumber(header.number));
         self.nodes[run.node].state.synced = height;
         self.invariants.durable.ledger_synced(run.node, height);
+        if self.invariants.no_fork.get(BlockNumber(header.number)).is_none() {
+            self.protocol.tip_written_at = self.now;
+        }
         self.invariants.no_fork.written(run.node, block)
     }
 }

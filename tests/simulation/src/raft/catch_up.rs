@@ -96,7 +96,7 @@ impl World<Raft> {
     }
 
     /// Verifies and appends a pulled block. Returns false if it is invalid or the node crashes.
-    fn append_pulled(&mut self, run: Run, block: &Block) -> SimResult<bool> {
+    pub(super) fn append_pulled(&mut self, run: Run, block: &Block) -> SimResult<bool> {
         let state = &mut self.nodes[run.node]
             .process
             .as_mut()

@@ -35,9 +35,13 @@ impl World<Raft> {
         else {
             return Ok(actions);
         };
+        let is_message = matches!(event, Event::Received { .. });
         member.core.step(event, &state.checks, &mut actions);
         member.measure_backlog(now);
         let status = member.core.status();
+        if is_message && status.leader.is_some() {
+            member.state.led_at = now;
+        }
         let committed = member.core.committed_entry();
         let voters = member.core.election_voters().map(<[_]>::to_vec);
         self.trace.record((status.term, status.leader.map(|id| id.0)));
@@ -122,8 +126,8 @@ impl World<Raft> {
             Action::Notice(Notice::GivenUp { .. } | Notice::Dropped { .. }) if self.has_short_timeout() => {
                 self.invariants.acknowledged.left_is_lost(run.node);
             }
-            // The invariant `no_fork` detects forks.
-            Action::FindFork { .. } | Action::Notice(_) => {}
+            // The invariant `no_fork` detects forks, and simulated streams are always opened in advance.
+            Action::FindFork { .. } | Action::OpenStreams | Action::Notice(_) => {}
             Action::Errored(error) => return Err(format!("node {} is broken: {error}", run.node)),
             Action::Broken { reason } => return Err(format!("node {} is broken: {reason}", run.node)),
             Action::End(ended) => self.end_chain(run, &ended)?,

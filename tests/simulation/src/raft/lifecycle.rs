@@ -43,6 +43,9 @@ impl World<Raft> {
             let block = self.state(run).block(BlockNumber(number))?;
             self.record_durable_block(run, &block)?;
         }
+        if let Some(blocks) = self.nodes[node].state.recovery_blocks.take() {
+            self.force_recovery(run, &blocks)?;
+        }
         self.schedule_for(run, self.nodes[node].tick, Self::tick);
         self.schedule_for(run, PULL_INTERVAL, Self::pull);
         if self.nodes[node].state.joins_late {
@@ -65,13 +68,14 @@ impl World<Raft> {
     fn open_process(&mut self, node: usize) -> SimResult<Process<Raft>> {
         let run = self.next_run(node);
         let Raft { genesis, configs, .. } = &self.protocol;
-        let state = ProcessState::open(
+        let mut state = ProcessState::open(
             &self.nodes[node].disk,
             run,
             self.certificate(node),
             genesis,
             configs,
         )?;
+        state.cut_when_idle = self.protocol.options.cut_when_idle[node];
         Ok(Process::new(run, state))
     }
 
@@ -132,6 +136,7 @@ impl World<Raft> {
         };
         let mut member = Member::<Raft>::new(id, core, log);
         member.state.voters = voters;
+        member.state.led_at = self.now;
         self.set_member(run, Some(member));
         self.anticipate_end(run, &actions);
         self.execute_all(run, actions)
@@ -229,7 +234,10 @@ impl World<Raft> {
                 self.reconnect_all(run.node);
                 self.exit(run, has_pending);
             }
-            Ended::NotMember => self.become_follower(run, id)?,
+            Ended::NotMember => {
+                self.record_departure(run);
+                self.become_follower(run, id)?;
+            }
             Ended::LostLog { reason } => {
                 self.report_lost_log(run.node, id, reason)?;
                 self.state(run).follow_reason = Some(reason.clone());

@@ -12,12 +12,15 @@
 //! | `queries`, `catch_up`, `sources` | requests between nodes outside Raft, and the nodes that receive them |
 //! | `clients`, `admission`, `limits` | the SDK's broadcast streams; backpressure; message size limits |
 //! | `faults`, `assumptions` | data loss; the only restrictions on faults |
+//! | `alarms` | true and false reports that the leader is lost |
 //! | `operator`, `removal` | config updates and multi-step operations; the runbook for an interrupted removal |
 //! | `quorum` | the choice of the healthy quorum |
 //! | `scenarios` | liveness scenarios and final checks after healing |
+//! | `recovery` | a forced recovery after the loss of a majority |
 //! | `format` | trace lines |
 
 mod admission;
+mod alarms;
 mod assumptions;
 mod block_writer;
 mod catch_up;
@@ -33,6 +36,7 @@ mod operator;
 mod options;
 mod queries;
 mod quorum;
+mod recovery;
 mod removal;
 mod scenarios;
 mod sources;
@@ -86,6 +90,8 @@ pub struct Raft {
     requested: Vec<Request>,
     /// Since when an interrupted removal has needed `allow-vote`.
     halted_at: Option<Micros>,
+    /// When the first node wrote the newest block.
+    tip_written_at: Micros,
     one_leader: OneLeader,
     same_voters: SameVoters,
     same_commits: SameCommits,
@@ -140,6 +146,7 @@ impl Protocol for Raft {
             lost_logs: BTreeMap::new(),
             requested: Vec::new(),
             halted_at: None,
+            tip_written_at: Micros(0),
             one_leader: OneLeader::default(),
             same_voters: SameVoters::default(),
             same_commits: SameCommits::default(),
@@ -150,6 +157,12 @@ impl Protocol for Raft {
         world.triggers = triggers;
         if let Some(mean) = world.protocol.options.operations {
             world.repeat(Micros::secs(1), mean, World::<Self>::begin_operation);
+        }
+        if let Some(mean) = world.protocol.options.false_alarms {
+            world.repeat(Micros::millis(500), mean, |world| {
+                world.raise_false_alarm();
+                Ok(())
+            });
         }
         if world.protocol.options.has_tight_limits {
             world.repeat(
@@ -174,6 +187,7 @@ impl Protocol for Raft {
     }
 
     fn start(world: &mut World<Self>, node: usize) -> SimResult {
+        world.report_process_change();
         world.start_process(node)
     }
 
@@ -227,6 +241,7 @@ impl Protocol for Raft {
     }
 
     fn on_crash(world: &mut World<Self>, node: usize) {
+        world.report_process_change();
         world.break_streams(node);
         world.reconnect_all(node);
     }

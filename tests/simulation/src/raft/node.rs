@@ -60,6 +60,8 @@ pub struct NodeState {
     pub(super) delayed_at: Option<Micros>,
     /// The operator runs `allow-vote` before the next core opens.
     pub(super) is_vote_allowed: bool,
+    /// The operator runs `force-recovery` before the next start, with these blocks from the other nodes.
+    pub(super) recovery_blocks: Option<Vec<Block>>,
 }
 
 impl NodeState {
@@ -82,10 +84,13 @@ impl NodeState {
 pub struct ProcessState {
     /// The TLS certificate that the process presents.
     certificate: &'static Bytes,
+    pub(super) cut_when_idle: bool,
     /// The height at which the node, as a follower, last checked whether it may be a consenter.
     pub(super) role_checked_at: Option<Height>,
     /// Why the node follows although the config listed it.
     pub(super) follow_reason: Option<String>,
+    /// The node's core has ended as a non-member before `EvictionSuspicion`.
+    pub(super) has_left_early: bool,
     /// Whether each fetched config block lists this node. Cached, because reading a config is expensive.
     pub(super) listed_in: BTreeMap<BlockNumber, bool>,
     pub(super) store: BlockStore,
@@ -102,6 +107,8 @@ pub struct ProcessState {
 pub struct MemberState {
     /// The number of voters according to the log.
     pub(super) voters: usize,
+    /// When the core was opened, or last received a message while it knew a leader.
+    pub(super) led_at: Micros,
     pub(super) queued_blocks: Vec<QueuedBlock>,
     pub(super) unsynced_blocks: Vec<AppendedBlock>,
     /// The last block that the core has requested to be pulled.
@@ -140,8 +147,10 @@ impl ProcessState {
         let members = consenters(&rules)?.len();
         Ok(Self {
             certificate,
+            cut_when_idle: false,
             role_checked_at: None,
             follow_reason: None,
+            has_left_early: false,
             listed_in: BTreeMap::new(),
             store,
             factory,
@@ -228,7 +237,10 @@ impl ChannelState for ProcessState {
     }
 
     fn batch_config(&self) -> BatchConfig {
-        self.checks.rules().batch()
+        BatchConfig {
+            cut_when_idle: self.cut_when_idle,
+            ..self.checks.rules().batch()
+        }
     }
 
     fn consensus_type(&self) -> String {

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use client::config_edit::batch::{BatchChange, set_batch};
 use client::config_edit::consenter::{
-    TlsCertificates, TlsChange, add_consenter, remove_consenter, rotate_certificates,
+    ReplacementStep, TlsCertificates, TlsChange, add_consenter, remove_consenter, replace_consenter,
+    replacement_steps, rotate_certificates,
 };
 use consensus::Submission;
 use protos::wire::common::Config;
@@ -34,6 +35,11 @@ pub(super) enum Change {
     Add(usize),
     Remove(usize),
     RotateCertificate(usize),
+    /// The single update of Fabric's tools that gives one node's entry to another. Nodes must refuse it.
+    Overwrite {
+        old: usize,
+        new: usize,
+    },
 }
 
 impl Change {
@@ -41,7 +47,7 @@ impl Change {
         match self {
             Self::Add(node) => members.push(node),
             Self::Remove(node) => members.retain(|member| *member != node),
-            Self::BatchSize | Self::RotateCertificate(_) => {}
+            Self::BatchSize | Self::RotateCertificate(_) | Self::Overwrite { .. } => {}
         }
         members
     }
@@ -87,58 +93,82 @@ impl World<Raft> {
                 let absence = self.rng.millis(0, longest);
                 let leader =
                     (0..NODES).find(|node| self.member_of(*node).is_some_and(|member| member.core.leads()));
-                self.set_membership(leader.unwrap_or(member), false, Some(absence), ATTEMPTS)
+                let node = leader.unwrap_or(member);
+                self.request_in_turn(vec![Change::Remove(node), Change::Add(node)], absence, ATTEMPTS)
             }
             // A member is removed while it is down.
             (4, Some(member), _) => {
                 self.crash(member);
-                self.set_membership(member, false, None, ATTEMPTS)
+                self.request_in_turn(vec![Change::Remove(member)], Micros(0), ATTEMPTS)
             }
             // A node is added while a member is down.
             (5, Some(member), Some(candidate)) => {
                 self.crash(member);
-                self.set_membership(candidate, true, None, ATTEMPTS)
+                self.request_in_turn(vec![Change::Add(candidate)], Micros(0), ATTEMPTS)
             }
-            // A member is replaced.
-            (6, Some(member), Some(candidate)) => {
-                self.set_membership(candidate, true, None, ATTEMPTS)?;
-                self.set_membership(member, false, None, ATTEMPTS)
-            }
+            (6, Some(member), Some(candidate)) => self.replace_member(member, candidate, &members),
             // All members restart simultaneously.
             (7, ..) => self.running().into_iter().try_for_each(|run| self.halt(run)),
             _ => Ok(()),
         }
     }
 
-    /// Requests the addition or removal of a node until it takes effect, and reverts the change after `revert_after`.
-    fn set_membership(
-        &mut self,
-        node: usize,
-        is_member: bool,
-        revert_after: Option<Micros>,
-        attempts: u32,
-    ) -> SimResult {
+    /// Does what `ordain config replace-consenter` does, sometimes after the old node has failed or after an attempt with
+    /// Fabric's tools.
+    fn replace_member(&mut self, old: usize, new: usize, members: &[usize]) -> SimResult {
+        if self.rng.chance(500) {
+            self.crash(old);
+        }
+        if self.rng.chance(300) {
+            self.request_through_any(Change::Overwrite { old, new }, members)?;
+        }
+        let changes = replacement_steps(members.len(), self.votes(old)).map(|step| {
+            if step == ReplacementStep::Add {
+                Change::Add(new)
+            } else {
+                Change::Remove(old)
+            }
+        });
+        self.log(old, || format!("is replaced: {changes:?}"));
+        // An impatient operator requests both changes together.
+        let size = if self.rng.chance(300) { 1 } else { changes.len() };
+        changes
+            .chunks(size)
+            .try_for_each(|part| self.request_in_turn(part.to_vec(), Micros(0), ATTEMPTS))
+    }
+
+    fn votes(&self, node: usize) -> bool {
+        self.member_of(node).is_some_and(|member| {
+            self.nodes[node].state.voter_id == Some(member.id) && member.core.status().leader.is_some()
+        })
+    }
+
+    /// Requests the first of these additions and removals until it takes effect, and continues with the others after
+    /// `interval`. An added node must vote before the next change.
+    fn request_in_turn(&mut self, mut changes: Vec<Change>, interval: Micros, attempts: u32) -> SimResult {
         let members = self.members();
+        let Some(&change @ (Change::Add(node) | Change::Remove(node))) = changes.first() else {
+            return Ok(());
+        };
         if !self.in_fault_phase || attempts == 0 || members.is_empty() {
             return Ok(());
         }
-        if members.contains(&node) == is_member {
-            if let Some(delay) = revert_after {
-                self.schedule(delay, move |world| {
-                    world.set_membership(node, !is_member, None, ATTEMPTS)
-                });
-            }
-            return Ok(());
-        }
-        let change = Change::toggle(node, &members);
         let is_recent =
             |request: &Request| request.change == change && self.now < request.time + REQUEST_INTERVAL;
-        if self.may_request(change, &members) && !self.protocol.requested.iter().any(is_recent) {
-            self.request_through_any(change, &members)?;
+        if Change::toggle(node, &members) == change {
+            if self.may_request(change, &members) && !self.protocol.requested.iter().any(is_recent) {
+                self.request_through_any(change, &members)?;
+            }
+        } else if change == Change::Remove(node) || self.votes(node) {
+            changes.remove(0);
+            self.schedule(interval, move |world| {
+                world.request_in_turn(changes, interval, ATTEMPTS)
+            });
+            return Ok(());
         }
         let delay = self.rng.millis(20, 400);
         self.schedule(delay, move |world| {
-            world.set_membership(node, is_member, revert_after, attempts - 1)
+            world.request_in_turn(changes, interval, attempts - 1)
         });
         Ok(())
     }
@@ -241,6 +271,15 @@ impl World<Raft> {
             Change::RotateCertificate(node) => {
                 let client = Some(tls[node][self.rng.index(tls[node].len())].clone());
                 rotate_certificates(config, &address(node), &TlsChange { client, server: None })
+            }
+            Change::Overwrite { old, new } => {
+                let (client, server) = (Some(tls[new][0].clone()), Some(tls[new][0].clone()));
+                replace_consenter(
+                    config,
+                    &address(old),
+                    &address(new),
+                    &TlsChange { client, server },
+                )
             }
         };
         edited.ok()

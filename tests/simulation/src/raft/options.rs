@@ -45,6 +45,12 @@ pub(super) struct RaftOptions {
     pub(super) ledger_stalls: u64,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
+    /// Members notice that a process has died.
+    pub(super) detects_crashes: bool,
+    /// Mean interval between false reports that the leader is lost.
+    pub(super) false_alarms: Option<Micros>,
+    /// The nodes that run with `CutWhenIdle`.
+    pub(super) cut_when_idle: [bool; NODES],
     pub(super) scenarios: Scenarios,
 }
 
@@ -55,6 +61,8 @@ pub(super) struct Scenarios {
     pub(super) add_member: bool,
     pub(super) remove_member: bool,
     pub(super) change_type: bool,
+    /// Runs unless the consensus type changes.
+    pub(super) force_recovery: bool,
     pub(super) verify_as_client: bool,
 }
 
@@ -106,17 +114,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     ];
     let mut triggers = Triggers::default();
     if rng.chance(600) {
-        let erase = Fault::Protocol(DataLoss::Wipe(Wipe::All));
-        let triggered = [
-            Fault::Isolate,
-            Fault::Isolate,
-            erase,
-            erase,
-            wipe,
-            Fault::Crash,
-            Fault::Halt,
-        ];
-        triggers = Triggers::draw(rng, &triggered);
+        triggers = draw_triggers(rng, wipe);
         // Protocol events need a cluster that is mostly able to make progress.
         faults.retain(|(fault, _)| matches!(fault, Fault::Isolate) || rng.chance(250));
     }
@@ -127,10 +125,11 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let updates = rng.maybe_interval(600, 500, 4_000);
     let operations = rng.maybe_interval(700, 1_000, 8_000).filter(|_| membership);
     let previous_release = rng.maybe_rate(300, 700);
-    let scenarios = Scenarios {
+    let mut scenarios = Scenarios {
         add_member: membership && rng.chance(400),
         remove_member: membership && rng.chance(500),
         change_type: rng.chance(300),
+        force_recovery: false,
         verify_as_client: rng.chance(200),
     };
     let common = Options {
@@ -149,7 +148,16 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         broadcasts: None,
         repeats: rng.maybe_rate(500, 150),
     };
+    let mut side = rng.fork();
+    let idle_cutters = side.pick(&[0, 0, 500, 1_000]);
+    let detects_crashes = side.chance(600);
+    let false_alarms = side.maybe_interval(400, 200, 4_000);
+    let cut_when_idle = std::array::from_fn(|_| side.chance(idle_cutters));
+    scenarios.force_recovery = side.chance(300);
     let raft = RaftOptions {
+        detects_crashes,
+        false_alarms,
+        cut_when_idle,
         channel,
         operations,
         previous_release,
@@ -163,6 +171,20 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         scenarios,
     };
     (common, triggers, raft)
+}
+
+fn draw_triggers(rng: &mut Rng, wipe: Fault<DataLoss>) -> Triggers<DataLoss> {
+    let erase = Fault::Protocol(DataLoss::Wipe(Wipe::All));
+    let triggered = [
+        Fault::Isolate,
+        Fault::Isolate,
+        erase,
+        erase,
+        wipe,
+        Fault::Crash,
+        Fault::Halt,
+    ];
+    Triggers::draw(rng, &triggered)
 }
 
 /// Each limit is its default, 1, or a value that a few blocks reach.
@@ -191,6 +213,7 @@ fn draw_limits(rng: &mut Rng) -> Limits {
         limits.pending_timeout = Duration::from_millis(rng.pick(&[1, 3_000]));
     }
     limits.kept_entries = rng.between(1, limits.kept_entries);
+    limits.large_append_bytes = rng.fork().pick(&[1, 5_000, limits.large_append_bytes]);
     limits.stable_ticks = rng.between_u32(1, limits.stable_ticks);
     limits
 }

@@ -4,8 +4,8 @@ use consensus::raft::ledger_only::allow_vote;
 use consensus::wal::Wal as _;
 
 use super::scenarios::PROGRESS_TIMEOUT;
-use super::{NODES, Raft};
-use crate::kernel::{Material, Run, SimResult, World, violation};
+use super::{NODES, Raft, TICK_MILLIS};
+use crate::kernel::{Material, Micros, Run, SimResult, World, violation};
 
 impl World<Raft> {
     pub(super) fn complete_interrupted_removal(&mut self) {
@@ -16,8 +16,12 @@ impl World<Raft> {
         {
             return;
         }
-        // A removed member leaves after `EvictionSuspicion`, and votes again after a restart.
-        let may_vote_again = |node: &usize| self.member_of(*node).is_none() && self.is_removed_voter(*node);
+        // A removed member leaves after `EvictionSuspicion`, and votes again after a restart. If it has left earlier, the
+        // halt is a violation.
+        let may_vote_again = |node: &usize| {
+            let has_waited = self.state_of(*node).is_some_and(|state| !state.has_left_early);
+            has_waited && self.member_of(*node).is_none() && self.is_removed_voter(*node)
+        };
         if let Some(node) = (0..NODES).find(may_vote_again) {
             self.crash(node);
         } else if let Some(node) = self.member_that_needs_permission() {
@@ -28,6 +32,16 @@ impl World<Raft> {
                 self.crash(node);
             }
         }
+    }
+
+    /// Records whether a member leaves before `EvictionSuspicion` has passed since its removal or its last leader.
+    pub(super) fn record_departure(&mut self, run: Run) {
+        let led_at = self.member(run).map_or(Micros(0), |member| member.state.led_at);
+        let ticks = self.protocol.options.eviction_suspicion.as_millis() / u128::from(TICK_MILLIS);
+        let ticks = u64::try_from(ticks).expect("at most a minute");
+        // The first tick can follow immediately.
+        let timeout = Micros(self.nodes[run.node].tick.0 * ticks.saturating_sub(1));
+        self.state(run).has_left_early = self.now < led_at.min(self.protocol.tip_written_at) + timeout;
     }
 
     /// Returns a member only if the removed node has left and the others are one vote short. The member has lost data, or

@@ -1,6 +1,8 @@
 //! Liveness scenarios and final checks on a healed cluster.
 
+use bytes::Bytes;
 use client::envelope::EnvelopeSigner;
+use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use configtx::encode::encode_config_envelope;
 use configtx::validator::propose_config_update;
@@ -9,7 +11,7 @@ use orderer::processor::Rules;
 use prost::Message as _;
 use protos::block::is_config_block;
 use protos::envelope::Opened;
-use protos::wire::common::HeaderType;
+use protos::wire::common::{Config, HeaderType};
 use protos::wire::orderer::ConsensusType;
 use protos::{BlockNumber, Envelope};
 
@@ -46,6 +48,8 @@ impl World<Raft> {
         }
         if scenarios.change_type {
             self.change_consensus_type()?;
+        } else if scenarios.force_recovery {
+            self.lose_majority()?;
         }
         Ok(())
     }
@@ -111,7 +115,7 @@ impl World<Raft> {
     }
 
     /// Requires that an envelope is ordered through `up`, and then restarts the nodes that are `down`.
-    fn expect_progress(&mut self, up: &[usize], down: &[usize]) -> SimResult {
+    pub(super) fn expect_progress(&mut self, up: &[usize], down: &[usize]) -> SimResult {
         let (start, mut committed) = (self.now, None);
         self.poll(&format!("{up:?} have a quorum but order nothing"), |world| {
             let counts = world.invariants.acknowledged.counts();
@@ -173,7 +177,11 @@ impl World<Raft> {
     }
 
     /// Calls `attempt` periodically until it returns true. Reports `failure` after the progress timeout.
-    fn poll(&mut self, failure: &str, mut attempt: impl FnMut(&mut Self) -> SimResult<bool>) -> SimResult {
+    pub(super) fn poll(
+        &mut self,
+        failure: &str,
+        mut attempt: impl FnMut(&mut Self) -> SimResult<bool>,
+    ) -> SimResult {
         let deadline = self.now + PROGRESS_TIMEOUT;
         while !attempt(self)? {
             if self.now > deadline {
@@ -185,7 +193,7 @@ impl World<Raft> {
     }
 
     /// Takes `count` random nodes out of `up`, holds them down and returns them.
-    fn hold_down_some(&mut self, count: usize, up: &mut Vec<usize>) -> Vec<usize> {
+    pub(super) fn hold_down_some(&mut self, count: usize, up: &mut Vec<usize>) -> Vec<usize> {
         let hold_down = |_| {
             let node = up.swap_remove(self.rng.index(up.len()));
             self.hold_down(node);
@@ -262,7 +270,7 @@ impl World<Raft> {
 /// Builds a config, signed by `node`, that changes the consensus type to solo. Ordain refuses such an update but other
 /// implementations admit it, so it bypasses validation.
 fn type_change(node: usize, rules: &Rules) -> SimResult<Submission> {
-    let (material, bundle) = (Material::get(), rules.bundle());
+    let bundle = rules.bundle();
     let mut config = bundle.config().clone();
     let orderer = config
         .channel_group
@@ -275,18 +283,25 @@ fn type_change(node: usize, rules: &Rules) -> SimResult<Submission> {
     consensus.metadata.clear();
     value.value = consensus.encode_to_vec().into();
 
-    let update = material
-        .update(bundle.config(), &config, bundle.sequence().0)
-        .ok_or("the type is unchanged")?;
-    let opened = Opened::open(update.clone()).map_err(violation)?;
-    let proposal = propose_config_update(bundle, opened.data).map_err(violation)?;
-    let data = encode_config_envelope(proposal.bundle.config(), &update);
-    let signer = EnvelopeSigner::new(material.nodes[node].clone(), material.channel.clone());
-    let nonce = nonce_of(u64::MAX - node as u64);
-    let envelope = signer.sign(HeaderType::Config, data.into(), nonce, Material::now());
     Ok(Submission {
-        envelope: Envelope::from_received(envelope.bytes).map_err(violation)?,
+        envelope: Envelope::from_received(config_entry(node, bundle, &config)?).map_err(violation)?,
         kind: SubmissionKind::Config,
         config_seq: bundle.sequence(),
     })
+}
+
+/// Returns a CONFIG envelope, signed by `node`, that has not passed the consenter's validation.
+pub(super) fn config_entry(node: usize, current: &Bundle, config: &Config) -> SimResult<Bytes> {
+    let material = Material::get();
+    let update = material
+        .update(current.config(), config, current.sequence().0)
+        .ok_or("the config is unchanged")?;
+    let opened = Opened::open(update.clone()).map_err(violation)?;
+    let proposal = propose_config_update(current, opened.data).map_err(violation)?;
+    let data = encode_config_envelope(proposal.bundle.config(), &update);
+    let signer = EnvelopeSigner::new(material.nodes[node].clone(), material.channel.clone());
+    let nonce = nonce_of(u64::MAX - node as u64);
+    Ok(signer
+        .sign(HeaderType::Config, data.into(), nonce, Material::now())
+        .bytes)
 }

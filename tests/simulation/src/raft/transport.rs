@@ -142,7 +142,7 @@ impl World<Raft> {
     }
 }
 
-fn node_of(peer: &Peer) -> Option<usize> {
+pub(super) fn node_of(peer: &Peer) -> Option<usize> {
     Material::get().owner(&peer.server_tls_cert)
 }
 

@@ -89,6 +89,8 @@ async fn revocation_affects_only_the_revoked_client() {
     for signer in [&revoked, &colleague] {
         field.order(signer).await.expect("a member may write");
     }
+    let mut stream = field.deliver(&revoked, Seek::follow(Position::Oldest)).await;
+    stream.next().await.expect("a member may read").expect("block 0");
     let list = revocation::list(&field.beta, &field.beta.member("User1"));
     field
         .change(|root| {
@@ -100,6 +102,14 @@ async fn revocation_affects_only_the_revoked_client() {
             set_value(beta, "MSP", msp.encode_to_vec().into());
         })
         .await;
+    // No block follows the config block.
+    let end = loop {
+        match stream.next().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    assert!(matches!(end, Err(DeliverError::Refused { status }) if status == Status::Forbidden as i32));
     let (status, info) = refusal(field.order(&revoked).await);
     assert_eq!(status, Status::Forbidden as i32, "{info}");
     field.order(&colleague).await.expect("the others may write");

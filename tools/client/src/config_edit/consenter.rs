@@ -102,7 +102,8 @@ pub fn remove_consenter(mut config: Config, address: &Address) -> Result<Config,
     change(config, |members| members.remove(address))
 }
 
-/// Replaces a consenter's address, certificates, or both. Its position and Raft id are preserved.
+/// Replaces a consenter's address, certificates, or both. Its position and Raft id are preserved, so on a Raft channel
+/// nodes refuse a change of both the address and the client key. For another node, see [`replacement_steps`].
 pub fn replace_consenter(
     mut config: Config,
     old: &Address,
@@ -128,6 +129,28 @@ pub fn replace_consenter(
         }
         members.check(index)
     })
+}
+
+/// One of the two updates that replace a Raft consenter with another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplacementStep {
+    /// Adds the new node.
+    Add,
+    /// Removes the old node.
+    Remove,
+}
+
+/// Returns the order of the updates that keeps the most fault tolerance on a channel with this many `consenters`.
+///
+/// While the old node votes, adding first tolerates one more failure. Otherwise the addition would raise the quorum
+/// before the new node can vote, and nodes may refuse it.
+pub fn replacement_steps(consenters: usize, is_old_voting: bool) -> [ReplacementStep; 2] {
+    if is_old_voting || consenters == 1 {
+        [ReplacementStep::Add, ReplacementStep::Remove]
+    } else {
+        [ReplacementStep::Remove, ReplacementStep::Add]
+    }
 }
 
 /// Replaces a consenter's TLS certificates.

@@ -3,16 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use protos::der::OBJECT_IDENTIFIER;
+use configtx::identity::Certificate;
+use protos::der::{INTEGER, OBJECT_IDENTIFIER};
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};
 
 use super::certificate::{
     Attribute, Issuer, Name, Purpose, Subject, Validity, authority_key_identifier, certify, extensions,
-    issue, new_serial, to_system_time,
+    issue, new_serial, time, to_system_time,
 };
 use super::key::{KeyType, PrivateKey};
 use super::{CryptoError, SubjectSpec, der};
 
+pub(super) const KEY_ENDING: &str = "_sk";
 const NO_CERTIFICATE: &str = "the file contains no PEM certificate; convert a DER certificate with openssl x509 -inform DER -in OLD -out NEW";
 
 /// TLS always uses P-256, regardless of the signing key type: clients based on `BoringSSL`, such as gRPC for Python, do
@@ -80,7 +82,7 @@ impl Authority {
     /// The CA's name and identifier are read from its certificate; `subject` applies to the certificates that the CA
     /// issues.
     pub(super) fn open(folder: &Path, subject: &SubjectSpec, now: SystemTime) -> Result<Self, CryptoError> {
-        let (key_paths, certificate_path) = (find(folder, "_sk")?, find(folder, ".pem")?.remove(0));
+        let (key_paths, certificate_path) = (find(folder, KEY_ENDING)?, find(folder, ".pem")?.remove(0));
         let certificate = read(&certificate_path)?;
         let unfit = |path: &Path, reason| CryptoError::Authority {
             path: path.to_owned(),
@@ -172,7 +174,14 @@ impl Authority {
         old: &X509Certificate<'_>,
         new_key: Option<&PrivateKey>,
     ) -> Result<(String, SystemTime), CryptoError> {
-        self.reissue(old, new_key, new_serial(), self.validity.until(self.expires_at))
+        // Revocation lists name serial numbers, and must cover every version of a user's certificate.
+        let is_enrolment = matches!(old.extended_key_usage(), Ok(None));
+        let serial = if is_enrolment && new_key.is_none() && self.has_issued(old) {
+            der::element(INTEGER, old.raw_serial())
+        } else {
+            new_serial()
+        };
+        self.reissue(old, new_key, serial, self.validity.until(self.expires_at))
     }
 
     /// Like [`renew`](Self::renew), with the given DER serial number and validity period.
@@ -229,6 +238,42 @@ impl Authority {
         certify(&self.issuer(), &subject, new_serial(), self.validity)
     }
 
+    /// Issues a certificate for a node or user, given its name and public key in DER.
+    pub(super) fn certify_key(
+        &self,
+        name: &[u8],
+        public_key_info: &[u8],
+        purpose: &Purpose,
+    ) -> Result<String, CryptoError> {
+        let subject = Subject {
+            name,
+            public_key_info,
+            extensions: &extensions(&purpose.extensions(&[], Some(&self.identifier))?),
+        };
+        certify(&self.issuer(), &subject, new_serial(), self.validity)
+    }
+
+    /// Returns a DER revocation list with one entry.
+    pub(super) fn revoke(
+        &self,
+        certificate: &X509Certificate<'_>,
+        now: SystemTime,
+    ) -> Result<Vec<u8>, CryptoError> {
+        let entry = der::sequence(&[der::element(INTEGER, certificate.raw_serial()), time(now)?]);
+        self.key.signed(der::sequence(&[
+            der::unsigned(&[1]),
+            self.key.signature_algorithm(),
+            self.name.clone(),
+            time(now)?,
+            time(self.validity.not_after)?,
+            der::sequence(&[entry]),
+            der::element(
+                0xa0,
+                &der::sequence(&[authority_key_identifier(&self.identifier)]),
+            ),
+        ]))
+    }
+
     fn issuer(&self) -> Issuer<'_> {
         Issuer {
             name: &self.name,
@@ -278,13 +323,19 @@ fn subject_key_identifier(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> 
     })
 }
 
+/// Whether the CA in `folder` has signed `certificate`. The CA's key is not needed.
+pub(super) fn is_issuer(folder: &Path, certificate: &Certificate) -> bool {
+    let pem = find(folder, ".pem").and_then(|files| read(&files[0]));
+    pem.is_ok_and(|pem| Certificate::from_pem(pem.as_bytes()).is_ok_and(|ca| certificate.is_signed_by(&ca)))
+}
+
 /// Returns the files in `folder` whose names end in `ending`, sorted by name. Fails if there are none.
 fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
     let entries = std::fs::read_dir(folder).map_err(|source| CryptoError::read(folder, source))?;
     let mut names: Vec<_> = entries
         .flatten()
         .map(|entry| entry.file_name())
-        .filter(|name| name.to_string_lossy().ends_with(ending))
+        .filter(|name| name.to_string_lossy().ends_with(ending) && folder.join(name).exists())
         .collect();
     names.sort();
     if names.is_empty() {
@@ -299,10 +350,10 @@ fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
 /// Reads a file as text. Invalid UTF-8 is skipped, since PEM is ASCII.
 fn read(path: &Path) -> Result<String, CryptoError> {
     let content = std::fs::read(path).map_err(|source| CryptoError::read(path, source))?;
-    Ok(String::from_utf8_lossy(&content).into_owned())
+    Ok(String::from_utf8_lossy(&yaml::pasted::normalize_key(content)).into_owned())
 }
 
-fn private_key(text: &str) -> Result<PrivateKey, &'static str> {
+pub(super) fn private_key(text: &str) -> Result<PrivateKey, &'static str> {
     let blocks = pem::parse_many(text).unwrap_or_default();
     let mut keys = blocks.iter().filter(|block| block.tag().ends_with("PRIVATE KEY"));
     let key = keys.next().ok_or("the file contains no PEM private key")?;

@@ -117,7 +117,7 @@ pub(super) fn to_system_time(date: ASN1Time) -> SystemTime {
 }
 
 /// Encodes a time as `UTCTime` through 2049, and as `GeneralizedTime` afterwards (RFC 5280 §4.1.2.5).
-fn time(at: SystemTime) -> Result<Vec<u8>, CryptoError> {
+pub(super) fn time(at: SystemTime) -> Result<Vec<u8>, CryptoError> {
     let at = jiff::Timestamp::try_from(at).map_err(|_| CryptoError::Clock)?;
     let generalized = at.strftime("%Y%m%d%H%M%SZ").to_string();
     Ok(if generalized.as_str() < "2050" {
@@ -267,18 +267,15 @@ pub(super) fn certify(
     serial: Vec<u8>,
     validity: Validity,
 ) -> Result<String, CryptoError> {
-    let algorithm = issuer.key.signature_algorithm();
     let to_sign = der::sequence(&[
         der::element(0xa0, &der::unsigned(&[2])),
         serial,
-        algorithm.clone(),
+        issuer.key.signature_algorithm(),
         issuer.name.to_vec(),
         validity.encode()?,
         subject.name.to_vec(),
         subject.public_key_info.to_vec(),
         subject.extensions.to_vec(),
     ]);
-    let signature = issuer.key.sign(&to_sign)?;
-    let certificate = der::sequence(&[to_sign, algorithm, der::bit_string(&signature)]);
-    Ok(super::pem_block("CERTIFICATE", &certificate))
+    Ok(super::pem_block("CERTIFICATE", &issuer.key.signed(to_sign)?))
 }

@@ -104,6 +104,12 @@ impl PrivateKey {
         der::sequence(&[der::oid(arcs)])
     }
 
+    /// Wraps the DER `content` of a certificate, request or revocation list with its signature.
+    pub(super) fn signed(&self, content: Vec<u8>) -> Result<Vec<u8>, CryptoError> {
+        let signature = der::bit_string(&self.sign(&content)?);
+        Ok(der::sequence(&[content, self.signature_algorithm(), signature]))
+    }
+
     /// Signs `message`. Ed25519 signs the message itself. ECDSA signs its SHA-256 hash and returns a DER signature with
     /// a low S.
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, CryptoError> {

@@ -21,9 +21,13 @@ mod key;
 mod manifest;
 mod organisation;
 mod paths;
+#[doc(hidden)]
+pub mod profile;
 mod renewal;
 mod replacement;
 mod requests;
+#[doc(hidden)]
+pub mod revocation;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -78,7 +82,7 @@ pub enum CryptoError {
         source: std::io::Error,
     },
     /// An existing CA has no key or certificate.
-    #[error("{} contains no file whose name ends in {ending}", folder.display())]
+    #[error("{} contains no file whose name ends in {ending}{}", folder.display(), missing_file_advice(ending))]
     NoFile {
         /// Folder of the CA.
         folder: PathBuf,
@@ -101,6 +105,14 @@ pub enum CryptoError {
         /// The underlying I/O error.
         source: std::io::Error,
     },
+}
+
+fn missing_file_advice(ending: &str) -> &'static str {
+    if ending == authority::KEY_ENDING {
+        ": this command needs the CA's key; if it is stored offline, copy or link it there as priv_sk"
+    } else {
+        ""
+    }
 }
 
 impl CryptoError {

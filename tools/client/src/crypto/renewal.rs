@@ -5,10 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use configtx::identity::Certificate;
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::authority::{Authority, TLS_KEY};
+use super::authority::{Authority, TLS_KEY, is_issuer};
 use super::certificate::to_system_time;
 use super::key::PrivateKey;
 use super::{CryptoError, SubjectSpec};
@@ -78,10 +79,9 @@ fn reissue(
     if old.is_ca() {
         return Err(RenewalError::Authority);
     }
-    let issuer = cas(root, now).find(|ca| ca.has_issued(&old));
-    let issuer = issuer.ok_or_else(|| RenewalError::NoAuthority {
-        root: root.to_owned(),
-    })?;
+    let Some(issuer) = cas(root, now).find(|ca| ca.has_issued(&old)) else {
+        return Err(missing_issuer(root, der.contents(), now));
+    };
     let needed_until = match new_key {
         Some(_) => now,
         None => to_system_time(old.validity().not_after),
@@ -99,6 +99,18 @@ fn reissue(
         pem: renewed,
         expires_at,
     })
+}
+
+/// Distinguishes a CA whose key is offline or unusable from an unknown CA.
+fn missing_issuer(root: &Path, certificate: &[u8], now: SystemTime) -> RenewalError {
+    let certificate = Certificate::from_der(certificate).ok();
+    let folder = certificate.and_then(|leaf| ca_folders(root).find(|folder| is_issuer(folder, &leaf)));
+    match folder.map(|folder| Authority::open(&folder, &SubjectSpec::default(), now)) {
+        Some(Err(cause)) => cause.into(),
+        _ => RenewalError::NoAuthority {
+            root: root.to_owned(),
+        },
+    }
 }
 
 /// Returns the CAs below `root` whose keys are available.

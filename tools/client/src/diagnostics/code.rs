@@ -8,7 +8,7 @@ pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on th
     key to issue a new certificate for the SAME \
      key. The node reloads a TLS certificate automatically, but needs a restart for its enrolment certificate. \
      A certificate with a new key must be added to the channels before \
-     the node restarts: run ordain config rotate";
+     the node restarts: run ordain config rotate. If the CA expires too, run ordain crypto renew --ca instead";
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident $(=> $advice:expr)?,)*) => {
@@ -119,6 +119,9 @@ codes! {
     QuorumLost => "repair enough of the consenters above to restore the quorum",
     /// One more failure stops the channel.
     QuorumAtRisk => "one more failure will halt the channel; repair the unavailable consenters first",
+    /// A client with this connection file depends on one node.
+    NoFailover => "set \"genesis\" in the connection file, and run ordain config fetch --refresh as a user who may \
+        write beside that block. If the identity may not read the channel, list more nodes under \"orderers\"",
     /// A consenter has an invalid address or TLS certificate in the config.
     InvalidConsenter,
     /// A consenter's TLS certificate in the config has expired or expires soon.

@@ -9,6 +9,8 @@ use crate::status::{ALIVE, ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus};
 
 /// Separates a node's message from its suggested next step.
 const NEXT: &str = "; next: ";
+const NOT_A_MEMBER: &str = "the channel does not accept this node's identity. If its organisation is not admitted yet, wait for the \
+     admission; if it was removed, run ordain channel remove; otherwise check the node's enrolment certificate";
 /// Clock skew above this value causes a warning. Such skew does not affect the cluster, but makes logs hard to compare.
 const CLOCK_MS_FEW: i64 = 2_000;
 /// Clock skew above this value makes requests fail. The time window for Deliver requests is 15 minutes by default.
@@ -101,7 +103,14 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
 pub fn explain(reason: &Reason) -> (&str, &str) {
     // A next step in the message is more specific than the advice for its code.
     let own = reason.message.split_once(NEXT);
-    own.unwrap_or_else(|| (&reason.message, next_step(&reason.code)))
+    own.unwrap_or_else(|| {
+        let is_fetching = ["behind", "onboarding"].contains(&reason.code.as_str());
+        if is_fetching && reason.message.contains("FORBIDDEN") {
+            (&reason.message, NOT_A_MEMBER)
+        } else {
+            (&reason.message, next_step(&reason.code))
+        }
+    })
 }
 
 /// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.
@@ -153,7 +162,7 @@ fn next_step(code: &str) -> &'static str {
         "channel_missing" => {
             "if the node never joined the channel, run ordain channel join with -c and this node's --admin \
              address. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
-             docs/operating/recover.md#a-lost-disk"
+             docs/operating/recover.md#a-lost-disk. With a system channel, see docs/operating/system-channel.md#add-a-node"
         }
         "not_taking_part" => {
             "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \

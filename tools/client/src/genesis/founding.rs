@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use configtx::Bundle;
-use configtx::genesis::{Consensus, NONCE_BYTES, genesis_block};
+use configtx::genesis::{Consensus, NONCE_BYTES, Organization, genesis_block};
 use configtx::identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::{Block, Consenter};
@@ -13,6 +13,9 @@ use super::{
     BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, review, tune_for_long_links,
 };
 use crate::config_edit::organisation::Part;
+
+/// The endpoint of the channel that validates a member without nodes. It is never dialled.
+const PLACEHOLDER_ENDPOINT: &str = "localhost:7050";
 
 /// Returns the genesis block of a Raft or BFT channel. The bytes depend only on the arguments, and not on the order of
 /// `members`, so every member can verify a block by assembling it again.
@@ -35,28 +38,52 @@ pub fn assemble(
             })?;
         }
     }
-    reviewed_block(channel.as_str(), kind, batch, &members)
+    let operators = members.iter().filter(|member| !member.nodes.is_empty());
+    let orderers: Vec<_> = operators
+        .map(|member| member.organization(Part::Orderer))
+        .collect();
+    if orderers.is_empty() {
+        return Err(MemberError::new("no member has a node"));
+    }
+    reviewed_block(
+        channel.as_str(),
+        consensus(kind, &members)?,
+        batch,
+        orderers,
+        &members,
+    )
 }
 
 /// Returns the config of a channel that has only `member`.
 pub(super) fn config_of(member: &Member) -> Result<Bundle, MemberError> {
-    let block = reviewed_block("member", ConsensusKind::Etcdraft, BatchSpec::default(), &[member])?;
+    let mut orderer = member.organization(Part::Orderer);
+    let consensus = if member.nodes.is_empty() {
+        orderer.endpoints.push(PLACEHOLDER_ENDPOINT.to_owned());
+        Consensus::Solo
+    } else {
+        consensus(ConsensusKind::Etcdraft, &[member])?
+    };
+    let block = reviewed_block(
+        "member",
+        consensus,
+        BatchSpec::default(),
+        vec![orderer],
+        &[member],
+    )?;
     Bundle::from_block(&block).map_err(MemberError::new)
 }
 
 fn reviewed_block(
     channel: &str,
-    kind: ConsensusKind,
+    consensus: Consensus,
     batch: BatchSpec,
+    orderers: Vec<Organization>,
     members: &[&Member],
 ) -> Result<Block, MemberError> {
-    let organizations = |part| members.iter().map(|member| member.organization(part)).collect();
-    let mut profile = default_profile(
-        consensus(kind, members)?,
-        batch,
-        organizations(Part::Orderer),
-        organizations(Part::Application),
-    );
+    let applications = members
+        .iter()
+        .map(|member| member.organization(Part::Application));
+    let mut profile = default_profile(consensus, batch, orderers, applications.collect());
     tune_for_long_links(&mut profile.orderer);
     // Clocks differ between members, so the block has the date of the newest certificate.
     let mut time = SystemTime::UNIX_EPOCH;

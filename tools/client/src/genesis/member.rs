@@ -24,7 +24,7 @@ use crate::msp_folder::crypto_config;
 /// Enough for several hundred nodes. Every config block contains the certificates.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-/// An organisation that runs nodes and submits envelopes. Organizational units determine the roles of its certificates.
+/// An organisation of a channel, with or without nodes. Organizational units determine the roles of its certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -38,6 +38,9 @@ pub struct Member {
     pub tls_ca: Vec<String>,
     /// The organisation's consenters.
     pub nodes: Vec<MemberNode>,
+    /// The PEM revocation lists, so that revoked users get no access to a channel that the member joins later.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revocation_lists: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +94,7 @@ impl Member {
             ca,
             tls_ca,
             nodes,
+            revocation_lists: Vec::new(),
         }
     }
 
@@ -111,6 +115,9 @@ impl Member {
         configtx::tree::check_key(&self.msp_id)
             .map_err(|error| MemberError::new(format!("invalid MSP id: {error}")))?;
         self.certificates()?;
+        if self.tls_ca.is_empty() {
+            return Err(MemberError::new("it has no TLS CA"));
+        }
         let config = config_of(self)?;
         let mut keys = HashSet::new();
         for node in &self.nodes {
@@ -210,6 +217,7 @@ impl Member {
             intermediate_certs,
             tls_root_certs,
             tls_intermediate_certs,
+            revocation_list: self.revocation_lists.iter().cloned().map(Bytes::from).collect(),
             crypto_config: Some(crypto_config()),
             fabric_node_ous: Some(FabricNodeOUs {
                 enable: true,

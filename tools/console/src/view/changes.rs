@@ -1,14 +1,12 @@
 //! Lists the changes made by each config block, newest first.
 
 use client::config_change::{Change, ChangeKind, Detail, changes};
-use configtx::Bundle;
-use configtx::config_block::ConfigBlock;
 use configtx::identity::AnyIdentity;
 use configtx::tree::Kind;
+use configtx::{Bundle, outline};
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::envelope::Opened;
-use protos::wire::common::Envelope;
 use serde::Serialize;
 use transaction_index::EnvelopeHead;
 
@@ -81,13 +79,13 @@ pub(crate) async fn config_changes(app: &App, before: Option<u64>) -> Result<Con
 pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Option<&Bundle>) -> ConfigChange {
     let block = sealed.decode().unwrap_or_default();
     let entry = block.data.as_ref().and_then(|data| data.data.first());
-    let update = ConfigBlock::read(&block).ok().and_then(|read| read.last_update);
     ConfigChange {
         block: sealed.number().0,
         time: entry.and_then(|entry| time(EnvelopeHead::read(entry).time_ms)),
-        by: update
+        by: entry
+            .and_then(|entry| Opened::open(entry.clone()).ok())
             .zip(before)
-            .map(|(update, before)| signers(&update, before))
+            .map(|(config, before)| last_signers(&config, before).iter().map(full_name).collect())
             .unwrap_or_default(),
         changes: match before.zip(after) {
             None if sealed.number().0 == 0 => vec!["The channel was created.".to_owned()],
@@ -102,13 +100,17 @@ pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Optio
     }
 }
 
-/// Returns the valid signers of a config update.
-fn signers(update: &Envelope, config: &Bundle) -> Vec<String> {
-    let data = Opened::open(update.encode_to_vec().into()).map(|opened| opened.data);
-    let signers = update_signers(data.unwrap_or_default(), config);
-    let text =
-        |signer: &AnyIdentity| format!("{} of {}", name(&signer.name().subject), name(signer.msp_id()));
-    signers.iter().take(SIGNERS_MAX).map(text).collect()
+/// Returns the valid signers of the update behind a CONFIG envelope.
+pub(super) fn last_signers(config: &Opened, before: &Bundle) -> Vec<AnyIdentity> {
+    let update = outline::last_update(config.data.clone()).ok().flatten();
+    let opened = update.and_then(|update| Opened::open(update.encode_to_vec().into()).ok());
+    let mut signers = opened.map_or_else(Vec::new, |opened| update_signers(opened.data, before));
+    signers.truncate(SIGNERS_MAX);
+    signers
+}
+
+fn full_name(signer: &AnyIdentity) -> String {
+    format!("{} of {}", name(&signer.name().subject), name(signer.msp_id()))
 }
 
 /// Formats each change as one line. Omits groups whose only change is their version, because their changed members are

@@ -101,16 +101,37 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
     );
     let mut findings: Vec<FindingView> = nodes::findings(&status).iter().filter_map(view).collect();
     findings.extend(found);
-    findings.sort_by_key(|finding| finding.severity != "error");
     let channel = app.source.channel().as_str();
+    let nodes = node_views(&addresses, &responses, &status, channel);
+    findings.extend(unexplained_failures(&nodes, &findings));
+    findings.sort_by_key(|finding| finding.severity != "error");
     let rate = app.rate.lock().per_second(Instant::now());
     ClusterView {
-        nodes: node_views(&addresses, &responses, &status, channel),
+        nodes,
         leader: leader(&status, channel),
         rate: rate.map(|(per_second, blocks)| RateView { per_second, blocks }),
         findings,
         missing_listeners: missing_listeners(&app.nodes, app.source.service),
     }
+}
+
+/// Reports each node that serves no blocks, unless a finding names it. The other checks cover only the consenters and
+/// the nodes with listeners, and may be cached.
+fn unexplained_failures(nodes: &[NodeView], findings: &[FindingView]) -> Vec<FindingView> {
+    let is_named = |node: &NodeView| {
+        findings
+            .iter()
+            .any(|finding| finding.text.contains(&node.address))
+    };
+    let failed = nodes.iter().filter(|node| !node.answers && !is_named(node));
+    let report = |node: &NodeView| FindingView {
+        severity: "warning",
+        text: format!("{}: it does not serve this channel's blocks", node.address),
+        next: Some(
+            "check the node, or remove it from the connection file if it has left the channel".to_owned(),
+        ),
+    };
+    failed.map(report).collect()
 }
 
 fn view(finding: &Finding) -> Option<FindingView> {
@@ -310,6 +331,13 @@ mod tests {
         assert_eq!(views[0].text, None);
         assert!(views[1].text.is_some() && views[2].text.as_deref() == Some("refused"));
         assert_eq!(leader(&status, "test"), None);
+
+        let findings = unexplained_failures(&views, &[]);
+        assert!(
+            findings.len() == 1 && findings[0].text.starts_with("c:1: "),
+            "{findings:?}"
+        );
+        assert!(unexplained_failures(&views, &findings).is_empty());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use serde::Serialize;
 use transaction_index::EnvelopeHead;
 
 use super::agent::AgentMessage;
+use super::changes::last_signers;
 use super::payload::{Payload, preview};
 use super::transaction::{self, FabricTransaction};
 use super::{Check, Signer, name, time};
@@ -32,6 +33,8 @@ pub(crate) struct EnvelopeLine {
     creator: Option<String>,
     /// The organisation that the envelope names, without validation.
     claimed_msp_id: Option<String>,
+    /// For a config, the valid signers of its update. The envelope itself is signed by an orderer.
+    update_signers: Vec<Signer>,
     time: Option<String>,
     chaincode: Option<String>,
     function: Option<String>,
@@ -100,6 +103,10 @@ impl EnvelopeLine {
         let fabric = Some(data)
             .filter(|_| agent.is_none() && has_type(opened.as_ref(), HeaderType::EndorserTransaction));
         let is_config = has_type(opened.as_ref(), HeaderType::Config);
+        let update_signers = match (&opened, config) {
+            (Some(opened), Some(before)) if is_config => last_signers(opened, before),
+            _ => Vec::new(),
+        };
         let summary = agent.as_ref().map(AgentMessage::summary);
         let summary = summary.or_else(|| fabric.and_then(transaction::arguments_preview));
         Self {
@@ -110,6 +117,7 @@ impl EnvelopeLine {
             creator: signer.subject,
             msp_id: signer.msp_id,
             claimed_msp_id: head.msp_id.as_deref().map(name),
+            update_signers: update_signers.iter().map(Signer::new).collect(),
             time: time(head.time_ms),
             chaincode: head.chaincode.as_deref().map(name),
             function: fabric.and_then(transaction::function),

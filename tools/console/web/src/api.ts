@@ -53,6 +53,13 @@ export interface Block extends BlockSummary {
   more: boolean;
 }
 
+export interface LiveState {
+  newest: BlockSummary | null;
+  index: IndexProgress;
+  /** How often the chain has been replaced since the console started. */
+  resets: number;
+}
+
 export interface EnvelopeSummary {
   index: number;
   bytes: number;
@@ -60,6 +67,8 @@ export interface EnvelopeSummary {
   type: string;
   mspId: string | null;
   creator: string | null;
+  /** For a config, the valid signers of its update. */
+  updateSigners: { mspId: string; subject: string | null }[];
   time: string | null;
   chaincode: string | null;
   function: string | null;

@@ -68,7 +68,19 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
         <small>This ID does not match the hash of the nonce and the creator.</small>
       </Fact>
     )}
-    <Fact name="Created by">
+    {envelope.updateSigners.length > 0 && (
+      <Fact name="Update signed by">
+        <ul class="plain">
+          {envelope.updateSigners.map(({ mspId, subject }) => (
+            <li key={`${mspId} ${subject}`}>
+              {mspId}
+              {subject && <small>{subject}</small>}
+            </li>
+          ))}
+        </ul>
+      </Fact>
+    )}
+    <Fact name={envelope.type === 'config' ? 'Written by' : 'Created by'}>
       {envelope.mspId ? (
         <a href={viewUrl(`/?${new URLSearchParams({ organization: envelope.mspId })}`)}>{envelope.mspId}</a>
       ) : (
@@ -104,6 +116,13 @@ interface EnvelopeRowProps {
   excerpt?: string;
 }
 
+/** An orderer signs a config's envelope, but the signers of its update are responsible for it. */
+function senders({ type, mspId, creator, updateSigners }: EnvelopeSummary): string {
+  if (type !== 'config') return [mspId, creator && commonName(creator)].filter(Boolean).join(' · ');
+  const names = updateSigners.map(({ mspId, subject }) => (subject ? `${commonName(subject)} of ${mspId}` : mspId));
+  return names.length > 0 ? `signed by ${names.join(', ')}` : '';
+}
+
 export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProps) {
   return (
     <a class="envelope-row" href={viewUrl(`/blocks/${block}/envelopes/${index}`)}>
@@ -120,14 +139,7 @@ export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProp
           <Outcome envelope={envelope} />
           <small>
             {envelope.txId && <code>{envelope.txId.slice(0, SHORT_ID_DIGITS)} · </code>}
-            {[
-              envelope.chaincode ?? envelope.type,
-              size(envelope.bytes),
-              envelope.mspId,
-              envelope.creator && commonName(envelope.creator),
-            ]
-              .filter(Boolean)
-              .join(' · ')}
+            {[envelope.chaincode ?? envelope.type, size(envelope.bytes), senders(envelope)].filter(Boolean).join(' · ')}
           </small>
         </>
       ) : (

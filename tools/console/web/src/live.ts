@@ -1,8 +1,9 @@
-import { useEffect, useState } from 'preact/hooks';
-import { type BlockSummary, type IndexProgress, type Overview, type Problem, useResponse } from './api';
+import { useEffect, useMemo, useRef } from 'preact/hooks';
+import { type BlockSummary, type LiveState, type Overview, type Problem, useResponse } from './api';
 import { apiUrl } from './urls';
 
-const REFRESH_SECONDS = 5;
+const OVERVIEW_SECONDS = 5;
+const LIVE_SECONDS = 0.5;
 
 export interface Live {
   overview?: Overview;
@@ -12,27 +13,26 @@ export interface Live {
   problem?: Problem;
 }
 
-/** The state of the channel, kept up to date by the console's events. */
+/** The state of the channel. It is polled, because browsers allow only six open streams for all tabs together. */
 export function useLive(): Live {
-  const { value: overview, problem } = useResponse<Overview>(apiUrl('/overview'), { refreshSeconds: REFRESH_SECONDS });
-  const [newest, setNewest] = useState<BlockSummary>();
-  const [index, setIndex] = useState<IndexProgress>();
-  const [connected, setConnected] = useState(false);
-  useEffect(() => {
-    const events = new EventSource(apiUrl('/events'));
-    events.onopen = () => setConnected(true);
-    events.onerror = () => setConnected(false);
-    events.addEventListener('block', event => setNewest(JSON.parse(event.data)));
-    events.addEventListener('index', event => setIndex(JSON.parse(event.data)));
-    // The chain was replaced, so everything on the page is out of date.
-    events.addEventListener('reset', () => location.reload());
-    return () => events.close();
-  }, []);
+  const { value: overview, problem } = useResponse<Overview>(apiUrl('/overview'), { refreshSeconds: OVERVIEW_SECONDS });
+  const { value: live, problem: failure } = useResponse<LiveState>(apiUrl('/live'), { refreshSeconds: LIVE_SECONDS });
+  const newest = useMemo(() => live?.newest ?? undefined, [live?.newest?.hash]);
+  useReloadOnIncrease(live?.resets);
   return {
-    overview: overview && { ...overview, index: index ?? overview.index },
+    overview: overview && { ...overview, index: live?.index ?? overview.index },
     newest,
     height: newest ? newest.number + 1 : (overview?.height ?? 0),
-    connected,
+    connected: live !== undefined && !failure,
     problem,
   };
+}
+
+/** After the chain was replaced, everything on the page is out of date. */
+function useReloadOnIncrease(resets: number | undefined) {
+  const known = useRef(resets);
+  useEffect(() => {
+    if (resets !== undefined && known.current !== undefined && resets > known.current) location.reload();
+    known.current = resets;
+  }, [resets]);
 }

@@ -93,6 +93,7 @@ export function item(number, index, peer) {
     type: isConfig ? 'config' : 'transaction',
     mspId: isConfig ? 'OrdererMSP' : organization,
     creator: hostile ? `CN=${HOSTILE}` : `CN=User1@${organization.slice(0, -3).toLowerCase()}.example.com,OU=client`,
+    updateSigners: isConfig ? [{ mspId: 'GrowerMSP', subject: 'CN=Admin@grower.example.com,OU=admin' }] : [],
     time: time(number),
     chaincode: !isFabric ? null : hostile ? HOSTILE : 'coldchain',
     function: isFabric ? call.function : null,

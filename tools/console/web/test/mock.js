@@ -11,8 +11,8 @@ const SEARCH_STEP = 1000;
 
 /** A channel with `height` blocks, read from a peer or an orderer, and served below `prefix`. `add` orders a block. */
 export async function startMock({ height = 4712, peer = false, port = 0, indexed = 3000, prefix = '' } = {}) {
-  /** @type {Set<import('node:http').ServerResponse>} */
-  const listeners = new Set();
+  /** @type {import('../src/api').BlockSummary | null} */
+  let newest = null;
   const index = () => ({ from: height - indexed, to: height, height, problem: null });
 
   /** @type {import('../src/api').Overview} */
@@ -70,6 +70,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     const block = Number(number);
     if (view === 'overview')
       return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
+    if (view === 'live') return { newest, index: index(), resets: 0 };
     if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
     if (view === 'messages') return messages(Number(query.get('block')));
     if (view === 'search') return search(query);
@@ -90,11 +91,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     if (!request.url?.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
     const { pathname, searchParams } = new URL(request.url.slice(prefix.length), 'http://mock');
     response.setHeader('Content-Security-Policy', "default-src 'self'");
-    if (pathname === '/api/events') {
-      response.writeHead(200, { 'Content-Type': 'text/event-stream' }).flushHeaders();
-      listeners.add(response);
-      response.on('close', () => listeners.delete(response));
-    } else if (/\/(bytes|payload)$/.test(pathname)) {
+    if (/\/(bytes|payload)$/.test(pathname)) {
       response.setHeader('Content-Disposition', 'attachment');
       response.end(data.payload(Number(pathname.split('/')[3])));
     } else if (pathname.startsWith('/api/')) {
@@ -119,9 +116,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     url: `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}${prefix}/`,
     add() {
       height += 1;
-      for (const listener of listeners) {
-        listener.write(`event: block\ndata: ${JSON.stringify(data.summary(height - 1))}\n\n`);
-      }
+      newest = data.summary(height - 1);
     },
     close() {
       server.closeAllConnections();

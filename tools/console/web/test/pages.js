@@ -392,6 +392,19 @@ test('config block shows its changes', () =>
   withPage({}, async ({ page }) => {
     await page.goto('/blocks/4705');
     await page.getByRole('list', { name: 'Changes' }).getByText('timeout 2s -> 250ms').waitFor();
+    await page.getByRole('list', { name: 'Envelopes' }).getByText('signed by Admin@grower.example.com').waitFor();
+  }));
+
+test('more tabs than the browser has connections all show new blocks', () =>
+  withPage({}, async ({ page }, mock) => {
+    const tabs = [page];
+    while (tabs.length < 8) {
+      const tab = await page.context().newPage();
+      await tab.goto('./blocks');
+      tabs.push(tab);
+    }
+    mock.add();
+    for (const tab of tabs) await tab.getByRole('contentinfo').getByText('4,713 blocks').waitFor();
   }));
 
 test('cluster page shows version, disk, expiry and charts', () =>

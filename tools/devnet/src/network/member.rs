@@ -10,8 +10,8 @@ use super::{CRYPTO, Network, NetworkError, NetworkSpec, connection_file, listed}
 /// The issuer of an organisation's certificates.
 #[derive(Clone, Copy, Debug)]
 pub enum Issuer {
-    /// CAs that are created in the directory.
-    NewCas,
+    /// The CAs that are generated in the directory.
+    Generated,
     /// The organisation's own CAs. The directory gets keys and signing requests, but no certificates.
     External,
 }
@@ -25,9 +25,13 @@ pub fn make_member(
 ) -> Result<(), NetworkError> {
     let network = Network { folder, spec };
     network.all_or_nothing(|| {
-        let connection = network.connection(Some(&spec.orderers))?;
+        let mut connection = network.connection(Some(&spec.orderers))?;
+        if spec.nodes.is_empty() {
+            connection.admin_tls = None;
+            connection.operations_tls = None;
+        }
         match issuer {
-            Issuer::NewCas => drop(network.make_identities(now)?),
+            Issuer::Generated => drop(network.make_identities(now)?),
             Issuer::External => network.make_requests()?,
         }
         for node in &spec.nodes {
@@ -39,11 +43,14 @@ pub fn make_member(
 
 impl Network<'_> {
     fn make_requests(&self) -> Result<(), NetworkError> {
-        let org = self
-            .spec
-            .nodes
-            .iter()
-            .fold(self.spec.orderers.clone(), super::with_node);
+        let mut org = self.spec.orderers.clone();
+        for node in &self.spec.nodes {
+            org.identities = org.identities.with_node(&node.name, &[]);
+        }
+        // A CA that is limited to a domain rejects any other name, such as localhost.
+        for (identity, node) in org.identities.nodes.iter_mut().zip(&self.spec.nodes) {
+            identity.alternative_names = vec![node.address.host().to_owned()];
+        }
         let entry = listed(&org);
         signing_requests(&org.identities, &entry.paths(Path::new(CRYPTO)))?.write(self.folder)?;
         let organisations = vec![entry];

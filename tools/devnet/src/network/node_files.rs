@@ -13,7 +13,7 @@ use configtx::identity::Certificate;
 use protos::wire::common::Block;
 
 use super::files::{CRYPTO, KEYS, SETTINGS, connection_file, is_local};
-use super::{NetworkError, NodeSpec, names_of, remove, write_error};
+use super::{Issuer, NetworkError, NodeSpec, names_of, remove, write_error};
 use crate::settings::{NodeIdentity, NodeSettings};
 
 /// Path from a node's keys in [`CRYPTO`] to the network's folder.
@@ -93,7 +93,13 @@ impl NodeMaker<'_> {
     }
 
     /// Issues an identity for an additional node, with the same key type as the others.
-    fn extend(&self, node: &NodeSpec, now: SystemTime) -> Result<(), NetworkError> {
+    fn extend(&self, node: &NodeSpec, issuer: Issuer, now: SystemTime) -> Result<(), NetworkError> {
+        if let Issuer::External = issuer {
+            let folders = KEYS.map(|name| self.paths().node(&self.common_name(node)).join(name));
+            return folders
+                .iter()
+                .try_for_each(|folder| fs::create_dir_all(folder).map_err(write_error(folder)));
+        }
         let org = OrgSpec::new(self.organisation.kind, &self.organisation.domain, self.key_type());
         let org = org.with_node(&node.name, &names_of(node));
         crypto::extend(&self.folder.join(CRYPTO), &[org], now)?;
@@ -116,7 +122,8 @@ impl NodeMaker<'_> {
 }
 
 /// Adds a node to the network in `folder`: its identity in `organisation`, its settings, and its addresses in the
-/// connection file. Does not add it to the channel. `head` is a YAML comment for the settings.
+/// connection file. Does not add it to the channel. `head` is a YAML comment for the settings. With an external
+/// `issuer`, the node's key directories are empty.
 ///
 /// # Errors
 /// Returns [`NetworkError::Exists`] if a node of that name or its folder exists. No new files remain after an error.
@@ -125,6 +132,7 @@ pub fn add_node(
     organisation: &ManifestOrg,
     node: &NodeSpec,
     head: &'static str,
+    issuer: Issuer,
     now: SystemTime,
 ) -> Result<(), NetworkError> {
     let maker = NodeMaker {
@@ -138,7 +146,7 @@ pub fn add_node(
         return Err(NetworkError::Exists { path: path.clone() });
     }
     let made = maker
-        .extend(node, now)
+        .extend(node, issuer, now)
         .and_then(|()| maker.make(node, None))
         .and_then(|()| list(folder, organisation, name, node));
     if made.is_err() {

@@ -147,7 +147,7 @@ fn added_node_gets_keys_and_settings() {
         admin_port: 7053,
         operations_port: 7054,
     };
-    add_node(root, &organisation, &node, "", now).unwrap();
+    add_node(root, &organisation, &node, "", Issuer::Generated, now).unwrap();
 
     let own = root.join("orderer2");
     let settings = fs::read_to_string(own.join("orderer.yaml")).unwrap();
@@ -163,7 +163,7 @@ fn added_node_gets_keys_and_settings() {
     let manifest = Manifest::read(&root.join("crypto")).unwrap();
     assert_eq!(manifest.organisations[0].nodes[1], "orderer2.example.com");
 
-    let again = add_node(root, &organisation, &node, "", now).unwrap_err();
+    let again = add_node(root, &organisation, &node, "", Issuer::Generated, now).unwrap_err();
     assert!(matches!(again, NetworkError::Exists { .. }), "{again}");
     assert!(own.join("orderer.yaml").is_file());
 }

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::Input;
 use super::report::{EnvelopeName, Position, Report};
 use crate::Failure;
-use crate::connect::{Wait, connect_to_write, lenient_client_with};
+use crate::connect::{Wait, connect_to_write, lenient_client_with, targets_of};
 
 /// Submits the inputs in order. Returns the first one that needs a plain stream, which has not been sent.
 pub(super) async fn run(
@@ -24,7 +24,7 @@ pub(super) async fn run(
     options.patience = timeout.unwrap_or(options.patience);
     let client = lenient_client_with(file, options)?;
     // The client would retry until its timeout, and hide a cause such as a wrong address or CA.
-    connect_to_write(&client.targets().await, client.signer()).await?;
+    connect_to_write(&targets_of(&client).await, client.signer()).await?;
     while let Some(input) = inputs.recv().await {
         let submitting = Box::pin(submit(&client, &input));
         match Wait::default()

@@ -6,7 +6,7 @@ use protos::ChannelId;
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};
-use super::await_response;
+use crate::config::channels;
 use crate::connect::Wait;
 use crate::{Failure, output, prompt};
 
@@ -90,7 +90,7 @@ impl Args {
         let (address, tls) = self.admin.first_listener().await?;
         let channels = match self.channel.given() {
             Some(channel) => vec![channel],
-            None => all_channels(&AdminClient::new(&address, tls.as_ref())?).await?,
+            None => channels::on_node(&AdminClient::new(&address, tls.as_ref())?).await?,
         };
         let client = PruneClient::new(&address, tls.as_ref())?;
         let mut errors = Vec::new();
@@ -110,14 +110,6 @@ impl Args {
             Err(Failure::new(errors.join("\n")))
         }
     }
-}
-
-async fn all_channels(client: &AdminClient) -> Result<Vec<ChannelId>, Failure> {
-    let entries = await_response(client, client.all_channels()).await?;
-    entries
-        .iter()
-        .map(|entry| ChannelId::parse(&entry.name).map_err(Failure::new))
-        .collect()
 }
 
 fn print_rebuild(channel: &ChannelId, archive: &ArchiveAcceptance, json: bool) -> Result<(), Failure> {

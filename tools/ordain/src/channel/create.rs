@@ -33,8 +33,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// run it again. If separate organisations run the nodes, write a --plan: every member signs it with ordain config
 /// sign, and then joins its own nodes with ordain config submit.
 ///
-/// If the network has a system channel, the command sends one signed request instead, and needs no admin listener. The
-/// consenters and batch settings then come from the system channel.
+/// If any listed node has a system channel, the command sends one signed request instead, and needs no admin listener.
+/// The consenters, the batch settings and each organisation's MSP and policies then come from the system channel. The
+/// command refuses a copy that would lack revocations, and warns about other differences in the MSPs.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel create payments
@@ -83,24 +84,24 @@ impl Args {
             Failure::usage("no connection file specified")
                 .hint("run the command in the network's directory, or pass -c FILE")
         })?;
+        let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         if let Some(path) = &self.plan {
-            let names = (self.from.map_or_else(|| file.channel_id(), Ok)?, &channel);
+            creation::refuse_plan(&file).await?;
             return Box::pin(plan_channel(
                 path,
-                names,
+                (source, &channel),
                 &self.without,
                 file,
                 &self.request.sign_as,
             ))
             .await;
         }
-        if let Some(request) = self.request.plan(&file, self.from.as_ref(), &channel).await? {
+        if let Some(request) = self.request.plan(&file, &source, &channel).await? {
             if self.request.write(&request, &file)? {
                 return Ok(());
             }
-            return create_by_request(&file, &request, self.output, self.timeout).await;
+            return create_by_request(&file, &request, &source, self.output, self.timeout).await;
         }
-        let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         let nodes = survey(&file, &source, &channel).await?;
         let config = agreed_config(&nodes, &source, self.timeout).await?;
         let genesis = match nodes.iter().find(|node| node.has_joined) {
@@ -138,6 +139,7 @@ pub(crate) async fn join_own_nodes(
     channel: &ChannelId,
     genesis: &SealedBlock,
 ) -> Result<Vec<String>, Failure> {
+    creation::refuse_plan(file).await?;
     let mut nodes = Vec::new();
     if file.orderers.iter().any(|node| node.admin.is_some()) {
         nodes = survey(file, source, channel).await?;
@@ -197,6 +199,7 @@ fn save_channel_files(
 async fn create_by_request(
     file: &ConnectionFile,
     request: &UpdateEnvelope,
+    source: &ChannelId,
     output: Option<PathBuf>,
     timeout: Duration,
 ) -> Result<(), Failure> {
@@ -206,7 +209,7 @@ async fn create_by_request(
         .or(expected)
         .unwrap_or_else(|| format!("{channel}.block").into());
     check_replaceable(&path, channel)?;
-    let genesis = creation::submit(file, request, timeout).await?;
+    let genesis = creation::submit(file, request, source, timeout).await?;
     write_block(&path, &genesis.decode()?)?;
     let nodes: Vec<_> = entries(&config_in_block(&genesis)?).iter().map(address).collect();
     output::result(

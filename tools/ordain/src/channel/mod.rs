@@ -178,7 +178,7 @@ async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
 }
 
 /// Awaits a response from `client`, and prints a notice if it is slow.
-async fn await_response<T>(
+pub(crate) async fn await_response<T>(
     client: &AdminClient,
     response: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, Failure> {
@@ -195,12 +195,15 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.any().await?;
     if json {
-        return output::json(&await_response(&client, client.list()).await?);
+        let mut list = serde_json::to_value(await_response(&client, client.list()).await?)?;
+        if let Some(system) = await_response(&client, client.system_channel()).await? {
+            list["systemChannel"] = serde_json::to_value(system)?;
+        }
+        return output::json(&list);
     }
-    let channels = await_response(&client, client.all_channels()).await?;
-    for entry in &channels {
-        let channel = ChannelId::parse(&entry.name).map_err(Failure::new)?;
-        match client.info(&channel).await {
+    let channels = crate::config::channels::on_node(&client).await?;
+    for channel in &channels {
+        match client.info(channel).await {
             Ok(info) => print_info(&info, false)?,
             // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}

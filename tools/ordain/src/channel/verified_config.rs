@@ -17,7 +17,6 @@ use tokio::time::timeout;
 
 use super::create::config_in_block;
 use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client};
-use crate::deliver::read_block;
 use crate::{Failure, output};
 
 /// Time limit for finding and verifying the newest config.
@@ -109,17 +108,18 @@ async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
     timeout(TIMEOUT, fetch).await.ok()?
 }
 
-/// Returns `file` with the endpoints in its genesis block as the orderers. The nodes of a new member serve no blocks
-/// while they only follow.
+/// Returns `file` with the endpoints in its saved config or genesis block as the orderers. The nodes of a new member
+/// serve no blocks while they only follow.
 pub(crate) fn with_founders(file: &ConnectionFile) -> Option<ConnectionFile> {
     let saved = || format!("{}.block", file.channel).into();
     let genesis = file.genesis.clone().unwrap_or_else(saved);
-    let config = config_in_block(&read_block(&genesis).ok()?).ok()?;
-    Some(ConnectionFile {
-        orderers: as_orderers(&config),
+    let mut file = ConnectionFile {
         genesis: Some(genesis),
         ..file.clone()
-    })
+    };
+    let config = sdk_client(&file).ok()?.starting_config()?;
+    file.orderers = as_orderers(&config);
+    Some(file)
 }
 
 /// Returns the newest config by way of [`with_founders`].
@@ -127,12 +127,15 @@ pub(crate) async fn config_from_founders(file: &ConnectionFile) -> Option<Bundle
     config_in_block(&newest(&with_founders(file)?).await?).ok()
 }
 
+/// Listed nodes count as votes, so an organisation gets only its share of them.
 fn as_orderers(config: &Bundle) -> Vec<OrdererAddresses> {
+    let endpoints = config.roster().endpoints(&[]);
+    let addresses: BTreeSet<_> = endpoints.iter().map(|one| one.address.to_string()).collect();
     let orderer = |address| OrdererAddresses {
         address,
         ..OrdererAddresses::default()
     };
-    endpoints(config).into_iter().map(orderer).collect()
+    addresses.into_iter().map(orderer).collect()
 }
 
 /// Asks the orderers that the joining node would ask, since a new member's file may list only that node.

@@ -36,7 +36,8 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let content = file::read(&self.file)?;
         if let Some(history) = &self.history {
-            let (update, connection) = (file::update(&self.file, &content)?, self.connection.resolve()?);
+            let update = file::update(&self.file, &content)?;
+            let connection = self.connection.resolve()?.for_channel(update.channel().as_str());
             let current = Box::pin(recovery::verify(&update, history, &connection)).await?;
             if output::is_json() {
                 eprintln!("{}", review::notices(&update).join("\n"));

@@ -14,8 +14,10 @@ use super::session::Login;
 
 /// Fetch the current config.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "Example:
-  ordain config fetch -c connection.json | jq .channel_group.groups.Orderer.values.BatchSize.value")]
+#[command(after_long_help = "Examples:
+  ordain config fetch -c connection.json | jq .channel_group.groups.Orderer.values.BatchSize.value
+  ordain config fetch --refresh -c connection.json
+  ordain config fetch --refresh -c connection.json --orderer o1.example.com:7050     if all known nodes are gone")]
 pub(super) struct Args {
     /// Fetch the whole config block instead of the config alone.
     #[arg(long)]
@@ -26,6 +28,10 @@ pub(super) struct Args {
     /// Output file; defaults to standard output.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Refresh the connection file instead of printing the config: save the config beside the genesis block, list its
+    /// running endpoints, and drop the nodes that are gone.
+    #[arg(long, conflicts_with_all = ["block", "format", "output"])]
+    refresh: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -40,6 +46,9 @@ enum Format {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        if self.refresh {
+            return super::refresh::run(self.connection).await;
+        }
         let fetched = Login::resolve(self.connection)?.read().await?.1;
         let (kind, bytes) = if self.block {
             ("common.Block", fetched.block.bytes().clone())

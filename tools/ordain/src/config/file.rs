@@ -26,7 +26,7 @@ pub(super) struct ConfigFile {
 }
 
 pub(super) fn read(path: &Path) -> Result<Bytes, Failure> {
-    files::read(path).map(Bytes::from)
+    files::read_text_or_binary(path).map(Bytes::from)
 }
 
 /// Reads a config or a config block, in JSON or protobuf format.
@@ -43,7 +43,7 @@ pub(super) fn parse_config(path: &Path, bytes: Bytes) -> Result<ConfigFile, Fail
     let text = files::text(&bytes).ok();
     let json = text.filter(|text| text.trim_start().starts_with('{'));
     if let Some(text) = json {
-        let encoded = json::encode("common.Config", text, json::Options::default());
+        let encoded = json::encode("common.Config", &text, json::Options::default());
         let encoded = encoded.map_err(|error| failed("JSON config", &error))?;
         return decode(&encoded[..]).map_err(|error| failed("config", &error));
     }
@@ -81,9 +81,8 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
             path.display()
         ))
     };
-    let content = read(path)?;
-    let group = files::text(&content)?;
-    serde_json::from_str::<serde::de::IgnoredAny>(group).map_err(|error| failed(&error))?;
+    let group = files::read_text(path)?;
+    serde_json::from_str::<serde::de::IgnoredAny>(&group).map_err(|error| failed(&error))?;
     let parent = match part {
         Part::Orderer => keys::ORDERER,
         Part::Application => keys::APPLICATION,

@@ -16,7 +16,11 @@
 //! | `migrate` | the plans that change the consensus type |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
+//! | `replacement` | waits until a node that replaces a consenter votes |
 //! | `rotate` | rotation of node keys in all their channels |
+//! | `renewal` | the updates that follow a renewal from an own CA |
+//! | `revoke` | revokes a user in all channels |
+//! | `channels` | all channels of the nodes, and an organisation's MSPs in them |
 //! | `session` | a connection to a node, with the channel's config and an identity |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
@@ -25,6 +29,7 @@
 //! | `show` | the report as text or JSON |
 //! | `send` | confirming, submitting, waiting |
 
+pub(super) mod channels;
 pub(super) mod creation;
 mod diff;
 mod edits;
@@ -38,9 +43,13 @@ mod offer;
 mod plan;
 mod preflight;
 mod recovery;
+mod refresh;
+mod renewal;
 mod replace_ca;
+mod replacement;
 mod report;
 mod review;
+mod revoke;
 mod rotate;
 mod send;
 mod session;
@@ -56,6 +65,7 @@ use super::Failure;
 pub(super) use new_node::{AddOptions, NewNode};
 pub(super) use plan::new_channel::plan_channel;
 pub(super) use preflight::{Preflight, refuse_faults};
+pub(super) use renewal::{NewKeys, Renewal};
 pub(super) use signers::SignAs;
 use task::Task;
 
@@ -133,10 +143,7 @@ enum Action {
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),
-    /// Add a certificate revocation list to an organisation's MSP.
-    #[command(after_long_help = "Example:
-  ordain config revoke Org1MSP --crl org1.crl -c connection.json --sign-as org1/admin/msp")]
-    Revoke(Task<edits::Revoke>),
+    Revoke(revoke::Args),
     /// Replace the anchor peers of an application organisation.
     #[command(after_long_help = "Example:
   ordain config set-anchor-peers Org1MSP peer0.org1.example.com:7051 \\
@@ -164,10 +171,17 @@ enum Action {
   ordain config remove-consenter orderer3.example.com:7050 -c connection.json --sign-as admin/msp")]
     RemoveConsenter(Task<edits::RemoveConsenter>),
     /// Replace a consenter with another node, or change its address or (on a BFT channel) its identity.
+    ///
+    /// Start the new node and join it to the channel first. The command fails unless that node ends up voting. If it is
+    /// interrupted, run it again.
+    ///
+    /// On a Raft channel, a node with another address and another TLS client key gets a new Raft ID. That takes two
+    /// updates: the new node is added first if the old one still votes, and otherwise last. --output then writes a plan,
+    /// and --no-wait skips only the last wait. With the same address or key, the node must keep its data directory.
     #[command(after_long_help = "Example:
   ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
-    ReplaceConsenter(Task<edits::ReplaceConsenter>),
+    ReplaceConsenter(edits::ReplaceConsenter),
     Rotate(rotate::Args),
     /// Replace the TLS certificates of a consenter in one channel.
     ///
@@ -226,12 +240,12 @@ impl Args {
             Action::AddOrg(task) => task.run().await,
             Action::RemoveOrg(task) => task.run().await,
             Action::SetOrgMsp(task) => task.run().await,
-            Action::Revoke(task) => task.run().await,
+            Action::Revoke(args) => Box::pin(args.run()).await,
             Action::SetAnchorPeers(task) => task.run().await,
             Action::SetEndpoints(task) => task.run().await,
             Action::AddConsenter(task) => task.run().await,
             Action::RemoveConsenter(task) => task.run().await,
-            Action::ReplaceConsenter(task) => task.run().await,
+            Action::ReplaceConsenter(args) => Box::pin(args.run()).await,
             Action::Rotate(args) => Box::pin(args.run()).await,
             Action::RotateConsenterCert(task) => task.run().await,
             Action::SetPolicy(task) => task.run().await,

@@ -11,8 +11,8 @@ use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
 use client::lockout::{Impact, ineffective_revocation};
 use client::{ConnectionFile, administrators};
 use configtx::bundle::BundleError;
-use configtx::validator::consenters::{entries, quorum};
-use configtx::{Bundle, StructureError, known_good};
+use configtx::validator::consenters::{check_raft_ids, entries, quorum};
+use configtx::{Bundle, StructureError, forced_recovery, known_good};
 use protos::ChannelId;
 use protos::wire::common::Config;
 
@@ -125,6 +125,10 @@ fn check_entries(current: &Bundle, new: &Bundle, update: &UpdateEnvelope) -> Res
             .filter_map(|creator| known_good::check_signer(current, creator).err()),
     );
     refuse_faults("the update", &faults)?;
+    // A forced recovery gives every consenter a new Raft ID.
+    if forced_recovery::last_kept(update.config_update()).is_none() {
+        check_raft_ids(current, new)?;
+    }
     ineffective_revocation(current, new).map_or(Ok(()), |cause| {
         Err(Failure::new(cause).hint("have the CA that issued the certificates create the list"))
     })

@@ -27,7 +27,7 @@ pub(super) struct SendArgs {
     admin: Option<String>,
     /// Exit as soon as the node has accepted the update, without waiting for its block.
     #[arg(long)]
-    no_wait: bool,
+    pub(super) no_wait: bool,
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     pub(super) wait_max: Duration,

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::super::connect::{ConnectionArgs, Wait, connect_to_read, is_pinned, lists, tls_for};
 use super::super::{Failure, admin_tls};
-use super::creation::SystemChannel;
+use super::channels::selects_system_channel;
 use super::preflight::warn_once;
 use crate::channel::verified_config::{self, Verdict, with_founders};
 
@@ -85,16 +85,13 @@ impl Login {
         Ok(Self::new(arguments.resolve()?, names_identity))
     }
 
-    /// Only orderer organisations can read a system channel. A genesis block in the file indicates another channel.
+    /// Only orderer organisations can read a system channel.
     async fn for_system_channel(self) -> Self {
         let orderer = self.clone().into_orderer();
-        if self.file.genesis.is_some() || orderer.file.identity == self.file.identity {
-            return self;
+        if orderer.file.identity != self.file.identity && selects_system_channel(&self.file).await {
+            return orderer;
         }
-        match SystemChannel::find(&self.file).await {
-            SystemChannel::Named(name) if name.as_str() == self.file.channel => orderer,
-            _ => self,
-        }
+        self
     }
 
     /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in

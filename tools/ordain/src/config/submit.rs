@@ -8,6 +8,7 @@ use super::super::connect::ConnectionArgs;
 use super::super::{Failure, output};
 use super::plan::{Plan, Submission};
 use super::preflight::{Access, Preflight};
+use super::replacement::Replacement;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
 use super::show::ShowArgs;
@@ -74,9 +75,16 @@ impl Args {
         if !self.yes {
             send::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
+        let replacement = Box::pin(Replacement::before_update(
+            &session, &current, &update, &self.send,
+        ))
+        .await?;
         report.submitted = true;
         report.ordered = self.send.send(&session, current.sequence(), &update).await?;
         self.show.finish(&report)?;
+        if let Some(node) = replacement {
+            return Box::pin(node.wait_for_vote(self.send.wait_max)).await;
+        }
         self.send
             .wait_for_members(&session, &current, &update, report.ordered)
             .await;
@@ -89,7 +97,8 @@ impl Args {
         if !self.yes {
             send::confirm(&format!("create channel {channel}"))?;
         }
-        creation::submit(&self.connection.resolve()?, request, self.send.wait_max).await?;
+        let file = self.connection.resolve()?;
+        creation::submit(&file, request, &file.channel_id()?, self.send.wait_max).await?;
         output::result(format_args!("created channel {channel}"), &summary.json)
     }
 }

@@ -15,6 +15,7 @@ use super::edits::Edit;
 use super::file;
 use super::plan::Submission;
 use super::preflight::{self, Access, Preflight};
+use super::replacement::Replacement;
 use super::review;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
@@ -97,7 +98,7 @@ impl ChangeArgs {
 
     /// Applies `edit` to the config of the session's channel.
     pub(super) async fn change(
-        self,
+        &self,
         session: &Session,
         edit: impl FnOnce(Config) -> Result<Config, Failure>,
     ) -> Result<(), Failure> {
@@ -114,6 +115,7 @@ impl ChangeArgs {
             .await?;
         let show = self.show.before_prompt(self.yes || !self.submits());
         let mut report = review::compare(&current, is_verified, &update, &show)?;
+        let mut replacement = None;
         if let Some(path) = &self.output {
             write(path, &update, session)?;
             report.written = Some(path.clone());
@@ -122,10 +124,15 @@ impl ChangeArgs {
             if !self.yes {
                 send::confirm(&format!("submit this update to channel {}", current.channel_id()))?;
             }
+            replacement =
+                Box::pin(Replacement::before_update(session, &current, &update, &self.send)).await?;
             report.submitted = true;
             report.ordered = self.send.send(session, current.sequence(), &update).await?;
         }
         self.show.finish(&report)?;
+        if let Some(node) = replacement {
+            return Box::pin(node.wait_for_vote(self.send.wait_max)).await;
+        }
         self.send
             .wait_for_members(session, &current, &update, report.ordered)
             .await;

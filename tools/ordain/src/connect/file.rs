@@ -20,7 +20,7 @@ static DEFAULT_FILE: OnceLock<DefaultFile> = OnceLock::new();
 /// A connection file that was not given with `-c`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DefaultFile {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     by_variable: bool,
 }
 

@@ -15,7 +15,9 @@ use client::deliver::DeliverService;
 
 use super::Failure;
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
-pub(super) use orderers::{is_pinned, lenient_client, lenient_client_with, sdk_client, targets, tls_for};
+pub(super) use orderers::{
+    is_pinned, lenient_client, lenient_client_with, sdk_client, targets, targets_of, tls_for,
+};
 pub(super) use profile::refuse_profile;
 pub(super) use reach::{
     ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,
@@ -40,6 +42,19 @@ impl ConnectionArgs {
             ..NodeArgs::default()
         };
         Self { channel: None, node }
+    }
+
+    /// Returns the path of the connection file that applies.
+    pub(super) fn path(&self) -> Result<PathBuf, Failure> {
+        self.node.file()?;
+        let default = default_file().map(|file| file.path.clone());
+        let path = self.node.connection.clone().or(default);
+        path.ok_or_else(|| Failure::usage("no connection file is specified").hint("pass it with -c"))
+    }
+
+    /// Whether `--channel` is given.
+    pub(super) fn names_channel(&self) -> bool {
+        self.channel.is_some()
     }
 
     /// Returns the channel name from the arguments, falling back to `read` and then to the default connection file.

@@ -1,5 +1,6 @@
 //! Adds the orderers and TLS CAs of the verified config to those of the connection file.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::connection::Target;
@@ -12,6 +13,9 @@ use crate::Failure;
 
 /// Whether the command line names the node to use.
 static IS_PINNED: AtomicBool = AtomicBool::new(false);
+
+/// The endpoints that this process could not fail over to, for error messages.
+static FAILOVER_ERROR: OnceLock<String> = OnceLock::new();
 
 pub(super) fn pin() {
     IS_PINNED.store(true, Ordering::Relaxed);
@@ -60,7 +64,21 @@ pub(crate) async fn targets(file: &ConnectionFile) -> Result<Vec<Target>, Failur
     };
     let names: Vec<_> = listed.iter().map(|target| target.address.to_string()).collect();
     let what = format!("a response from {}", names.join(" or "));
-    Wait::default().until(what, client.targets()).await
+    Wait::default().until(what, targets_of(&client)).await
+}
+
+pub(crate) async fn targets_of(client: &sdk::Client) -> Vec<Target> {
+    let targets = client.targets().await;
+    let error = client.failover_error();
+    if !error.is_empty() {
+        FAILOVER_ERROR.get_or_init(|| error);
+    }
+    targets
+}
+
+/// Adds the failed endpoints of the config to a connection error.
+pub(super) fn with_failover_error(failure: Failure) -> Failure {
+    failure.append(FAILOVER_ERROR.get().map_or("", String::as_str))
 }
 
 /// Returns the file's TLS settings, which also trust the CAs of all organisations in `config`.

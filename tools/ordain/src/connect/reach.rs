@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Wait;
+use super::orderers::with_failover_error;
 use crate::Failure;
 
 /// Time without a response after which the next node is asked too.
@@ -69,16 +70,19 @@ async fn probe(source: BlockSource, node: usize) -> Result<(NodeState, Connectio
     Ok((state, connection))
 }
 
-/// Like [`connect_to_read`], but does not probe a single orderer.
+/// Like [`connect_to_read`], but does not probe a single orderer, and accepts one without the channel.
 pub(crate) async fn connect_to_write(
     targets: &[Target],
     signer: &EnvelopeSigner,
 ) -> Result<(usize, Connection), Failure> {
     if let [only] = targets {
         let what = format!("a response from {}", only.address);
-        return Ok((0, Wait::default().until(what, only.connect()).await??));
+        let connected = Wait::default().until(what, only.connect()).await?;
+        return Ok((0, connected.map_err(|error| unreachable(vec![error]))?));
     }
-    let reached = connect_to_read(targets, signer).await?;
+    let source = BlockSource::new(targets, signer.clone(), DeliverService::Orderer);
+    // The envelope may be the request that creates the channel.
+    let (reached, _) = best_node(&source).await?;
     Ok((reached.index, reached.connection))
 }
 
@@ -98,6 +102,22 @@ pub(crate) async fn connect_to_read(
 /// Prefers the first node that is ordering the channel. Otherwise selects the node with the most blocks, and warns that
 /// newer blocks may exist. Read from it with `best_effort`.
 pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Failure> {
+    let (reached, state) = best_node(source).await?;
+    if state != NodeState::LacksChannel {
+        return Ok(reached);
+    }
+    Err(Failure::new(format!(
+        "no reachable node serves channel {}: {} responds with NOT_FOUND",
+        source.channel(),
+        reached.address
+    ))
+    .hint(
+        "check the channel name with ordain channel list. A node serves a channel only as a consenter, so not \
+         before its organisation is admitted or after it is removed",
+    ))
+}
+
+async fn best_node(source: &BlockSource) -> Result<(ConnectedOrderer, NodeState), Failure> {
     let names: Vec<String> = source
         .nodes_from(0)
         .map(|node| source.address(node).to_string())
@@ -137,12 +157,13 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
              newer blocks"
         );
     }
-    Ok(ConnectedOrderer {
+    let reached = ConnectedOrderer {
         index,
         address: address.clone(),
         connection,
         is_stale: stale.is_some(),
-    })
+    };
+    Ok((reached, condition))
 }
 
 /// Returns the reachable orderers that have the channel of `signer` (at least one orderer), and reports the others. A
@@ -187,5 +208,5 @@ pub(crate) fn unreachable<E: Display + Into<Failure>>(errors: Vec<E>) -> Failure
         return Failure::usage("no node specified");
     };
     let others: Vec<String> = errors.map(|error| format!("; {error}")).collect();
-    first.into().append(&others.concat())
+    with_failover_error(first.into().append(&others.concat()))
 }

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::{Failure, output};
 use flags::OrgFlags;
-pub(crate) use renew::ca::certificate_files;
+pub(crate) use renew::ca::{certificate_files, files_below};
+pub(crate) use renew::save_backup;
 
 pub(super) use flags::OrgArg;
 
@@ -30,7 +31,7 @@ const FLAGS_TREE: &str = "crypto";
 ///
 /// Specify the organisations with flags, or pass a crypto-config.yaml file with --config.
 ///
-/// Intended for evaluation and testing. In production, store the CA keys separately.
+/// The CAs are fit for production if their keys, `ca/priv_sk` and `tlsca/priv_sk`, are kept offline between uses.
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -102,7 +103,7 @@ struct Generate {
 /// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
 /// organisation's other nodes, regardless of the file. Existing files are not changed.
 ///
-/// To add a node to a network in one step, use ordain network add-node.
+/// To add a node to a network in one step, use ordain network add-node. For a user, use ordain network add-user.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   Increase a Count value or add an organisation in crypto-config.yaml, then run:

@@ -37,8 +37,11 @@ const DAMAGED: &str = "run ordain doctor to identify the corrupt block, and see 
 const MSP_FOLDER: &str =
     "an MSP directory must contain the user's certificate in signcerts and the private key in keystore";
 
-const NOT_FOUND: &str = "the block was pruned and is not in a readable archive, or the node has not joined the channel; check the \
-     node's channels with ordain channel list, or start at a later block with --from";
+const NOT_FOUND: &str = "check the channel name with ordain channel list; if the node has the channel, ordain channel info shows \
+     the range of its blocks";
+
+const EXPIRED: &str = "renew the expired certificate; ordain doctor names it. If its CA has expired too, see \
+     docs/operating/emergencies.md#everything-has-expired";
 
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
@@ -86,13 +89,14 @@ pub(crate) fn explain(error: &(dyn Error + 'static)) -> Option<Failure> {
         .or_else(|| error.downcast_ref().map(refused::broadcast))
 }
 
-/// Returns advice for a broken connection: `otherwise`, unless the node requested a client certificate and none was
-/// sent.
-fn unless_certificate_required(error: &impl Display, otherwise: &'static str) -> &'static str {
+/// Returns advice for a failed connection: `otherwise`, unless a certificate is missing or has expired.
+fn unless_certificate_fault(error: &impl Display, otherwise: &'static str) -> &'static str {
     let text = error.to_string().to_lowercase().replace(' ', "");
     if text.contains("certificaterequired") {
         "the node requires a client certificate: pass --client-cert and --client-key, or set certificate and \
          key in the connection file"
+    } else if text.contains("certificateexpired") || text.contains("hasexpired") {
+        EXPIRED
     } else {
         otherwise
     }
@@ -113,7 +117,7 @@ fn connect(error: &ConnectError) -> Failure {
             "pass --ca if the node uses TLS on this port, and check that the address is not the admin listener"
         }
     };
-    Failure::new(error).hint(unless_certificate_required(error, hint))
+    Failure::new(error).hint(unless_certificate_fault(error, hint))
 }
 
 fn manifest(error: &ManifestError) -> Failure {
@@ -207,7 +211,7 @@ fn deliver(error: &DeliverError) -> Failure {
         DeliverError::Refused { status: 503 } => {
             failure.hint("run ordain channel info to check the node's status in the channel")
         }
-        DeliverError::Broken { .. } => failure.hint(unless_certificate_required(
+        DeliverError::Broken { .. } => failure.hint(unless_certificate_fault(
             error,
             "check that the node is still running, then resume with --from",
         )),
@@ -225,9 +229,10 @@ fn node(error: &sdk::blocks::ReadError) -> Failure {
 fn client_library(error: &sdk::Error) -> Failure {
     match error {
         sdk::Error::File(error) => connection_file(error),
-        sdk::Error::Unavailable { reason } => {
-            Failure::new(reason).hint("check that at least one node is running, then resume with --from")
-        }
+        sdk::Error::Unavailable { reason } => Failure::new(reason).hint(unless_certificate_fault(
+            reason,
+            "check that at least one node is running, then resume with --from",
+        )),
         sdk::Error::Refused { status, .. } if status == "INTERNAL_SERVER_ERROR" => {
             Failure::new(error).hint(DAMAGED)
         }

@@ -5,7 +5,7 @@ use client::broadcast::BroadcastError;
 use client::participation::AdminError;
 use protos::status::{BODY_TOO_LARGE, CHANNEL_EXISTS, ENVELOPE_TOO_LARGE, INVALID_METHOD, MESSAGE_TOO_LARGE};
 
-use super::unless_certificate_required;
+use super::unless_certificate_fault;
 
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
@@ -44,7 +44,10 @@ pub(super) fn admin(error: &AdminError) -> Failure {
         AdminError::Refused { reason, .. } if is_above_absolute_max(reason) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }
-        AdminError::Transport { .. } => failure.hint(unless_certificate_required(
+        AdminError::Transport { reason, .. } if reason.contains("Connection refused") => {
+            failure.hint("start the node; if it is running, check that this is the address of its admin listener")
+        }
+        AdminError::Transport { .. } => failure.hint(unless_certificate_fault(
             error,
             "is this the address of the node's admin listener? If it uses TLS, pass -c with a connection \
              file that sets admin_tls, or pass --ca, --client-cert and --client-key with certificates issued \
@@ -90,7 +93,7 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }
         BroadcastError::Broken { source, .. } => {
-            failure.hint(unless_certificate_required(error, after_break(source.message())))
+            failure.hint(unless_certificate_fault(error, after_break(source.message())))
         }
         BroadcastError::Ended { .. } => failure.hint(after_break("")),
         _ => failure,
@@ -123,6 +126,21 @@ mod tests {
             info: info.to_owned(),
         };
         assert_eq!(advice(envelope), ABOVE_ABSOLUTE_MAX);
+    }
+
+    #[test]
+    fn transport_advice_follows_the_cause() {
+        for (reason, expected) in [
+            ("Connection refused (os error 111)", "start the node"),
+            ("the server's certificate expired on Dec 28", "emergencies.md"),
+            ("the server's certificate is signed by an untrusted CA", "--ca"),
+        ] {
+            let error = AdminError::Transport {
+                url: "https://localhost:9443".to_owned(),
+                reason: reason.to_owned(),
+            };
+            assert!(advice(error).contains(expected), "{reason}");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `ordain network add-node`
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -7,14 +8,20 @@ use client::ConnectionFile;
 use client::connection::Address;
 use client::connection_file::OrdererAddresses;
 use client::crypto::{Manifest, ManifestOrg, OrgKind};
-use devnet::network::{self, NodeSpec, connection_file, is_local};
+use devnet::network::{self, Issuer, NodeSpec, connection_file, is_local};
 use devnet::shell;
+use tokio::net::TcpStream;
 
+use super::member::{Directory, PUBLIC_MODE};
 use super::nodes::{Ports, another};
+use super::slots::{signing_steps, write};
 use super::{CRYPTO, HEAD, TWO_NODES};
 use crate::channel::wait_for_listeners;
+use crate::config::channels::SystemChannel;
 use crate::config::{AddOptions, NewNode, SignAs};
 use crate::{Failure, genesis, output};
+
+const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
 
 /// Add a node to a network: create its files and add it to the channel as a consenter.
 ///
@@ -33,7 +40,7 @@ In two steps, as in a script:
   (cd orderer4 && exec orderer 2> orderer.log) &
   ordain network add-node --address 127.0.0.1:7080")]
 pub(super) struct Args {
-    /// Directory created by ordain network init.
+    /// Directory created by ordain network init or init-member.
     #[arg(value_name = "DIR", default_value = ".")]
     folder: PathBuf,
     /// Address of the node for clients and the other nodes [default: a free port on this machine].
@@ -42,6 +49,9 @@ pub(super) struct Args {
     /// Create the node's files and exit.
     #[arg(long)]
     only_files: bool,
+    /// Use your own CAs: create the node's files with signing requests instead of certificates, and exit.
+    #[arg(long)]
+    csr: bool,
     /// Administrator who signs the config update: MSPID=DIR, a connection file, or an MSP directory. May be repeated
     /// [default: the administrator of the orderer organisation].
     #[arg(long, value_name = "IDENTITY")]
@@ -60,18 +70,28 @@ impl Args {
         let file = ConnectionFile::read(&connection_file(&self.folder)).map_err(|error| {
             Failure::new(error).hint("specify a directory created by ordain network init")
         })?;
+        let has_system = matches!(SystemChannel::find(&file).await, SystemChannel::Named(_));
+        let only_files = self.only_files || self.csr;
+        if has_system && !only_files {
+            return Err(Failure::new(
+                "cannot add the node: the network has a system channel, which the node also needs",
+            )
+            .hint(format!(
+                "create its files with --only-files, and {SYSTEM_CHANNEL_STEPS}"
+            )));
+        }
         let listed = self.address.as_ref().and_then(|address| find(&file, address));
         let addresses = match listed {
-            Some(addresses) if self.only_files => {
+            Some(addresses) if only_files => {
                 return Err(Failure::new(format!(
                     "{} is already in the network",
                     addresses.address
                 )));
             }
             Some(addresses) => addresses,
-            None => self.make(&file, &orderers(&crypto)?)?,
+            None => self.make(&Directory::open(&self.folder)?, has_system)?,
         };
-        if self.only_files {
+        if only_files {
             return Ok(());
         }
         let admin_file = ConnectionFile {
@@ -80,7 +100,10 @@ impl Args {
         };
         let address = addresses.address.parse::<Address>().map_err(Failure::usage)?;
         let admin = addresses.admin.as_deref().unwrap_or(&addresses.address);
-        wait_for_listeners(&[admin.parse().map_err(Failure::usage)?], self.timeout).await;
+        let admin: Address = admin.parse().map_err(Failure::usage)?;
+        require_certificates(&Directory::open(&self.folder)?, &address)?;
+        wait_for_listeners(std::slice::from_ref(&admin), self.timeout).await;
+        require_running(&admin).await?;
         let node = NewNode {
             address,
             admin: admin_file.admins()?.remove(0),
@@ -94,20 +117,47 @@ impl Args {
             timeout: self.timeout,
         };
         node.add(options).await?;
-        if node.organisation.nodes.len() == 2 {
+        let info = node.admin.info(&admin_file.channel_id()?).await.ok();
+        if info
+            .and_then(|info| info.consensus)
+            .is_some_and(|consensus| consensus.members.len() == 2)
+        {
             output::warn(&[TWO_NODES.to_owned()]);
         }
         Ok(())
     }
 
     /// Creates the node's files and prints the next steps.
-    fn make(&self, file: &ConnectionFile, organisation: &ManifestOrg) -> Result<OrdererAddresses, Failure> {
+    fn make(&self, directory: &Directory, has_system: bool) -> Result<OrdererAddresses, Failure> {
+        let organisation = &directory.org;
+        // A member that has lost all its nodes still has the settings to administer new ones.
+        if organisation.nodes.is_empty() && directory.connection.admin_tls.is_none() {
+            return Err(
+                Failure::new(format!("{} is a member without nodes", organisation.msp_id)).hint(
+                    "create an organisation with nodes by ordain network init-member, and have it admitted",
+                ),
+            );
+        }
+        let issuer = if self.csr {
+            Issuer::External
+        } else {
+            directory.require_generated_cas()?;
+            Issuer::Generated
+        };
         let mut ports = Ports::default();
-        ports.add(file);
+        ports.add(&directory.connection);
         let node = another(self.free_name(organisation), self.address.clone(), ports)?;
-        network::add_node(&self.folder, organisation, &node, HEAD, SystemTime::now())?;
-        output::step(next_steps(&self.folder, &node, self.only_files).trim_end())?;
-        if self.only_files {
+        network::add_node(&self.folder, organisation, &node, HEAD, issuer, SystemTime::now())?;
+        if self.csr {
+            let name = format!("{}.{}", node.name, organisation.domain);
+            for slot in directory.node_slots(&name, vec![node.address.host().to_owned()]) {
+                write(&slot.request, &slot.request_for(&slot.key)?.to_pem(), PUBLIC_MODE)?;
+            }
+            output::step(format_args!("{}\n", signing_steps(&self.folder)))?;
+        }
+        let only_files = self.only_files || self.csr;
+        output::step(next_steps(&self.folder, &node, only_files, has_system).trim_end())?;
+        if only_files {
             output::summary(&super::node_json(&self.folder, &node))?;
         }
         let file = ConnectionFile::read(&connection_file(&self.folder))?;
@@ -119,7 +169,8 @@ impl Args {
     fn free_name(&self, organisation: &ManifestOrg) -> String {
         let is_taken = |name: &String| {
             let common_name = format!("{name}.{}", organisation.domain);
-            organisation.nodes.contains(&common_name) || self.folder.join(name).exists()
+            let identity = organisation.paths(&self.folder.join(CRYPTO)).node(&common_name);
+            organisation.nodes.contains(&common_name) || identity.exists() || self.folder.join(name).exists()
         };
         let mut names = (1_u32..).map(|number| format!("orderer{number}"));
         names.find(|name| !is_taken(name)).unwrap_or_default()
@@ -138,6 +189,33 @@ impl Args {
     }
 }
 
+pub(super) fn without_certificates(node: &Address) -> Failure {
+    Failure::new(format!("the node {node} has no certificates yet"))
+        .hint("have its requests signed, and run ordain network export --certificates PATH")
+}
+
+/// Fails for a node whose signing requests are still pending.
+fn require_certificates(directory: &Directory, node: &Address) -> Result<(), Failure> {
+    let nodes = directory.nodes().unwrap_or_default();
+    let own = nodes.iter().filter(|(_, address)| address == node);
+    let mut slots = own.flat_map(|(name, _)| directory.node_slots(name, Vec::new()));
+    if slots.any(|slot| slot.request.exists() && !slot.certificate.exists()) {
+        return Err(without_certificates(node));
+    }
+    Ok(())
+}
+
+/// Fails if the admin address of a node refuses connections.
+pub(super) async fn require_running(admin: &Address) -> Result<(), Failure> {
+    match TcpStream::connect((admin.host(), admin.port())).await {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => Err(Failure::new(format!(
+            "no node listens at the admin address {admin}"
+        ))
+        .hint("start the node by running orderer in its directory, and repeat this command")),
+        _ => Ok(()),
+    }
+}
+
 fn find(file: &ConnectionFile, address: &Address) -> Option<OrdererAddresses> {
     let mut nodes = file.orderers.iter();
     nodes.find(|node| node.address == address.to_string()).cloned()
@@ -150,8 +228,14 @@ pub(super) fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
     found.ok_or_else(|| Failure::new(format!("no organisation in {} runs orderers", crypto.display())))
 }
 
-fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool) -> String {
+fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool, has_system: bool) -> String {
     let own = shell::word(&folder.join(&node.folder));
+    if has_system {
+        return format!(
+            "{own}: created for {}\n\nThe network has a system channel. Before you start the node, {SYSTEM_CHANNEL_STEPS}",
+            node.address
+        );
+    }
     let start = if is_local(&node.address) {
         format!("Start the node in another terminal:\n  cd {own} && orderer\n")
     } else {

@@ -1,12 +1,17 @@
 //! `ordain network assemble` and `join`
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use client::config_change::changes;
 use client::config_change::tree::Tree;
+use client::connection::Address;
+use client::connection_file::OrdererAddresses;
 use client::genesis::{BatchSpec, Member, assemble};
+use client::participation::{AdminError, BlockChoice};
 use configtx::Bundle;
+use configtx::identity::Certificate;
 use configtx::validator::consenters::{entries, quorum};
 use devnet::arguments::ClusterConsensus;
 use devnet::network::{BATCH_TIMEOUT, connection_file, genesis_file, is_local};
@@ -14,10 +19,11 @@ use protos::block::Hash;
 use protos::{ChannelId, SealedBlock};
 use serde_json::json;
 
+use super::add_node::require_running;
 use super::member::{Directory, PUBLIC_MODE};
 use super::{DEFAULT_CHANNEL, read_member};
 use crate::channel::create::{check_replaceable, config_in_block, new_genesis};
-use crate::channel::join_listed;
+use crate::channel::{join_listed, wait_for_listeners};
 use crate::deliver::read_block;
 use crate::{Failure, files, output, shares};
 
@@ -43,7 +49,7 @@ pub(super) struct Assemble {
 ///
 /// Run the command in the directory that ordain network init-member created. It assembles the block again, and refuses
 /// any difference. Get each member file from its owner, not from the sender of the block. The verified block becomes the
-/// genesis block of your connection file.
+/// genesis block of your connection file. A member without nodes gets the other members' endpoints in that file.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network join trade.block BankMSP.json CarrierMSP.json --channel trade --consensus bft
@@ -109,11 +115,61 @@ impl Join {
                  ordain channel remove and delete that file",
             ));
         }
+        let config = config_in_block(&block)?;
+        let needs_join =
+            !directory.org.nodes.is_empty() && self.needs_join(&directory, &block, &config).await?;
+        if directory.connection.orderers.is_empty() {
+            use_endpoints(&mut directory, &config)?;
+        }
         files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
-        directory.connection.channel = config_in_block(&block)?.channel_id().to_string();
+        directory.connection.channel = config.channel_id().to_string();
         directory.connection.genesis = Some(genesis);
         directory.connection.write(&connection)?;
-        Box::pin(join_listed(connection, self.timeout)).await
+        if needs_join {
+            return Box::pin(join_listed(connection, self.timeout)).await;
+        }
+        let channel = config.channel_id().as_str();
+        output::result(
+            format_args!(
+                "{} is set up for channel {channel}; no node has to join",
+                connection.display()
+            ),
+            &json!({"channel": channel}),
+        )
+    }
+
+    /// Waits for the organisation's nodes, and returns whether one of them lacks the channel.
+    async fn needs_join(
+        &self,
+        directory: &Directory,
+        genesis: &SealedBlock,
+        config: &Bundle,
+    ) -> Result<bool, Failure> {
+        let listed = directory
+            .connection
+            .orderers
+            .iter()
+            .filter_map(|node| node.admin.as_deref());
+        let addresses = listed.map(str::parse).collect::<Result<Vec<Address>, _>>()?;
+        wait_for_listeners(&addresses, self.timeout).await;
+        let mut needs_join = false;
+        for (address, admin) in addresses.iter().zip(directory.connection.admins()?) {
+            require_running(address).await?;
+            match admin.info(config.channel_id()).await {
+                Err(AdminError::Refused { status: 404, .. }) => needs_join = true,
+                info => drop(info?),
+            }
+            // A node that is still fetching blocks, or has pruned them, has no block 0.
+            let first = admin.block(config.channel_id(), BlockChoice::Number(0)).await;
+            if first.is_ok_and(|first| first.hash() != genesis.hash()) {
+                return Err(Failure::new(format!(
+                    "{address} has another channel named {}",
+                    config.channel_id()
+                ))
+                .hint("to abandon that channel, run ordain channel remove"));
+            }
+        }
+        Ok(needs_join)
     }
 
     fn verify_founders(&self, given: &SealedBlock, directory: &Directory) -> Result<SealedBlock, Failure> {
@@ -131,6 +187,31 @@ impl Join {
         describe(&expected, &members)?;
         Ok(expected)
     }
+}
+
+/// Points the connection file of a member without nodes at the nodes of the other members.
+fn use_endpoints(directory: &mut Directory, config: &Bundle) -> Result<(), Failure> {
+    let mut cas = BTreeSet::new();
+    for endpoint in config.roster().sources() {
+        cas.extend(endpoint.tls_authorities(config));
+        directory.connection.orderers.push(OrdererAddresses {
+            address: endpoint.address.to_string(),
+            ..OrdererAddresses::default()
+        });
+    }
+    let pems = cas
+        .iter()
+        .map(|der| Certificate::from_der(der).map(|ca| ca.to_pem()));
+    let file = directory.root.join("orderers.crt");
+    files::replace(
+        &file,
+        pems.collect::<Result<String, _>>()?.as_bytes(),
+        PUBLIC_MODE,
+    )?;
+    if let Some(tls) = &mut directory.connection.tls {
+        tls.ca = file;
+    }
+    Ok(())
 }
 
 impl Terms {
@@ -219,7 +300,12 @@ fn describe(block: &SealedBlock, members: &[Member]) -> Result<(), Failure> {
     let mut warnings = shares::warnings(&config);
     for Member { msp_id, nodes, .. } in members {
         let addresses: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
-        output::step(format_args!("  {msp_id}  {}", addresses.join(", ")))?;
+        let addresses = if nodes.is_empty() {
+            "no nodes".to_owned()
+        } else {
+            addresses.join(", ")
+        };
+        output::step(format_args!("  {msp_id}  {addresses}"))?;
     }
     let nodes = members.iter().flat_map(|member| &member.nodes);
     if (1..total).contains(&nodes.filter(|node| is_local(&node.address)).count()) {

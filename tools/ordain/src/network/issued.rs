@@ -1,7 +1,6 @@
-//! Installs the certificates that an organisation's own CAs have issued for its signing requests.
+//! Validates and installs issued certificates, for the first time or as renewals.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -9,27 +8,33 @@ use std::time::SystemTime;
 use client::crypto::node_ous_yaml;
 use client::genesis::Member;
 use configtx::Bundle;
-use configtx::identity::{Certificate, SigningIdentity};
-use devnet::network::genesis_file;
+use configtx::identity::{Certificate, TlsAuthorities};
+use jiff::Timestamp;
 
 use super::member::{Directory, PUBLIC_MODE};
-use crate::crypto::certificate_files;
-use crate::{Failure, ca_chain, files};
+use super::revoked::is_listed;
+use super::slots::{KEY_MODE, Slot, entries, public_key, remove, write};
+use crate::config::{NewKeys, Renewal};
+use crate::{Failure, ca_chain, files, output};
 
 const REISSUE: &str = "have one CA sign all requests of a directory, with the requested subjects and extensions; nothing was changed";
+const ROOTS: &str = "cacerts";
+const INTERMEDIATES: &str = "intermediatecerts";
 
-/// Certificates in any order.
+/// Certificates, with the newest first.
 pub(super) struct Pool(Vec<Arc<Certificate>>);
 
 impl Pool {
     pub(super) fn read(paths: Vec<PathBuf>) -> Result<Self, Failure> {
-        let mut found: Vec<Arc<Certificate>> = Vec::new();
-        for path in certificate_files(paths)? {
-            found.extend(ca_chain::read(&path)?);
-        }
-        // A reissued certificate takes precedence.
-        found.sort_by_key(|certificate| std::cmp::Reverse(certificate.valid_from()));
+        let mut found = ca_chain::read_all(paths)?;
+        found.sort_by_key(|one| Reverse((one.valid_from(), one.expires_at())));
         Ok(Self(found))
+    }
+
+    /// Reads the CAs of an MSP directory.
+    pub(super) fn read_cas(msp: &Path) -> Result<Self, Failure> {
+        let folders = [ca_folders(msp, ""), ca_folders(msp, "tls")].concat();
+        Self::read(folders.into_iter().filter(|folder| folder.exists()).collect())
     }
 
     /// Returns the CAs of `leaf` as PEM, from its issuer to the root.
@@ -42,155 +47,370 @@ impl Pool {
         Ok(chain.iter().map(|ca| ca.to_pem()).collect())
     }
 
-    /// Pairs the key in a file with the certificate that was issued for `request`.
-    fn pair(&self, msp_id: &str, key: &Path, request: &str) -> Result<SigningIdentity, Failure> {
-        let key = files::read(key)?;
-        let key = files::text(&key)?;
-        let found = self
-            .0
-            .iter()
-            .find_map(|one| SigningIdentity::new(msp_id, &one.to_pem(), key).ok());
-        found.ok_or_else(|| {
-            Failure::new(format!("no certificate matches requests/{request}.csr"))
-                .hint("have every request signed, and pass all certificates; nothing was changed")
-        })
-    }
-}
-
-/// A node or user with its new certificates.
-struct Holder {
-    name: String,
-    role: &'static str,
-    msp: PathBuf,
-    tls_file: PathBuf,
-    enrolment: SigningIdentity,
-    tls: SigningIdentity,
-}
-
-impl Holder {
-    fn files(&self) -> [(PathBuf, String); 2] {
-        [
-            (
-                self.msp.join(format!("signcerts/{}-cert.pem", self.name)),
-                self.enrolment.certificate().to_pem(),
-            ),
-            (self.tls_file.clone(), self.tls.certificate().to_pem()),
-        ]
+    fn find(&self, keys: &[Vec<u8>]) -> Option<Arc<Certificate>> {
+        let has_key = |one: &&Arc<Certificate>| keys.iter().any(|key| key == one.public_key().as_bytes());
+        self.0.iter().find(has_key).cloned()
     }
 
-    fn check(&self, member: &Member, config: &Bundle, pool: &Pool) -> Result<(), Failure> {
-        let (enrolment, tls) = (self.enrolment.certificate(), self.tls.certificate());
-        if !enrolment
-            .organizational_units()
-            .iter()
-            .any(|unit| unit == self.role)
-        {
-            return Err(Failure::new(format!("the subject lacks OU={}", self.role)));
+    /// Returns the certificate that is to replace the one in `slot`.
+    fn successor<'a>(&self, slot: &'a Slot) -> Result<Option<Issued<'a>>, Failure> {
+        let installed = slot.installed()?;
+        let is_newer = |new: &Arc<Certificate>| {
+            installed.as_ref().is_none_or(|old| {
+                new != old && (new.valid_from() >= old.valid_from() || new.expires_at() > old.expires_at())
+            })
+        };
+        let for_old_key = self.find(&slot.current_keys()?).filter(is_newer);
+        let mut for_new_key = None;
+        if slot.next_key().exists() && !(for_old_key.is_some() && slot.needs_old_key_first()?) {
+            for_new_key = self.find(&[public_key(&slot.next_key())?]);
         }
-        config.identify(self.enrolment.serialized())?.validate()?;
-        if pool.chain(tls)? != member.tls_ca {
-            return Err(Failure::new("the TLS certificate is from another CA"));
+        let has_new_key = for_new_key.is_some();
+        Ok(for_new_key.or(for_old_key).map(|certificate| Issued {
+            slot,
+            certificate,
+            has_new_key,
+        }))
+    }
+
+    /// Replaces the CAs in `chain` that have been renewed for the same key.
+    fn renew_cas(&self, chain: &mut [String]) -> Result<(), Failure> {
+        for pem in chain {
+            let old = Certificate::from_pem(pem.as_bytes())?;
+            let found = self.find(&[old.public_key().as_bytes().to_vec()]);
+            let Some(new) = found.filter(|new| new.expires_at() > old.expires_at()) else {
+                continue;
+            };
+            if new.valid_from() > old.valid_from() || new.subject() != old.subject() {
+                return Err(Failure::new(format!(
+                    "the renewed CA {} would invalidate earlier certificates",
+                    old.subject()
+                ))
+                .hint(format!(
+                    "renew it with its subject and its start date, {}; nothing was changed",
+                    Timestamp::try_from(old.valid_from())?
+                )));
+            }
+            *pem = new.to_pem();
         }
-        if enrolment.expires_at().min(tls.expires_at()) < SystemTime::now() {
-            return Err(Failure::new("a certificate has expired"));
+        Ok(())
+    }
+
+    /// Reports certificates of nodes or users that belong to none of `slots`.
+    fn warn_about_strays(&self, slots: &[Slot]) -> Result<(), Failure> {
+        let mut keys = Vec::new();
+        for slot in slots {
+            keys.extend(slot.current_keys()?);
+            if slot.next_key().exists() {
+                keys.push(public_key(&slot.next_key())?);
+            }
+        }
+        for one in self.0.iter().filter(|one| !one.is_ca()) {
+            if !keys.iter().any(|key| key == one.public_key().as_bytes()) {
+                output::warn(&[format!(
+                    "the certificate {} is ignored: no node or valid user has its key",
+                    one.subject()
+                )]);
+            }
         }
         Ok(())
     }
 }
 
-/// Validates all certificates before it writes any file.
-pub(super) fn install(directory: &Directory, pool: &Pool) -> Result<(), Failure> {
-    if genesis_file(&directory.root).exists() {
-        return Err(Failure::new(
-            "cannot install certificates: the organisation has already joined a channel",
-        )
-        .hint("change its CAs with ordain config replace-ca"));
-    }
-    let holders = holders(directory, pool)?;
-    let leaves: BTreeMap<_, _> = holders.iter().flat_map(Holder::files).collect();
-    let member = directory.describe(pool, |file| Ok(Certificate::from_pem(leaves[file].as_bytes())?))?;
-    let config = member
-        .validate()
-        .map_err(|error| Failure::new(error).hint(REISSUE))?;
-    for holder in &holders {
-        holder.check(&member, &config, pool).map_err(|error| {
-            Failure::new(format!("cannot use the certificates of {}: {error}", holder.name)).hint(REISSUE)
-        })?;
-    }
-    leaves.iter().try_for_each(|(file, pem)| write(file, pem))?;
-    // Admin listeners accept every certificate below this CA, so they trust the issuing CA rather than its root.
-    let tls_ca = &member.tls_ca[0];
-    for holder in &holders {
-        write(&holder.tls_file.with_file_name("ca.crt"), tls_ca)?;
-        write_cas(&holder.msp, &member)?;
-    }
-    write(&directory.paths.tls_ca(), tls_ca)?;
-    write_cas(&directory.paths.msp(), &member)
+/// A certificate that is not installed yet.
+pub(super) struct Issued<'a> {
+    pub(super) slot: &'a Slot,
+    pub(super) certificate: Arc<Certificate>,
+    /// Whether it belongs to the slot's next key.
+    pub(super) has_new_key: bool,
 }
 
-fn holders(directory: &Directory, pool: &Pool) -> Result<Vec<Holder>, Failure> {
-    let Directory {
-        org,
-        paths,
-        connection,
-        ..
-    } = directory;
-    let holder = |msp: PathBuf, role, side: &str| -> Result<Holder, Failure> {
-        let name = msp
-            .parent()
-            .and_then(Path::file_name)
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let tls_file = msp.with_file_name("tls").join(format!("{side}.crt"));
-        Ok(Holder {
-            enrolment: pool.pair(&org.msp_id, &msp.join("keystore/priv_sk"), &format!("ca/{name}"))?,
-            tls: pool.pair(
-                &org.msp_id,
-                &tls_file.with_extension("key"),
-                &format!("tlsca/{name}"),
-            )?,
-            name,
-            role,
-            msp,
-            tls_file,
-        })
+impl Issued<'_> {
+    /// Validates the certificate for its use, under the CAs of `member`.
+    pub(super) fn check(&self, member: &Member) -> Result<(), Failure> {
+        let config = member
+            .validate()
+            .map_err(|error| Failure::new(error).hint(REISSUE))?;
+        self.fault(member, &config).map_err(|fault| self.refusal(&fault))
+    }
+
+    fn refusal(&self, fault: &Failure) -> Failure {
+        let request = if self.slot.request.exists() {
+            self.slot.request.display().to_string()
+        } else {
+            self.slot.profile.name.clone()
+        };
+        Failure::new(format!("cannot use the certificate for {request}: {fault}"))
+            .hint(fault.next().unwrap_or(REISSUE))
+    }
+
+    fn fault(&self, member: &Member, config: &Bundle) -> Result<(), Failure> {
+        let is_tls = self.slot.ca == "tlsca";
+        let now = SystemTime::now();
+        let chain = if is_tls { &member.tls_ca } else { &member.ca };
+        let ca = Certificate::from_pem(chain[0].as_bytes())?;
+        if !self.certificate.is_signed_by(&ca) {
+            let issuer = self.certificate.issuer();
+            return Err(Failure::new(format!("it is from {issuer}, but must be from {}", ca.subject())).hint(
+                "have that CA sign the request; after joining a channel, change CAs with ordain config replace-ca",
+            ));
+        }
+        self.slot
+            .profile
+            .check(&self.certificate, &ca, now)
+            .map_err(Failure::new)?;
+        if is_tls {
+            TlsAuthorities::new(config.msps().msps()).check(self.certificate.to_pem().as_bytes(), now)?;
+            return Ok(());
+        }
+        Ok(ca_chain::validate(config, &member.msp_id, &self.certificate)?)
+    }
+
+    pub(super) fn install(&self, member: &Member) -> Result<(), Failure> {
+        let slot = self.slot;
+        if !slot.holder.join("msp/config.yaml").exists() {
+            write_trust(&slot.holder, member)?;
+        }
+        // A node needs its old files until its channels have the new key. A revocation must cover the old certificates.
+        let is_replaced = slot.installed()?.is_some_and(|old| old != self.certificate);
+        if is_replaced && (self.has_new_key || slot.ca == "ca") {
+            slot.save_backups(self.has_new_key)?;
+        }
+        if self.has_new_key {
+            write(&slot.key, &files::read_text(&slot.next_key())?, KEY_MODE)?;
+        }
+        write(&slot.certificate, &self.certificate.to_pem(), PUBLIC_MODE)?;
+        if self.has_new_key {
+            remove(&slot.old_key_request())?;
+            remove(&slot.next_key())?;
+        }
+        Ok(())
+    }
+}
+
+/// Installs all certificates and CAs of an organisation that has not joined a channel.
+pub(super) fn install_all(directory: &Directory, pool: &Pool) -> Result<(), Failure> {
+    let slots = directory.slots()?;
+    let mut all = Vec::new();
+    for slot in &slots {
+        let certificate = pool.find(&slot.current_keys()?);
+        let unchanged = certificate.map(|certificate| Issued {
+            slot,
+            certificate,
+            has_new_key: false,
+        });
+        all.push(
+            pool.successor(slot)?
+                .or(unchanged)
+                .ok_or_else(|| unmatched(slot))?,
+        );
+    }
+    let chain = |ca| match all.iter().find(|one| one.slot.ca == ca) {
+        Some(first) => pool.chain(&first.certificate),
+        None => Ok(Vec::new()),
     };
-    let nodes = org
-        .nodes
-        .iter()
-        .map(|name| holder(paths.node_msp(name), "orderer", "server"));
-    let users = connection.identities.iter().chain([&connection.identity]);
-    let users = users.map(|user| holder(user.msp.clone(), "client", "client"));
-    let admin = holder(paths.user_msp(&paths.admin_name()), "admin", "client");
-    nodes.chain(users).chain([admin]).collect()
+    let cas = Member::new(
+        directory.org.msp_id.clone(),
+        chain("ca")?,
+        chain("tlsca")?,
+        Vec::new(),
+    );
+    all.iter().try_for_each(|one| one.check(&cas))?;
+    let issued = |slot: &Slot| {
+        let found = all.iter().find(|one| one.slot.certificate == slot.certificate);
+        Ok(found.map(|one| Arc::clone(&one.certificate)))
+    };
+    let member = directory.with_nodes(cas.clone(), issued)?;
+    member
+        .validate()
+        .map_err(|error| Failure::new(error).hint(REISSUE))?;
+    pool.warn_about_strays(&slots)?;
+    all.iter().try_for_each(|one| one.install(&cas))?;
+    install_cas(directory, &slots, &cas)
+}
+
+/// Installs the certificates in `pool` that are new, for an organisation whose CAs are in a channel's config.
+pub(super) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Renewal, Failure> {
+    let slots = directory.slots()?;
+    let old = directory.cas()?;
+    let mut cas = old.clone();
+    pool.renew_cas(&mut cas.ca)?;
+    pool.renew_cas(&mut cas.tls_ca)?;
+    let mut all = Vec::new();
+    for slot in &slots {
+        all.extend(pool.successor(slot)?);
+    }
+    let lists = directory.revocation_lists()?;
+    for one in &all {
+        one.check(&cas)?;
+        if is_listed(&lists, &one.certificate) {
+            return Err(one.refusal(&Failure::new("it is revoked")));
+        }
+        if one.slot.ca == "ca" && cas.ca != old.ca {
+            ca_chain::validate(&old.validate()?, &old.msp_id, &one.certificate).map_err(|cause| {
+                one.refusal(&Failure::new(format!("the channels would reject it: {cause}")).hint(
+                    "have it issued with a start date before the expiry of the old CA certificate; nothing was changed",
+                ))
+            })?;
+        }
+    }
+    pool.warn_about_strays(&slots)?;
+    if all.is_empty() && cas == old {
+        require_any_match(pool, &slots)?;
+    }
+    let steps = next_steps(&all, cas != old)?;
+    let renewal = Renewal {
+        node: first_with_new_keys(directory, &all)?,
+        msp: (cas != old).then(|| (cas.msp_id.clone(), directory.paths.msp())),
+    };
+    for one in &all {
+        one.install(&cas)?;
+        let end = Timestamp::try_from(one.certificate.expires_at())?;
+        output::step(format_args!(
+            "{}: valid until {end}",
+            one.slot.certificate.display()
+        ))?;
+    }
+    if cas != old {
+        install_cas(directory, &slots, &cas)?;
+    }
+    warn_about_remaining(&slots)?;
+    for step in steps {
+        output::step(format_args!("next: {step}"))?;
+    }
+    Ok(renewal)
+}
+
+/// Nodes change their keys one at a time, and each update applies to one version of the config.
+fn first_with_new_keys(directory: &Directory, all: &[Issued<'_>]) -> Result<Option<NewKeys>, Failure> {
+    for (name, address) in directory.nodes()? {
+        let new = |ca| {
+            let mut own = all.iter().filter(|one| one.slot.profile.name == name);
+            own.find(|one| one.has_new_key && one.slot.ca == ca)
+                .map(|one| one.certificate.to_pem())
+        };
+        let keys = NewKeys {
+            address,
+            tls: new("tlsca"),
+            enrolment: new("ca"),
+        };
+        if keys.tls.is_some() || keys.enrolment.is_some() {
+            return Ok(Some(keys));
+        }
+    }
+    Ok(None)
+}
+
+fn unmatched(slot: &Slot) -> Failure {
+    Failure::new(format!("no certificate matches {}", slot.request.display()))
+        .hint("have every request signed, and pass all certificates; nothing was changed")
+}
+
+/// Repeating an installation succeeds, but passing the wrong files does not.
+fn require_any_match(pool: &Pool, slots: &[Slot]) -> Result<(), Failure> {
+    for slot in slots {
+        if pool.find(&slot.current_keys()?).is_some() {
+            return output::step("nothing to install: the installed certificates are the newest");
+        }
+    }
+    Err(Failure::new("no certificate matches a node or user")
+        .hint("pass the certificates that were issued for the files in requests"))
+}
+
+fn warn_about_remaining(slots: &[Slot]) -> Result<(), Failure> {
+    for slot in slots {
+        let state = match slot.installed()? {
+            None => "is still missing",
+            Some(old) if old.expires_at() < SystemTime::now() => "has expired",
+            Some(_) if slot.next_key().exists() => "still has its old key",
+            Some(_) => continue,
+        };
+        output::warn(&[format!("{} {state}", slot.certificate.display())]);
+    }
+    Ok(())
+}
+
+fn next_steps(all: &[Issued<'_>], has_renewed_ca: bool) -> Result<Vec<&'static str>, Failure> {
+    let mut has_new_node = false;
+    let mut has_renewed_node = false;
+    let mut has_postponed_key = false;
+    for one in all.iter().filter(|one| one.slot.is_node) {
+        has_new_node |= one.slot.installed()?.is_none();
+        has_renewed_node |= one.slot.installed()?.is_some();
+        has_postponed_key |= !one.has_new_key && one.slot.next_key().exists();
+    }
+    let has_new_key = all.iter().any(|one| one.slot.is_node && one.has_new_key);
+    let steps = [
+        (
+            !all.is_empty() || has_renewed_ca,
+            "copy the changed msp and tls directories to the machines that use them",
+        ),
+        (
+            has_new_node,
+            "start the new node, and run ordain network add-node --address HOST:PORT",
+        ),
+        (
+            has_new_key,
+            "before a node restarts, put its new keys into the channels; ordain config rotate writes the updates for each further node",
+        ),
+        (
+            has_renewed_node || has_renewed_ca,
+            "restart the nodes one at a time",
+        ),
+        (
+            has_postponed_key,
+            "when the channels are ordering, run this command again to install the new keys",
+        ),
+    ];
+    let steps = steps.into_iter().filter(|(applies, _)| *applies);
+    Ok(steps.map(|(_, step)| step).collect())
+}
+
+/// Writes the organisation's own MSP last, so that an interrupted run can be repeated.
+fn install_cas(directory: &Directory, slots: &[Slot], member: &Member) -> Result<(), Failure> {
+    for slot in slots.iter().filter(|slot| slot.ca == "ca") {
+        write_trust(&slot.holder, member)?;
+    }
+    write(&directory.paths.tls_ca(), &member.tls_ca[0], PUBLIC_MODE)?;
+    write_cas(&directory.paths.msp(), member)
+}
+
+fn write_trust(holder: &Path, member: &Member) -> Result<(), Failure> {
+    // Admin listeners accept every certificate below this CA, so they trust the issuing CA rather than its root.
+    write(&holder.join("tls/ca.crt"), &member.tls_ca[0], PUBLIC_MODE)?;
+    write_cas(&holder.join("msp"), member)
+}
+
+fn ca_folders(msp: &Path, prefix: &str) -> [PathBuf; 2] {
+    [ROOTS, INTERMEDIATES].map(|folder| msp.join(format!("{prefix}{folder}")))
 }
 
 fn write_cas(msp: &Path, member: &Member) -> Result<(), Failure> {
     for (prefix, chain) in [("", &member.ca), ("tls", &member.tls_ca)] {
-        // An earlier run may have installed a longer chain.
-        let stale = msp.join(format!("{prefix}intermediatecerts"));
-        if stale.exists() {
-            fs::remove_dir_all(&stale).map_err(|error| Failure::file(&stale, &error))?;
-        }
+        let mut written = Vec::new();
         for (index, pem) in chain.iter().enumerate() {
-            write(&msp.join(format!("{prefix}{}", ca_file(chain, index))), pem)?;
+            let file = msp.join(format!("{prefix}{}", ca_file(chain, index)));
+            write(&file, pem, PUBLIC_MODE)?;
+            written.push(file);
+        }
+        for folder in ca_folders(msp, prefix) {
+            let mut stale = entries(&folder)?
+                .into_iter()
+                .filter(|file| !written.contains(file));
+            stale.try_for_each(|file| remove(&file))?;
         }
     }
-    write(&msp.join("config.yaml"), &node_ous_yaml(&ca_file(&member.ca, 0)))
+    write(
+        &msp.join("config.yaml"),
+        &node_ous_yaml(&ca_file(&member.ca, 0)),
+        PUBLIC_MODE,
+    )
 }
 
 fn ca_file(chain: &[String], index: usize) -> String {
     if index + 1 == chain.len() {
-        "cacerts/ca.pem".to_owned()
+        format!("{ROOTS}/ca.pem")
     } else {
-        format!("intermediatecerts/ca{index}.pem")
+        format!("{INTERMEDIATES}/ca{index}.pem")
     }
-}
-
-fn write(file: &Path, content: &str) -> Result<(), Failure> {
-    if let Some(parent) = file.parent() {
-        fs::create_dir_all(parent).map_err(|error| Failure::file(parent, &error))?;
-    }
-    files::replace(file, content.as_bytes(), PUBLIC_MODE)
 }

@@ -1,33 +1,38 @@
 //! `ordain network init-member` and `export`
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use client::ConnectionFile;
-use client::crypto::{KeyType, ManifestOrg, OrgPaths};
+use client::connection::Address;
+use client::connection_file::OrdererAddresses;
+use client::crypto::{KeyType, Manifest, ManifestOrg, OrgPaths};
 use client::genesis::{BatchSpec, ConsensusKind, Member, MemberNode};
 use configtx::identity::Certificate;
 use configtx::tree::{Content, Key};
 use configtx::{Bundle, keys};
-use devnet::network::{self, ChannelCapability, Issuer, NetworkSpec, connection_file};
-use devnet::shell;
+use devnet::network::{self, ChannelCapability, Issuer, NetworkSpec, connection_file, genesis_file};
 use protos::ChannelId;
 use protos::block::data_hash;
 use serde_json::json;
 
 use super::issued::{self, Pool};
 use super::nodes::Nodes;
-use super::{CRYPTO, DEFAULT_CHANNEL, HEAD, add_node, refuse_unless_empty, sibling_ports};
+use super::slots::{REQUESTS, Slot, signing_steps};
+use super::{CRYPTO, DEFAULT_CHANNEL, HEAD, add_node, refuse_unless_empty, revoked, sibling_ports};
+use crate::connect::is_same_address;
 use crate::crypto::OrgArg;
 use crate::{Failure, files, output};
 
 pub(super) const PUBLIC_MODE: u32 = 0o644;
+const WRONG_DIRECTORY: &str = "run the command in the directory that ordain network init-member created";
 
 /// Create the files of one organisation that shares a channel with others.
 ///
 /// Creates identities, a directory for each node, a connection file, and the public member file MSPID.json. Send the
-/// member file to the other organisations, and keep everything else private.
+/// member file to the other organisations, and keep everything else private. In production, keep the CA keys offline.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init-member bank --org BankMSP:bank.example --nodes o1.bank.example:7050,o2.bank.example:7050
@@ -39,7 +44,8 @@ pub(super) struct InitMember {
     /// Your organisation: MSP id, domain and number of users (default 1).
     #[arg(long, value_name = "MSPID:DOMAIN[:users=N]")]
     org: OrgArg,
-    /// Number of nodes to run on this machine, or the addresses at which the other organisations reach your nodes.
+    /// Number of nodes to run on this machine, or the addresses at which the other organisations reach your nodes. 0 creates
+    /// a member without nodes.
     #[arg(long, value_name = "NUMBER|HOST:PORT,...", default_value = "1")]
     nodes: Nodes,
     /// Use your own CAs: write certificate signing requests, and continue with ordain network export.
@@ -49,13 +55,15 @@ pub(super) struct InitMember {
 
 /// Write your organisation's member file, optionally after installing certificates from your own CAs.
 ///
-/// Run the command in the directory that ordain network init-member created.
+/// Run the command in the directory that ordain network init-member created. Once the organisation has joined a channel,
+/// the certificates may be for any of its nodes and users, and must come from the same CAs. All are validated first.
+/// If a node has new keys or a CA is renewed, the command writes the config updates to the directory updates.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain network export --certificates issued ca-chain.pem")]
 pub(super) struct Export {
-    /// The certificates for all signing requests, and for the CAs up to the roots: PEM or DER files, or directories
-    /// with *.pem and *.crt files.
+    /// The certificates for the signing requests and, the first time, for the CAs up to the roots: PEM, DER or PKCS #7
+    /// files, or directories with such files.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     certificates: Vec<PathBuf>,
 }
@@ -82,37 +90,45 @@ impl InitMember {
         let issuer = if self.csr {
             Issuer::External
         } else {
-            Issuer::NewCas
+            Issuer::Generated
         };
         network::make_member(&self.folder, &spec, issuer, SystemTime::now())?;
         if !self.csr {
             return Directory::open(&self.folder)?.export();
         }
-        let requests = self.folder.join("requests");
-        let text = format!(
-            "Have your signing CA sign {0}/ca/*.csr and your TLS CA {0}/tlsca/*.csr,\n\
-             with the requested subjects and extensions. Then run:\n  cd {1}\n  ordain network export --certificates PATH...",
-            requests.display(),
-            shell::word(&self.folder)
-        );
-        output::result(text, &json!({"requests": requests.to_string_lossy()}))
+        let requests = self.folder.join(REQUESTS);
+        output::result(
+            signing_steps(&self.folder),
+            &json!({"requests": requests.to_string_lossy()}),
+        )
     }
 }
 
 impl Export {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let directory = Directory::current()?;
-        if !self.certificates.is_empty() {
-            issued::install(&directory, &Pool::read(self.certificates)?)?;
+        if self.certificates.is_empty() {
+            return directory.export();
         }
-        directory.export()
+        let pool = Pool::read(self.certificates)?;
+        if !genesis_file(&directory.root).exists() {
+            issued::install_all(&directory, &pool)?;
+            return directory.export();
+        }
+        let renewal = issued::install_renewed(&directory, &pool)?;
+        Box::pin(renewal.write_updates(connection_file(&directory.root))).await;
+        // Another node's certificate may still be expired.
+        directory.export().or_else(|cause| {
+            output::warn(&[format!("the member file is not updated: {cause}")]);
+            output::summary(&json!({"msp_id": directory.org.msp_id}))
+        })
     }
 }
 
 /// Reads and validates another organisation's member file.
 pub(crate) fn read_member(path: &Path) -> Result<Member, Failure> {
     let content = files::read(path)?;
-    let member = files::text(&content).and_then(|text| Ok(Member::from_json(text)?));
+    let member = files::text(&content).and_then(|text| Ok(Member::from_json(&text)?));
     member.map_err(|error| {
         Failure::new(format!("{} is not a valid member file: {error}", path.display()))
             .hint("ask the organisation for the file MSPID.json that ordain network export writes")
@@ -137,8 +153,35 @@ pub(crate) fn msp_value<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a Byte
     }
 }
 
+/// Removes the own nodes that are not in `kept` from the manifest beside the connection file at `path`, because
+/// [`Directory::nodes`] pairs the two lists. Call it before that file is changed.
+pub(crate) fn forget_dropped_nodes(path: &Path, kept: &[OrdererAddresses]) -> Result<(), Failure> {
+    let root = path.parent().unwrap_or(Path::new(""));
+    let directory = Directory::open(root)
+        .ok()
+        .filter(|_| connection_file(root) == path);
+    let Some(Ok(mut dropped)) = directory.as_ref().map(Directory::nodes) else {
+        return Ok(());
+    };
+    dropped.retain(|(_, address)| {
+        !kept
+            .iter()
+            .any(|node| is_same_address(&node.address, &address.to_string()))
+    });
+    if dropped.is_empty() {
+        return Ok(());
+    }
+    let crypto = root.join(CRYPTO);
+    let mut manifest = Manifest::read(&crypto)?;
+    for org in &mut manifest.organisations {
+        org.nodes
+            .retain(|node| dropped.iter().all(|(name, _)| name != node));
+    }
+    Ok(manifest.write(&crypto)?)
+}
+
 /// The private directory of the operator's organisation.
-pub(super) struct Directory {
+pub(crate) struct Directory {
     pub(super) root: PathBuf,
     pub(super) org: ManifestOrg,
     pub(super) paths: OrgPaths,
@@ -147,12 +190,22 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn current() -> Result<Self, Failure> {
-        Self::open(Path::new("")).map_err(|failure| {
-            failure.hint("run the command in the directory that ordain network init-member created")
-        })
+        Self::open(Path::new("")).map_err(|failure| failure.hint(WRONG_DIRECTORY))
     }
 
-    fn open(root: &Path) -> Result<Self, Failure> {
+    /// Opens the working directory for `msp_id`, or else for the organisation of its connection file.
+    pub(crate) fn for_organisation(msp_id: Option<&str>) -> Result<Self, Failure> {
+        let mut directory = Self::current()?;
+        let msp_id = msp_id.unwrap_or(&directory.connection.identity.msp_id);
+        let mut all = Manifest::read(Path::new(CRYPTO))?.organisations.into_iter();
+        directory.org = all.find(|org| org.msp_id == msp_id).ok_or_else(|| {
+            Failure::new(format!("./{CRYPTO} has no organisation {msp_id}")).hint(WRONG_DIRECTORY)
+        })?;
+        directory.paths = directory.org.paths(Path::new(CRYPTO));
+        Ok(directory)
+    }
+
+    pub(super) fn open(root: &Path) -> Result<Self, Failure> {
         let crypto = root.join(CRYPTO);
         let org = add_node::orderers(&crypto)?;
         Ok(Self {
@@ -163,71 +216,118 @@ impl Directory {
         })
     }
 
+    pub(super) fn require_generated_cas(&self) -> Result<(), Failure> {
+        let ca = self.paths.root().join("ca");
+        if ca.exists() {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "{} has no generated CA in {}",
+            self.org.msp_id,
+            ca.display()
+        ))
+        .hint("pass --csr to write signing requests for your own CAs, or put an offline CA back"))
+    }
+
     /// Describes the organisation from its certificates. Its member file is not used, because a received file may have
     /// overwritten it.
     pub(super) fn member(&self) -> Result<Member, Failure> {
-        if !self.paths.msp().exists() {
-            return Err(
-                Failure::new(format!("{} has no certificates yet", self.org.msp_id))
-                    .hint("have the requests signed, and run ordain network export --certificates PATH"),
-            );
-        }
-        let read = |file: &Path| {
-            Certificate::from_pem(&files::read(file)?)
-                .map_err(|error| Failure::new(format!("{}: {error}", file.display())))
-        };
-        self.describe(&Pool::read(vec![self.paths.msp()])?, read)
+        let cas = self.cas()?;
+        let lists = revoked::signed_by(&cas, &self.revocation_lists()?)?;
+        let mut member = self.with_nodes(cas, Slot::installed)?;
+        member.revocation_lists = lists;
+        Ok(member)
     }
 
-    /// Describes the organisation. `certificate` returns the certificate that belongs in a file.
-    pub(super) fn describe(
-        &self,
-        cas: &Pool,
-        certificate: impl Fn(&Path) -> Result<Certificate, Failure>,
-    ) -> Result<Member, Failure> {
-        let own: Vec<_> = self
+    /// Describes the organisation's installed CAs, as a member without nodes.
+    pub(super) fn cas(&self) -> Result<Member, Failure> {
+        let pool = Pool::read_cas(&self.paths.msp())?;
+        let slots = self.all_slots()?;
+        // During a replacement there are two CAs of a kind, so a certificate must identify the current one.
+        let chain = |ca| {
+            let mut own = slots.iter().filter(|slot| slot.ca == ca);
+            own.find_map(|slot| pool.chain(&*slot.installed().ok()??).ok())
+                .ok_or_else(|| {
+                    Failure::new(format!("{} has no certificates yet", self.org.msp_id))
+                        .hint("have the requests signed, and run ordain network export --certificates PATH")
+                })
+        };
+        Ok(Member::new(
+            self.org.msp_id.clone(),
+            chain("ca")?,
+            chain("tlsca")?,
+            Vec::new(),
+        ))
+    }
+
+    /// Returns the names and addresses of the organisation's nodes.
+    pub(super) fn nodes(&self) -> Result<Vec<(&str, Address)>, Failure> {
+        let own = self
             .connection
             .orderers
             .iter()
-            .filter(|node| node.admin.is_some())
-            .collect();
-        if own.len() != self.org.nodes.len() {
+            .filter(|node| node.admin.is_some());
+        if own.clone().count() != self.org.nodes.len() {
             return Err(Failure::new(
                 "connection.json does not list the admin addresses of exactly your own nodes",
             )
             .hint(format!("list {}, in this order", self.org.nodes.join(", "))));
         }
-        let (mut nodes, mut ca, mut tls_ca) = (Vec::new(), Vec::new(), Vec::new());
-        for (name, listed) in self.org.nodes.iter().zip(own) {
-            let tls = certificate(&self.paths.node_tls(name).join("server.crt"))?;
-            let enrolment = certificate(&self.paths.enrolment_certificate(name))?;
-            if nodes.is_empty() {
-                (ca, tls_ca) = (cas.chain(&enrolment)?, cas.chain(&tls)?);
+        let nodes = self.org.nodes.iter().zip(own);
+        nodes
+            .map(|(name, node)| Ok((name.as_str(), node.address.parse()?)))
+            .collect()
+    }
+
+    /// Adds the organisation's nodes. `certificate` returns the certificate that belongs in a slot.
+    pub(super) fn with_nodes(
+        &self,
+        mut member: Member,
+        certificate: impl Fn(&Slot) -> Result<Option<Arc<Certificate>>, Failure>,
+    ) -> Result<Member, Failure> {
+        for (name, address) in self.nodes()? {
+            let [enrolment, tls] = self.node_slots(name, Vec::new());
+            match (certificate(&enrolment)?, certificate(&tls)?) {
+                (Some(enrolment), Some(tls)) => member.nodes.push(MemberNode::new(address, &tls, &enrolment)),
+                _ => return Err(add_node::without_certificates(&address)),
             }
-            nodes.push(MemberNode::new(listed.address.parse()?, &tls, &enrolment));
         }
-        Ok(Member::new(self.org.msp_id.clone(), ca, tls_ca, nodes))
+        Ok(member)
+    }
+
+    pub(super) fn member_file(&self) -> PathBuf {
+        self.root.join(format!("{}.json", self.org.msp_id))
+    }
+
+    /// Returns the member's fingerprint.
+    pub(super) fn write_member_file(&self) -> Result<String, Failure> {
+        let member = self.member()?;
+        let fingerprint = fingerprint(&member.validate()?, &member.msp_id);
+        let text = serde_json::to_string_pretty(&member)? + "\n";
+        files::replace(&self.member_file(), text.as_bytes(), PUBLIC_MODE)?;
+        Ok(fingerprint)
     }
 
     fn export(&self) -> Result<(), Failure> {
-        let member = self.member()?;
-        let fingerprint = fingerprint(&member.validate()?, &member.msp_id);
-        let path = self.root.join(format!("{}.json", member.msp_id));
-        files::replace(
-            &path,
-            (serde_json::to_string_pretty(&member)? + "\n").as_bytes(),
-            PUBLIC_MODE,
-        )?;
-        let text = format!(
-            "fingerprint of {}: {fingerprint}\n\
-             Send {} to every other organisation. Keep all other files private.\n\
-             One of you then runs ordain network assemble or, for an existing channel, ordain config add-member.",
-            member.msp_id,
-            path.display()
-        );
+        let fingerprint = self.write_member_file()?;
+        let path = self.member_file();
+        let msp_id = &self.org.msp_id;
+        let advice = if genesis_file(&self.root).exists() {
+            format!(
+                "{} is up to date, for a channel that you join later.",
+                path.display()
+            )
+        } else {
+            format!(
+                "Send {} to every other organisation. Keep all other files private.\n\
+                 One of you then runs ordain network assemble or, for an existing channel, ordain config add-member.",
+                path.display()
+            )
+        };
+        let text = format!("fingerprint of {msp_id}: {fingerprint}\n{advice}");
         output::result(
             text,
-            &json!({"msp_id": member.msp_id, "member_file": path.to_string_lossy(), "fingerprint": fingerprint}),
+            &json!({"msp_id": msp_id, "member_file": path.to_string_lossy(), "fingerprint": fingerprint}),
         )
     }
 }

@@ -1,11 +1,14 @@
 //! `ordain network`
 
 mod add_node;
+mod add_user;
 mod agents;
 mod founding;
 mod issued;
 mod member;
 mod nodes;
+mod revoked;
+mod slots;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -24,8 +27,11 @@ use serde_json::{Value, json};
 
 use super::crypto::OrgArg;
 use super::{Failure, output};
-pub(crate) use member::{fingerprint, msp_value, read_member};
+pub(crate) use add_user::saved_channels;
+pub(crate) use member::{Directory, fingerprint, forget_dropped_nodes, msp_value, read_member};
 use nodes::{Nodes, Ports};
+pub(crate) use revoked::read_lists;
+pub(crate) use slots::request_renewal;
 
 const DEFAULT_CHANNEL: &str = "mychannel";
 
@@ -61,6 +67,7 @@ pub(super) struct Args {
 enum Action {
     Init(Init),
     AddNode(add_node::Args),
+    AddUser(add_user::Args),
     InitMember(member::InitMember),
     Export(member::Export),
     Assemble(founding::Assemble),
@@ -73,7 +80,7 @@ enum Action {
 /// connection file. By default the network has one node on this machine; add more with ordain network add-node.
 ///
 /// Each node's directory is self-contained: to run the node on another machine, copy the directory there. Keep the crypto
-/// directory private, because it contains the CA keys.
+/// directory private and, in production, its CA keys offline.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init my-network
@@ -134,8 +141,9 @@ impl Args {
         match self.action {
             Action::Init(init) => init.run(),
             Action::AddNode(add) => add.run().await,
+            Action::AddUser(add) => add.run(),
             Action::InitMember(init) => init.run(),
-            Action::Export(export) => export.run(),
+            Action::Export(export) => export.run().await,
             Action::Assemble(assemble) => assemble.run(),
             Action::Join(join) => join.run().await,
         }
@@ -147,6 +155,9 @@ impl Init {
         refuse_unless_empty(&self.folder)?;
         for org in self.org.iter().chain([&self.orderer_org]) {
             org.check_name().map_err(Failure::usage)?;
+        }
+        if self.nodes == Nodes::Count(0) {
+            return Err(Failure::usage("a network must have at least one node"));
         }
         let system = self.system()?;
         let consensus = self.consensus.into();

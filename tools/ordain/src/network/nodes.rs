@@ -49,8 +49,8 @@ impl FromStr for Nodes {
             Self::Count(count) => *count,
             Self::At(addresses) => addresses.len(),
         };
-        if !(1..=COUNT_MAX).contains(&count) {
-            return Err(format!("a network must have 1 to {COUNT_MAX} nodes"));
+        if count > COUNT_MAX {
+            return Err(format!("a network can have at most {COUNT_MAX} nodes"));
         }
         Ok(nodes)
     }
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn invalid_count_or_address_is_rejected() {
-        for bad in ["0", "101", "", "a", "a:1,", "a:1,b"] {
+        for bad in ["-1", "101", "", "a", "a:1,", "a:1,b"] {
             assert!(bad.parse::<Nodes>().is_err(), "{bad:?}");
         }
         let twice: Nodes = "a:1,a:1".parse().unwrap();

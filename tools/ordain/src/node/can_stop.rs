@@ -12,6 +12,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// Run it before each restart. The node's own report is sufficient, but also list the other nodes that you can reach:
 /// their reports reveal a member that has just failed, or that responds without voting.
+///
+/// A node that does not respond fails the check, because its channels are unknown. Restart a dead or hung node without
+/// the check.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain node can-stop orderer2:7050 -c connection.json --timeout 1m
@@ -48,8 +51,10 @@ impl Args {
             }
             if started_at.elapsed() >= self.timeout.unwrap_or_default() {
                 output::result(reasons.join("\n"), &json)?;
-                return Err(Failure::problems_found()
-                    .hint("run ordain status, and repair the unavailable members first"));
+                return Err(Failure::problems_found().hint(
+                    "run ordain status, and repair the unavailable members first. A dead or hung node never passes \
+                     this check; restart it without the check",
+                ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

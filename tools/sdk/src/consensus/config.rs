@@ -42,6 +42,24 @@ impl Trust {
     }
 }
 
+/// A config of the channel, with its block.
+#[derive(Clone, Debug)]
+pub(crate) struct VerifiedConfig {
+    pub(crate) block: SealedBlock,
+    pub(crate) bundle: Arc<Bundle>,
+}
+
+impl VerifiedConfig {
+    pub(crate) fn is_bft(&self) -> bool {
+        self.bundle.orderer().has_signature_quorum()
+    }
+
+    /// Ranks newer configs higher. One member can sign Raft configs up to any sequence, to hide a migration.
+    pub(crate) fn rank(&self) -> (bool, ConfigSeq) {
+        (self.is_bft(), self.bundle.sequence())
+    }
+}
+
 /// An orderer's latest config. A BFT config is always verified.
 #[derive(Clone, Debug)]
 pub(super) struct ChannelConfig {
@@ -52,7 +70,7 @@ pub(super) struct ChannelConfig {
     pub(super) batch_timeout: Duration,
     pub(super) trust: Trust,
     /// `None` unless the config was verified.
-    pub(super) verified: Option<Arc<Bundle>>,
+    pub(super) verified: Option<VerifiedConfig>,
     /// Header hash of the block that migrates the channel to BFT, if a single signature is its only proof.
     pub(super) unlinked_migration: Option<Hash>,
 }
@@ -140,7 +158,8 @@ impl Channel {
             }
             self.agreed_genesis().await?
         };
-        let genesis = self.verifier_after(genesis)?;
+        let first_block = genesis;
+        let genesis = self.verifier_after(first_block)?;
         let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
         let first_quorum = passed.first_quorum.as_ref().filter(|_| !genesis.is_bft());
@@ -152,10 +171,13 @@ impl Channel {
         self.confirm(&genesis, [first_quorum, last_config], &connection)
             .await?;
         // `number` came from an unverified header, so use the number of the last verified config block instead.
-        let number = passed.last_config.as_ref().and_then(ChainVerifier::tip);
-        let number = number.map_or(BlockNumber::GENESIS, |(number, _)| number);
+        let block = passed.config_block.as_ref().unwrap_or(first_block).clone();
+        let number = block.number();
         Ok(ChannelConfig {
-            verified: chain.bundle().cloned(),
+            verified: chain
+                .bundle()
+                .cloned()
+                .map(|bundle| VerifiedConfig { block, bundle }),
             ..ChannelConfig::verified(number, genesis, &chain, passed)
         })
     }

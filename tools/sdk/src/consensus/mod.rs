@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use configtx::{Bundle, bft};
+use configtx::bft;
 use protos::wire::common::HeaderType;
 use protos::{BlockNumber, SealedBlock};
 use tokio::sync::OnceCell;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
 use config::ChannelConfig;
-pub(crate) use config::Trust;
+pub(crate) use config::{Trust, VerifiedConfig};
 
 /// Lifetime of the cached config.
 pub(crate) const CONFIG_TTL: Duration = Duration::from_secs(10);
@@ -83,9 +83,9 @@ impl Channel {
     }
 
     /// Queries the orderers, and returns the latest config if it is verified. Other calls use the cache meanwhile.
-    pub(crate) async fn refresh_config(self: &Arc<Self>) -> Option<Arc<Bundle>> {
+    pub(crate) async fn refresh_config(self: &Arc<Self>) -> Result<Option<VerifiedConfig>, NodeError> {
         let known = self.cached().clone();
-        self.fetch_config(known).await.ok()?.verified
+        Ok(self.fetch_config(known).await?.verified)
     }
 
     /// Returns the number of the latest config block, if the config is verified.

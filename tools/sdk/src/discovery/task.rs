@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use configtx::Bundle;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -12,10 +11,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoints::{Endpoint, Endpoints, Selection};
+use super::saved::SavedConfig;
+use super::{read_certificates, target};
 use crate::broadcast::BroadcastGroup;
 use crate::channel::{Channel, NodeError};
 use crate::connection::{Address, Target};
-use crate::consensus::CONFIG_TTL;
+use crate::consensus::{CONFIG_TTL, VerifiedConfig};
 use crate::deliver::{BlockReader, DeliverService, Position, Seek};
 use crate::envelope::EnvelopeSigner;
 use crate::history::last_config;
@@ -33,10 +34,11 @@ pub(super) fn start(channel: &Arc<Channel>) -> watch::Receiver<bool> {
         .iter()
         .map(|target| target.address.clone())
         .collect();
-    let task = Task {
+    let mut task = Task {
         newest: Arc::downgrade(channel),
         listed: channel.targets.clone(),
-        config: channel.genesis_config(),
+        genesis: channel.genesis_config(),
+        verified: None,
         config_block: 0,
         endpoints: addresses
             .iter()
@@ -44,6 +46,9 @@ pub(super) fn start(channel: &Arc<Channel>) -> watch::Receiver<bool> {
             .collect(),
         selection: Selection::new(addresses),
     };
+    let nodes = channel.discovery.file.orderers.iter();
+    let own_nodes = nodes.filter(|node| node.admin.is_some());
+    task.selection.own_nodes = own_nodes.flat_map(|node| node.address.parse()).collect();
     tokio::spawn(task.run(ready));
     is_ready
 }
@@ -52,8 +57,9 @@ struct Task {
     newest: Weak<Channel>,
     /// The orderers of the connection file, with only its CAs.
     listed: Vec<Target>,
-    /// The newest verified config, or `None` without a genesis block.
-    config: Option<Arc<Bundle>>,
+    genesis: Option<VerifiedConfig>,
+    /// The newest config that this client has verified.
+    verified: Option<VerifiedConfig>,
     config_block: u64,
     selection: Selection,
     /// The orderers of `newest`.
@@ -62,10 +68,6 @@ struct Task {
 
 impl Task {
     async fn run(mut self, ready: watch::Sender<bool>) -> Option<()> {
-        if let Some(genesis) = &self.config {
-            let config = Endpoints::from_config(genesis, &self.selection.listed);
-            self.selection.observe(&config);
-        }
         let is_current = self.learn(FIRST_PROBE_TIMEOUT).await?;
         if !is_current {
             self.learn(FIRST_PROBE_TIMEOUT).await?;
@@ -82,7 +84,7 @@ impl Task {
             let is_reloaded = self.reload(&channel).await.is_some();
             if is_due
                 || is_reloaded
-                || (self.config.is_some() && may_have_new_config(&channel, self.config_block).await)
+                || (self.genesis.is_some() && may_have_new_config(&channel, self.config_block).await)
             {
                 self.learn(channel.options.connect).await?;
                 learned_at = Instant::now();
@@ -94,26 +96,40 @@ impl Task {
     /// and `None` if the client was dropped.
     async fn learn(&mut self, probe_timeout: Duration) -> Option<bool> {
         let channel = self.newest.upgrade()?;
-        let Some(known) = &mut self.config else {
+        let Some(genesis) = &self.genesis else {
             return Some(true);
         };
-        let fetched = channel.refresh_config().await;
-        let is_current = fetched.is_some();
+        let saved = channel.saved_config_or(genesis);
+        self.selection.observe(&saved.endpoints);
+        let fetched = channel.refresh_config().await.ok().flatten();
+        let is_current = fetched
+            .as_ref()
+            .is_some_and(|fetched| fetched.rank() >= saved.config.rank());
         self.config_block = channel.known_config_block();
         self.selection.is_confirmed |= is_current;
-        // One member can sign Raft configs up to any sequence, to hide a migration.
-        let rank = |config: &Bundle| (config.orderer().has_signature_quorum(), config.sequence());
-        if let Some(fetched) = fetched.filter(|fetched| rank(fetched) > rank(known)) {
-            *known = fetched;
-        }
-        let config = Endpoints::from_config(known, &self.selection.listed);
+        // Among configs of equal rank, the last one wins.
+        let candidates = [self.verified.take(), fetched].into_iter().flatten();
+        self.verified = candidates.max_by_key(VerifiedConfig::rank);
+        let newest = self
+            .verified
+            .as_ref()
+            .filter(|config| config.rank() >= saved.config.rank());
+        let config = Endpoints::from_config(&newest.unwrap_or(&saved.config).bundle, &self.selection.listed);
         if !channel.discovery.is_pinned.load(Ordering::Relaxed) {
             let time_limit = if is_current {
                 probe_timeout
             } else {
                 channel.options.connect
             };
-            self.select(&config, &channel.signer, time_limit).await;
+            let errors = self.select_and_save(&channel, &config, &saved, time_limit).await;
+            *channel.discovery.failover_error() = if is_current || errors.is_empty() {
+                String::new()
+            } else {
+                format!(
+                    "; other endpoints of the channel have failed too: {}",
+                    errors.join("; ")
+                )
+            };
         }
         let endpoints: Vec<_> = self
             .selection
@@ -133,6 +149,30 @@ impl Task {
         Some(is_current)
     }
 
+    /// Does both concurrently, because each may wait for a silent orderer. Returns the connection errors.
+    async fn select_and_save(
+        &mut self,
+        channel: &Channel,
+        config: &Endpoints,
+        saved: &SavedConfig,
+        time_limit: Duration,
+    ) -> Vec<String> {
+        self.selection.observe(&config.addresses());
+        let verified = self
+            .verified
+            .as_ref()
+            .filter(|_| self.selection.lists_an_endpoint());
+        let saving = async { Box::pin(channel.save_if_confirmed(verified?, saved, &self.listed)).await };
+        let selecting = select(
+            &mut self.selection,
+            config,
+            &self.listed,
+            &channel.signer,
+            time_limit,
+        );
+        tokio::join!(selecting, saving).0
+    }
+
     /// Omits the CAs for a plaintext client, so that they cause no successor.
     fn endpoint(&self, config: &Endpoints, address: &Address) -> Endpoint {
         if self.listed[0].tls.is_some() {
@@ -142,24 +182,13 @@ impl Task {
         }
     }
 
-    async fn select(&mut self, config: &Endpoints, signer: &EnvelopeSigner, time_limit: Duration) {
-        self.selection.observe(config);
-        let mut probes = Vec::new();
-        for address in self.selection.candidates(config) {
-            probes.push(probe(
-                target(&self.listed, &config.at(&address)),
-                signer.clone(),
-                time_limit,
-            ));
-        }
-        let responding: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
-        self.selection.update(config, &responding);
-    }
-
     /// Switches to changed files once more than f orderers accept them. The files may be incomplete, or come from a CA
     /// that the channel does not have yet.
     async fn reload(&mut self, channel: &Channel) -> Option<()> {
-        let (file, contents) = (&channel.discovery.file, channel.discovery.read_certificates());
+        let (file, contents) = (
+            &channel.discovery.file,
+            read_certificates(&channel.discovery.file),
+        );
         if contents == channel.certificate_files {
             return None;
         }
@@ -173,7 +202,7 @@ impl Task {
             ));
         }
         while accepted <= channel.faulty_max() {
-            accepted += usize::from(probes.next().await?.is_some());
+            accepted += usize::from(probes.next().await?.is_ok());
         }
         self.listed = listed;
         self.replace(channel, signer, contents);
@@ -207,30 +236,50 @@ impl Task {
     }
 }
 
-fn target(listed: &[Target], endpoint: &Endpoint) -> Target {
-    let entry = listed.iter().find(|target| target.address == endpoint.address);
-    let tls = entry.unwrap_or(&listed[0]).tls.clone().map(|tls| match entry {
-        Some(_) => tls.also_trusting(&endpoint.cas),
-        // The file's CAs may belong to another member.
-        None if endpoint.is_bft_member => tls.without_server_name().only_trusting(&endpoint.cas),
-        None => tls.without_server_name().also_trusting(&endpoint.cas),
-    });
-    Target {
-        address: endpoint.address.clone(),
-        tls,
+/// Probes the endpoints of `config` that are not in use, and updates `selection`. Returns the connection errors.
+pub(super) async fn select(
+    selection: &mut Selection,
+    config: &Endpoints,
+    listed: &[Target],
+    signer: &EnvelopeSigner,
+    time_limit: Duration,
+) -> Vec<String> {
+    let mut probes = Vec::new();
+    for address in selection.candidates(config) {
+        probes.push(probe(
+            target(listed, &config.at(&address)),
+            signer.clone(),
+            time_limit,
+        ));
     }
+    let (mut responding, mut errors) = (Vec::new(), Vec::new());
+    for result in join_all(probes).await {
+        match result {
+            Ok(address) => responding.push(address),
+            Err(error) => errors.extend(error),
+        }
+    }
+    selection.update(config, &responding);
+    errors
 }
 
-/// Returns the orderer's address if it serves the channel to `signer`.
-async fn probe(target: Target, signer: EnvelopeSigner, time_limit: Duration) -> Option<Address> {
+/// Returns the orderer's address if it serves the channel to `signer`. The error has a text if the connection failed.
+async fn probe(
+    target: Target,
+    signer: EnvelopeSigner,
+    time_limit: Duration,
+) -> Result<Address, Option<String>> {
     let seek = Seek {
         headers_only: true,
         best_effort: true,
         ..Seek::one(Position::Newest)
     };
-    let connection = timeout(time_limit, target.connect()).await.ok()?.ok()?;
+    let connected = timeout(time_limit, target.connect()).await;
+    let connected = connected.map_err(|_| format!("timed out connecting to {}", target.address))?;
+    let connection = connected.map_err(|error| error.to_string())?;
     let reader = BlockReader::new(connection, signer, DeliverService::Orderer);
-    reader.one(seek, time_limit).await.ok().map(|_| target.address)
+    reader.one(seek, time_limit).await.map_err(|_| None)?;
+    Ok(target.address)
 }
 
 /// Asks one orderer, over a connection that stays open. The periodic survey finds a config that this orderer hides.

@@ -60,22 +60,61 @@ fn all_members_vote_after_a_rolling_restart_with_any_links_down() {
 }
 
 #[test]
-fn lone_requester_replaces_only_a_restarted_leader() {
-    for (restarted, view) in [(2..=4, 0), (1..=4, 1)] {
-        let mut world = World::running(1..=4);
-        for id in restarted {
-            world.crash(id);
-            world.start(id);
+fn false_departure_replaces_at_most_one_leader_in_30_seconds() {
+    let mut world = World::running(1..=4);
+    for second in 0..90 {
+        for to in 1..=3 {
+            world.forge(4, to, view_change(u64::MAX));
         }
-        world.ticks(10 * SECOND);
-        assert_eq!(voting_views(&world), [Some(0); 4]);
-        for _ in 0..60 {
-            for to in 1..=3 {
-                world.forge(4, to, view_change(u64::MAX));
+        world.ticks(SECOND);
+        assert!(world.core(1).view().view <= 1 + second / 29, "second {second}");
+    }
+    assert_eq!(voting_views(&world), [Some(3); 4]);
+}
+
+#[test]
+fn forced_rotations_do_not_extend_the_timeout_of_a_faulty_leader() {
+    let mut world = World::with(&BftConfig {
+        batch_bytes_max: 1 << 20,
+        request_bytes_max: 1 << 20,
+        ..generated_config(1..=4)
+    });
+    // A large last block makes the timeout double. The channel is idle afterwards.
+    world.submit(1, request("x".repeat(200_000).leak()));
+    world.run();
+    // Member 4 responds, but never starts its views.
+    world.loses = |_, to, content| to == 4 && matches!(content, Content::ViewData(_));
+    let mut stopped_seconds = 0;
+    for _ in 0..320 {
+        for to in 1..=3 {
+            world.forge(4, to, view_change(u64::MAX));
+        }
+        world.ticks(SECOND);
+        let status = world.core(1).view();
+        stopped_seconds = if status.is_stopped { stopped_seconds + 1 } else { 0 };
+        assert!(stopped_seconds <= 15, "{status:?}");
+    }
+    assert!(world.core(1).view().view >= 12);
+}
+
+#[test]
+fn departed_member_votes_again_within_40_seconds() {
+    for members in [4, 7] {
+        let mut world = World::with(&generated_config(1..=members));
+        // The second departure directly follows a view change.
+        for view in 1..=2 {
+            // The other followers have since withdrawn these requests.
+            for from in (1..members).filter(|from| *from != view) {
+                world.forge(from, members, view_change(view));
             }
-            world.ticks(SECOND);
+            assert!(world.core(members).view().is_stopped);
+            let has_returned = (0..40).any(|_| {
+                world.ticks(SECOND);
+                !world.core(members).view().is_stopped
+            });
+            assert!(has_returned, "view {view} of {members} members");
+            assert_eq!(world.core(1).view(), world.core(members).view());
         }
-        assert_eq!(voting_views(&world), [Some(view); 4]);
     }
 }
 
@@ -84,6 +123,8 @@ fn member_that_left_alone_is_unready_and_returns_when_f_others_fail() {
     let cases: [(u64, &[u64]); 5] = [(4, &[1]), (4, &[2]), (4, &[3]), (7, &[1, 2]), (7, &[5, 6])];
     for (last, failed) in cases {
         let mut world = World::running(1..=last);
+        // The leader ignores the departure, as another implementation may.
+        world.loses = |_, to, content| to == 1 && *content == view_change(2);
         // The other followers have since withdrawn these requests.
         for from in 2..last {
             world.forge(from, last, view_change(1));
@@ -93,8 +134,9 @@ fn member_that_left_alone_is_unready_and_returns_when_f_others_fail() {
         assert!(world.core(last).view().is_stopped);
         assert!(world.core(last).status().trouble.is_some());
         let voters: Vec<_> = (1..last).map(ConsenterId).collect();
-        assert!((1..last).all(|id| world.core(id).status().active == voters));
+        assert!((2..last).all(|id| world.core(id).status().active == voters));
 
+        world.loses = |_, _, _| false;
         for id in failed {
             world.crash(*id);
         }

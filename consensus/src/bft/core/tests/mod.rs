@@ -2,6 +2,7 @@
 
 mod adversary;
 mod boundaries;
+mod buffers;
 mod configs;
 mod evidence;
 mod forging;
@@ -15,10 +16,12 @@ mod oversized_config;
 mod readiness;
 mod removed_leader;
 mod replica;
+mod resignation;
 mod restarts;
 mod search;
 mod signing;
 mod slow_leader;
+mod slow_links;
 mod twins;
 mod view_changes;
 mod world;

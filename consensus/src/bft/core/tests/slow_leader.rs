@@ -1,18 +1,15 @@
 //! Leaders that meet every timeout, but order slowly (`docs/spec/bft.md` §3.2).
 
+use protos::wire::smartbftprotos::HeartBeat;
+
+use super::forging::{pre_prepare, proposal};
 use super::world::*;
 use crate::BuildJob as _;
 use crate::bft::testing::with_options;
 
 #[test]
 fn leader_that_delays_every_block_is_replaced() {
-    // The options that `ordain` writes into new channels.
-    let mut world = World::with(&BftConfig {
-        heartbeat_timeout: Duration::from_secs(3),
-        complain_timeout: Duration::from_secs(10),
-        view_change_timeout: Duration::from_secs(5),
-        ..config(1..=4)
-    });
+    let mut world = World::with(&generated_config(1..=4));
     // One client sends to all members, and waits for each commit. Leader 1 holds each proposal back for 9.5 s.
     let mut ticks = 0;
     while ticks < 600 * SECOND && world.core(2).view().view == 0 {
@@ -104,6 +101,24 @@ impl Load {
         false
     }
 
+    /// Lets every leader build one proposal per second, and returns the view after `seconds`.
+    fn view_after_overload(&mut self, seconds: u64) -> u64 {
+        for node in self.world.nodes.values_mut() {
+            node.is_build_slow = true;
+        }
+        for _ in 0..seconds {
+            self.refill();
+            self.world.ticks(SECOND);
+            for id in 1..=4 {
+                if let Some(job) = self.world.node(id).build.take() {
+                    self.world.step(id, job.run());
+                }
+            }
+            self.world.run();
+        }
+        self.world.core(3).view().view
+    }
+
     fn configure(&mut self, id: u64, change: impl FnOnce(&mut BftConfig)) {
         self.world.crash(id);
         change(&mut self.world.node(id).config);
@@ -144,8 +159,77 @@ fn leader_that_orders_one_of_many_requests_per_allowance_is_replaced() {
 #[test]
 fn distant_or_overloaded_leader_is_kept() {
     assert!(!Load::new(&[2, 3, 4], 1).replaces_leader(2));
+    // Each request waits for 8 s.
+    assert!(!Load::new(ALL, 80).replaces_leader(SECOND));
+}
+
+#[test]
+fn overload_of_all_leaders_ends_after_f_plus_one_view_changes() {
     // Each request waits for 15 s, which exceeds the complain timeout.
-    assert!(!Load::new(ALL, 150).replaces_leader(SECOND));
+    assert_eq!(Load::new(ALL, 150).view_after_overload(120), 2);
+}
+
+#[test]
+fn overload_of_several_complain_timeouts_ends_view_changes() {
+    for members in [ALL, &[2]] {
+        for wait_seconds in [25, 45] {
+            let mut load = Load::new(members, wait_seconds);
+            for id in 1..=4 {
+                load.configure(id, |config| config.batch_count_max = 1);
+            }
+            let view = load.view_after_overload(300);
+            let context = format!("{wait_seconds} s at {members:?}");
+            assert!(view <= wait_seconds / 10 * 2, "{context}: view {view}");
+            assert_eq!(load.view_after_overload(100), view, "{context}");
+        }
+    }
+}
+
+/// Faulty leader 1 proposes one block per second, and never the request that `receivers` have accepted. Returns the
+/// seconds until the request is ordered.
+fn seconds_behind_filler(receivers: &[u64], filler: fn(u64) -> Vec<Request>) -> Option<u64> {
+    let mut world = World::with(&generated_config(1..=4));
+    world.crash(1);
+    for id in receivers {
+        world.submit(*id, request("censored"));
+    }
+    (1..=60).find(|second| {
+        // A config block that changes an option restarts the view.
+        let mut config = world.node(2).config.clone();
+        config.pool_size += 1;
+        world.next_config = Some(config);
+        let message = pre_prepare(&proposal(&world, 2, 0, filler(*second)));
+        let seq = world.core(2).snapshot().reported_sequence;
+        for to in 2..=4 {
+            world.forge(1, to, Content::HeartBeat(HeartBeat { view: 0, seq }));
+            world.forge(1, to, Content::PrePrepare(message.clone()));
+        }
+        world.ticks(SECOND);
+        assert!(
+            world.node(2).height() as u64 > *second,
+            "the filler should be valid"
+        );
+        !world.node(2).outcomes.is_empty()
+    })
+}
+
+#[test]
+fn no_kind_of_block_extends_the_complain_timeout() {
+    let fillers: [fn(u64) -> Vec<Request>; 4] = [
+        |_| vec![request("small")],
+        |_| vec![request("large".repeat(1_500).leak())],
+        |_| (0..10).map(|index| request(index.to_string().leak())).collect(),
+        |second| vec![config_request(second.to_string().leak())],
+    ];
+    for (index, filler) in fillers.into_iter().enumerate() {
+        for (receivers, limit) in [(&[2, 3, 4][..], 11), (&[2][..], 21)] {
+            let took = seconds_behind_filler(receivers, filler);
+            assert!(
+                took.is_some_and(|took| took <= limit),
+                "filler {index} and {receivers:?}: {took:?}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(super) use protos::{BlockNumber, ConsenterId};
 use protos::{ConfigSeq, Envelope};
 
 pub(super) use super::super::*;
+use super::slow_links::SlowLinks;
 use crate::BuildJob as _;
 pub(super) use crate::bft::options::BftConfig;
 pub(super) use crate::bft::proposal::{Decision, ProposalSummary, build, check, digest, into_block};
@@ -66,6 +67,8 @@ pub(super) struct Node {
 pub(super) struct World {
     pub(super) nodes: BTreeMap<u64, Node>,
     wire: VecDeque<(u64, u64, ClusterMessage)>,
+    /// Replaces `wire` if bandwidth is limited.
+    pub(super) links: Option<SlowLinks>,
     /// Disconnected pairs of sender and receiver.
     pub(super) cut: BTreeSet<(u64, u64)>,
     /// Selects the messages to drop, given sender, receiver and content.
@@ -82,6 +85,16 @@ pub(super) fn config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
         complain_timeout: Duration::from_secs(6),
         resend_interval: Duration::from_secs(1),
         ..testing::config(ids)
+    }
+}
+
+/// A config with the timeouts that `ordain` writes into new channels.
+pub(super) fn generated_config(ids: impl IntoIterator<Item = u64>) -> BftConfig {
+    BftConfig {
+        heartbeat_timeout: Duration::from_secs(3),
+        complain_timeout: Duration::from_secs(10),
+        view_change_timeout: Duration::from_secs(5),
+        ..config(ids)
     }
 }
 
@@ -154,6 +167,7 @@ impl World {
         Self {
             nodes: ids.map(|id| (id, Node::new(config, id))).collect(),
             wire: VecDeque::new(),
+            links: None,
             cut: BTreeSet::new(),
             loses: |_, _, _| false,
             next_config: None,
@@ -279,6 +293,8 @@ impl World {
                 self.step(id, event);
             } else if let Some((from, to, message)) = self.wire.pop_front() {
                 self.arrive(from, to, message);
+            } else if let Some((from, to, message)) = self.links.as_mut().and_then(SlowLinks::next_arrival) {
+                self.arrive(from, to, message);
             } else if !self.fetch() {
                 break;
             }
@@ -350,6 +366,9 @@ impl World {
     /// Advances time on all nodes.
     pub(super) fn ticks(&mut self, count: u64) {
         for _ in 0..count {
+            if let Some(links) = &mut self.links {
+                links.tick();
+            }
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
                 if let Some(token) = self.node(id).timer.take() {
                     self.step(id, Event::BatchTimerFired { token });
@@ -363,12 +382,15 @@ impl World {
     fn execute(&mut self, id: u64, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Send { to, message, .. } => {
+                Action::Send { to, kind, message } => {
                     if let ClusterMessage::Consensus { payload, .. } = &message {
                         let content = Message::decode(payload.clone()).unwrap().content.unwrap();
                         self.node(id).sent.push(content);
                     }
-                    self.wire.push_back((id, to.0, message));
+                    match &mut self.links {
+                        Some(links) => links.send(id, to.0, kind, message),
+                        None => self.wire.push_back((id, to.0, message)),
+                    }
                 }
                 action => self.execute_locally(id, action),
             }

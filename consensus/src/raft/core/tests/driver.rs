@@ -19,6 +19,7 @@ impl World {
                 Action::Forward { to, message } => {
                     self.wire.push_back((id, to.0, MessageKind::Submit, message));
                 }
+                Action::OpenStreams => {}
                 Action::Build(job) => node.builds.push_back(job),
                 Action::SetPeers(peers) => node.peers = peers,
                 Action::WriteBlock { block, metadata, .. } => {

@@ -116,6 +116,20 @@ fn followers_receive_active_member_list() {
 }
 
 #[test]
+fn restarted_follower_gets_active_members_before_a_long_timeout() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.options.election_ticks = 1000;
+    world.start_all();
+    world.elect();
+    world.tick(ELECTION);
+    let follower = world.follower();
+    world.crash(follower);
+    world.start(follower).unwrap();
+    world.tick(31);
+    assert_eq!(world.core(follower).members().active.len(), 3);
+}
+
+#[test]
 fn removed_member_is_not_counted_as_active() {
     let mut world = World::running(&[1, 2, 3]);
     world.tick(ELECTION);

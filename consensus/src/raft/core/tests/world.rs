@@ -311,6 +311,14 @@ impl World {
         self.step(id, newest);
     }
 
+    /// Reports to a member that its transport has lost exactly these peers.
+    pub(super) fn report_lost(&mut self, id: u64, lost: &[u64]) {
+        self.step(
+            id,
+            Event::PeersLost(lost.iter().copied().map(ConsenterId).collect()),
+        );
+    }
+
     /// Partitions a node from all other nodes, in both directions.
     pub(super) fn cut_off(&mut self, id: u64) {
         let others: Vec<_> = self.nodes.keys().copied().filter(|other| *other != id).collect();

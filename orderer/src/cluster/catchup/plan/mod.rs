@@ -129,6 +129,9 @@ pub struct Plan {
     progress: Option<Duration>,
     /// Whether the newest block has been fetched, for [`Goal::Newest`].
     has_newest: bool,
+    has_timed_out: bool,
+    /// Multiplies the pull timeout of a search for the newest block.
+    search_factor: u32,
     actions: Vec<Action>,
 }
 
@@ -147,6 +150,8 @@ impl Plan {
             block_bytes: ranges::BLOCK_BYTES_GUESS.min(limits.buffer_bytes),
             progress: None,
             has_newest: false,
+            has_timed_out: false,
+            search_factor: 1,
             actions: Vec::new(),
         }
     }
@@ -179,6 +184,12 @@ impl Plan {
     pub fn height_claimed(&self) -> Height {
         let heights = self.sources.iter().map(|source| source.height);
         heights.max().unwrap_or_default()
+    }
+
+    /// The factor by which the slowest source's timeout exceeds the pull timeout.
+    pub(super) fn timeout_factor(&self) -> u32 {
+        let factors = self.sources.iter().map(|source| source.timeout_factor);
+        factors.max().unwrap_or(1)
     }
 
     /// Reports the result of a height probe.
@@ -224,13 +235,17 @@ impl Plan {
             return self.failed(id, SourceError::Malformed(cause(what)), now);
         }
         fetch.next = expected.next();
-        fetch.reading = None;
+        let was_quick = |since| now.saturating_sub(since) < self.limits.pull_timeout;
+        let is_quick = fetch.reading.take().is_some_and(was_quick);
         fetch.progress = now;
         if fetch.last.is_some_and(|last| expected >= last) {
             source.range_time = Some(now.saturating_sub(fetch.opened));
             source.range_blocks_max = source.range_blocks_max.saturating_mul(2);
             source.state = State::Idle;
             self.actions.push(Action::Close(id));
+        }
+        if is_quick {
+            source.timeout_factor = 1;
         }
         self.sources[id.0].has_sent(got);
         self.buffer_block(UnverifiedBlock { block, from: id });
@@ -311,7 +326,7 @@ impl Plan {
             State::Fetching(fetch) => {
                 let since = fetch.reading.unwrap_or(now);
                 let hedge = fetch.progress.saturating_add(self.hedge_after());
-                [since.saturating_add(pull_timeout), hedge]
+                [since.saturating_add(source.block_timeout(pull_timeout)), hedge]
             }
         });
         let hedges = self.sources.iter().filter_map(|source| self.hedge_due(source));
@@ -373,8 +388,9 @@ impl Plan {
                 State::Probing { until } if *until <= now => Some(SourceError::Stalled(pull_timeout)),
                 State::Fetching(fetch) => {
                     let waited = fetch.reading.map(|since| now.saturating_sub(since));
+                    let timeout = source.block_timeout(pull_timeout);
                     waited
-                        .filter(|waited| *waited >= pull_timeout)
+                        .filter(|waited| *waited >= timeout)
                         .and_then(|_| self.late(id))
                 }
                 _ => None,
@@ -387,10 +403,13 @@ impl Plan {
 
     /// Returns the fault of a source that was silent for the pull timeout. The tail may be silent unless it has fallen
     /// behind.
-    fn late(&self, id: SourceId) -> Option<SourceError> {
-        let fetch = self.sources[id.0].fetch()?;
+    fn late(&mut self, id: SourceId) -> Option<SourceError> {
+        let source = &mut self.sources[id.0];
+        let fetch = source.fetch()?;
         if fetch.last.is_some() {
-            return Some(SourceError::Stalled(self.limits.pull_timeout));
+            let timeout = source.block_timeout(self.limits.pull_timeout);
+            source.timeout_factor = source.timeout_factor.saturating_mul(2);
+            return Some(SourceError::Stalled(timeout));
         }
         // Only verified blocks count; otherwise a Byzantine source could close the streams of honest sources by
         // claiming a false height.

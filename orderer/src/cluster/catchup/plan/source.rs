@@ -164,6 +164,9 @@ pub(super) struct Source {
     pub(super) range_time: Option<Duration>,
     /// Limits the ranges of a source that was overtaken. Doubles with each complete range.
     pub(super) range_blocks_max: u64,
+    /// Multiplies the pull timeout for the blocks of a range. Only complete blocks are observable, so it doubles with
+    /// each timeout, until a block that arrives slowly has enough time.
+    pub(super) timeout_factor: u32,
     /// Number of failures since the source's last valid block.
     strikes: u32,
     /// Consecutive probes that found no new blocks.
@@ -181,6 +184,7 @@ impl Source {
             probe_at: Duration::ZERO,
             range_time: None,
             range_blocks_max: u64::MAX,
+            timeout_factor: 1,
             strikes: 0,
             empty_probes: 0,
             last_error: None,
@@ -265,6 +269,11 @@ impl Source {
             Some(error) => self.strikes >= FAILURES_MAX || !error.may_be_stale_connection(),
         };
         has_failed || self.height > Height::EMPTY
+    }
+
+    /// Returns how long the source may take for its next block.
+    pub(super) fn block_timeout(&self, pull_timeout: Duration) -> Duration {
+        pull_timeout.saturating_mul(if self.is_tail() { 1 } else { self.timeout_factor })
     }
 
     pub(super) fn last_error(&self) -> Option<&SourceError> {

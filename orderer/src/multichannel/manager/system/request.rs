@@ -18,6 +18,7 @@ use protos::{ChannelId, Envelope};
 
 use super::SystemChannel;
 use super::acknowledge::CreatingChain;
+use crate::multichannel::descriptors::{NoRoom, check_room_for_channel};
 use crate::multichannel::manager::Channels;
 use crate::multichannel::{Manager, NodeContext};
 use crate::processor::config_update::{config_envelope, last_update, signed_envelope};
@@ -40,6 +41,8 @@ enum CreationRefusal {
     Consenter(#[from] NotAvailable),
     #[error("consensus metadata update for channel creation is invalid: invalid new config metadata: {0}")]
     Metadata(#[from] MetadataError),
+    #[error(transparent)]
+    Descriptors(#[from] NoRoom),
     /// Tools match Fabric's spelling.
     #[error("channel creation would exceed maximimum number of channels: {0}")]
     TooMany(u64),
@@ -106,8 +109,10 @@ impl Manager {
         if self.markers.is_removed(channel).unwrap_or(false) {
             return Err(refuse(CreationRefusal::Exists(channel.clone())));
         }
+        let envelope = self.node.wrap(&rules, &template, request, now)?;
+        check_room_for_channel(self).map_err(refuse)?;
         let submission = Submission {
-            envelope: self.node.wrap(&rules, &template, request, now)?,
+            envelope,
             kind: SubmissionKind::Config,
             config_seq: rules.bundle().sequence(),
         };

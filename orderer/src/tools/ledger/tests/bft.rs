@@ -27,9 +27,12 @@ fn unsign(block: &mut Block) {
 fn import_all(world: &World, blocks: &[SealedBlock]) -> Result<u64, Failure> {
     let (factory, copy) = (world.factory(), copy(blocks));
     let mut records = Records::new(&copy[..], "copy".to_owned());
-    let taken = take(&factory, &world.folder(), Some(bft_channel()), &mut || {
-        records.next().map_err(super::super::import::broken)
-    })?;
+    let taken = take(
+        &factory,
+        &world.folder(),
+        &Origin::Fabric(bft_channel()),
+        &mut || records.next().map_err(super::super::import::broken),
+    )?;
     Ok(taken.incoming.finish().unwrap().0)
 }
 

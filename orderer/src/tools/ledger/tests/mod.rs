@@ -17,11 +17,12 @@ use ledger::index::{Index as _, SledIndex};
 use ledger::{LedgerFactory, LedgerOptions, RecordLocation};
 use proptest::prelude::*;
 use prost::Message as _;
-use protos::wire::common::{Block, Metadata};
+use protos::wire::common::{Block, ConfigEnvelope, Envelope, Metadata, Payload};
 use protos::{BlockNumber, ChannelId, ConsenterId, SealedBlock, block_file};
 use tempfile::TempDir;
 
 use super::folder::Folder;
+use super::origin::Origin;
 use super::problem::{Problem, Report};
 use super::records::Records;
 use super::staging::take;
@@ -170,7 +171,7 @@ fn copy(blocks: &[SealedBlock]) -> Vec<u8> {
 fn import(world: &World, copy: &[u8]) -> Result<u64, Failure> {
     let factory = world.factory();
     let mut records = Records::new(copy, "copy".to_owned());
-    let taken = take(&factory, &world.folder(), None, &mut || {
+    let taken = take(&factory, &world.folder(), &Origin::Backup, &mut || {
         records.next().map_err(super::import::broken)
     })?;
     assert_eq!(taken.channel, channel());
@@ -184,6 +185,67 @@ fn a_copy_of_a_system_channel_is_refused() {
     let error = import(&world, &copy).unwrap_err();
     assert!(format!("{error:?}").contains("system channel"), "{error:?}");
     assert_eq!(fs::read_dir(world.location().join("chains")).unwrap().count(), 0);
+}
+
+/// Returns the genesis block with an unknown field in the group at `path`. Decoders merge the appended config.
+fn genesis_with_unknown_field(path: &[&str]) -> SealedBlock {
+    let nested = |number: u32, content: &[u8]| {
+        let mut encoded = Vec::new();
+        prost::encoding::bytes::encode(number, &content.to_vec(), &mut encoded);
+        encoded
+    };
+    let genesis = chain()[0].decode().unwrap();
+    let mut envelope = Envelope::decode(genesis.data.as_ref().unwrap().data[0].clone()).unwrap();
+    let mut payload = Payload::decode(envelope.payload).unwrap();
+    let root = ConfigEnvelope::decode(payload.data.clone())
+        .unwrap()
+        .config
+        .unwrap();
+    let mut groups = vec![root.channel_group.unwrap()];
+    for name in path {
+        groups.push(groups.last().unwrap().groups[*name].clone());
+    }
+    // A map entry replaces an earlier one with the same key, so each group is repeated in full.
+    let mut appended = vec![0x48, 1];
+    for (name, group) in path.iter().zip(&groups[1..]).rev() {
+        let value = [group.encode_to_vec(), appended].concat();
+        appended = nested(2, &[nested(1, name.as_bytes()), nested(2, &value)].concat());
+    }
+    payload.data = [&payload.data[..], &nested(1, &nested(2, &appended))]
+        .concat()
+        .into();
+    envelope.payload = payload.encode_to_vec().into();
+    let mut block = protos::block::next(BlockNumber(0), &[0; 32], vec![envelope.encode_to_vec().into()]);
+    block.header.as_mut().unwrap().previous_hash.clear();
+    block.metadata = genesis.metadata;
+    SealedBlock::seal(&block).unwrap()
+}
+
+#[test]
+fn channel_that_cannot_be_updated_is_not_imported() {
+    let config = configtx::Bundle::from_block(&chain()[0].decode().unwrap()).unwrap();
+    let application = &config.config().channel_group.as_ref().unwrap().groups["Application"];
+    let organisation = ["Application", application.groups.keys().next().unwrap()];
+    for (origin, path, is_imported) in [
+        (Origin::Fabric(channel()), &organisation[..], false),
+        (Origin::Backup, &organisation, true),
+        (Origin::Backup, &["Application"], false),
+        (Origin::Backup, &["Orderer", "OrdererOrg"], false),
+    ] {
+        let world = World::empty();
+        let factory = world.factory();
+        let input = || {
+            let mut genesis = Some(genesis_with_unknown_field(path));
+            move || Ok(genesis.take())
+        };
+        let described = super::members::describe(&origin, None, &mut input());
+        let taken = take(&factory, &world.folder(), &origin, &mut input()).map(drop);
+        for outcome in [described, taken] {
+            let text = format!("{outcome:?}");
+            assert_eq!(outcome.is_ok(), is_imported, "{origin:?} {path:?}: {text}");
+            assert!(is_imported || text.contains("unknown field"), "{text}");
+        }
+    }
 }
 
 #[test]

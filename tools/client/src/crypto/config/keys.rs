@@ -69,6 +69,12 @@ pub(super) fn without_effect(root: &Cursor<'_>) -> Result<Vec<String>, YamlError
             ),
         }
     }
+    for org in super::elements(root, "OrdererOrgs")? {
+        if let Some(users) = org.get("Users")? {
+            let advice = "as in cryptogen, it applies only to PeerOrgs; use ordain network add-user";
+            warnings.push(warning(&org, "Users", &users, advice));
+        }
+    }
     Ok(warnings)
 }
 
@@ -149,6 +155,12 @@ mod tests {
                 "c.yaml:10: OrderersOrgs: this key has no effect; did you mean OrdererOrgs?",
             ]
         );
+    }
+
+    #[test]
+    fn users_of_an_orderer_organisation_cause_a_warning() {
+        let found = warnings("OrdererOrgs: [{Domain: a, Users: {Count: 2}}]\n");
+        assert!(matches!(&found[..], [only] if only.contains("ordain network add-user")));
     }
 
     #[test]

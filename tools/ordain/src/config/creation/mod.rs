@@ -1,6 +1,7 @@
 //! Requests that create a channel through the system channel. Application organisations cannot read that channel, so
 //! only the nodes can evaluate a request's signatures.
 
+pub(super) mod msps;
 mod plan;
 mod submit;
 
@@ -26,38 +27,24 @@ pub(crate) use plan::RequestArgs;
 pub(super) use plan::only_consortium;
 pub(crate) use submit::submit;
 
+use super::channels::{LOOKUP_TIMEOUT, SystemChannel};
 use super::review;
 use super::session::{self, Login};
 use super::signers::{self, SignAs};
-use crate::{Failure, admin_tls};
+use crate::Failure;
 
-/// How long to wait for the first node that responds. After that, a busy network looks like an unreachable one.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The system channel according to the admin listeners.
-pub(super) enum SystemChannel {
-    Named(ChannelId),
-    Absent,
-    /// No admin listener responds.
-    Unknown,
+/// Nodes with a system channel join no channel through their admin listeners.
+pub(crate) async fn refuse_plan(file: &ConnectionFile) -> Result<(), Failure> {
+    let SystemChannel::Named(name) = SystemChannel::find(file).await else {
+        return Ok(());
+    };
+    Err(Failure::new(format!(
+        "cannot create a channel from a plan: the nodes have the system channel {name}"
+    ))
+    .hint("write a request for the members to sign instead: ordain channel create NAME --request FILE"))
 }
 
-impl SystemChannel {
-    /// Uses the first response, because either all nodes of a network have the system channel or none.
-    pub(super) async fn find(file: &ConnectionFile) -> Self {
-        let admins = admin_tls::listeners(file).await.unwrap_or_default();
-        let requests = admins
-            .iter()
-            .map(async |(_, admin)| admin.system_channel().await.ok());
-        match first_response(LOOKUP_TIMEOUT, requests).await {
-            Some(Some(entry)) => ChannelId::parse(&entry.name).map_or(Self::Unknown, Self::Named),
-            Some(None) => Self::Absent,
-            None => Self::Unknown,
-        }
-    }
-}
-
-async fn first_response<T>(
+pub(super) async fn first_response<T>(
     time_max: Duration,
     requests: impl Iterator<Item = impl Future<Output = Option<T>>>,
 ) -> Option<T> {

@@ -7,13 +7,15 @@ use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::genesis::default_application;
 use configtx::genesis::application_group;
-use configtx::system::request;
+use configtx::system::{request, template};
 use configtx::{Bundle, keys};
 use protos::ChannelId;
+use protos::envelope::Opened;
 use protos::wire::common::{Config, ConfigGroup};
 use serde_json::json;
 
-use super::{SystemChannel, readable_config, sign};
+use super::{msps, readable_config, sign};
+use crate::config::channels::SystemChannel;
 use crate::config::session::Login;
 use crate::config::{SignAs, file};
 use crate::{Failure, output};
@@ -42,7 +44,7 @@ impl RequestArgs {
     pub(crate) async fn plan(
         &self,
         file: &ConnectionFile,
-        from: Option<&ChannelId>,
+        from: &ChannelId,
         channel: &ChannelId,
     ) -> Result<Option<UpdateEnvelope>, Failure> {
         let login = Login::new(file.clone(), false);
@@ -58,8 +60,7 @@ impl RequestArgs {
                 readable_config(&login.clone().into_orderer().file, &name).await,
             ),
         };
-        let source_name = from.cloned().map_or_else(|| file.channel_id(), Ok)?;
-        let source = readable_config(file, &source_name).await;
+        let source = readable_config(file, from).await;
         let inherited = source
             .as_ref()
             .map(|source| &source.channel().consortium)
@@ -71,9 +72,9 @@ impl RequestArgs {
             (None, None) => return Ok(None),
         };
         // Without this check, a failed read would open the new channel to the whole consortium.
-        if source.is_none() && self.org.is_empty() && source_name != *channel {
+        if source.is_none() && self.org.is_empty() && from != channel {
             return Err(
-                Failure::new(format!("cannot read the organisations of channel {source_name}"))
+                Failure::new(format!("cannot read the organisations of channel {from}"))
                     .hint("name the new channel's organisations with --org"),
             );
         }
@@ -83,8 +84,28 @@ impl RequestArgs {
         let update =
             request::for_application(channel, &consortium, self.application(source.as_ref(), members)?);
         let mut request = UpdateEnvelope::new(channel.clone(), &update.map_err(Failure::new)?);
+        if let (Some(source), Some(system)) = (&source, &system) {
+            self.compare_msps(source, system, &request)?;
+        }
         sign(&mut request, &self.sign_as, Ok(login)).await?;
         Ok(Some(request))
+    }
+
+    fn compare_msps(
+        &self,
+        source: &Bundle,
+        system: &Bundle,
+        request: &UpdateEnvelope,
+    ) -> Result<(), Failure> {
+        // The nodes report why a request is invalid.
+        let Ok(new) = template(system, &Opened::open(request.unsigned())?) else {
+            return Ok(());
+        };
+        if self.org.is_empty() {
+            msps::require_revocations(source, &new)?;
+        }
+        msps::warn_about_differences(source, &new);
+        Ok(())
     }
 
     fn is_used(&self) -> bool {

@@ -11,20 +11,37 @@ use client::{ConnectionFile, administrators};
 use configtx::block_verify::verify_content;
 use configtx::system::requested_update;
 use protos::envelope::Opened;
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::time::{Instant, sleep};
 
 use super::super::offer::Offer;
-use super::first_response;
+use super::{first_response, msps, readable_config};
 use crate::Failure;
+use crate::channel::create::config_in_block;
 
 /// How long each step waits before the next node is tried.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns the genesis block once the channel has a leader. A repeated request has no effect, so the nodes are tried
-/// in turn.
+/// Returns the genesis block once the channel has a leader, and warns if its MSPs differ from those of `source`. Only
+/// orderer organisations can find that out in advance.
 pub(crate) async fn submit(
+    file: &ConnectionFile,
+    request: &UpdateEnvelope,
+    source: &ChannelId,
+    time_max: Duration,
+) -> Result<SealedBlock, Failure> {
+    let genesis = Box::pin(create(file, request, time_max)).await?;
+    if source != request.channel()
+        && let Some(source) = Box::pin(readable_config(file, source)).await
+    {
+        msps::warn_about_differences(&source, &config_in_block(&genesis)?);
+    }
+    Ok(genesis)
+}
+
+/// A repeated request has no effect, so the nodes are tried in turn.
+async fn create(
     file: &ConnectionFile,
     request: &UpdateEnvelope,
     time_max: Duration,

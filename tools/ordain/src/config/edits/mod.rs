@@ -25,7 +25,7 @@ use super::session::Session;
 pub(super) use consenters::{
     AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert,
 };
-pub(super) use organisations::{AddOrg, RemoveOrg, Revoke, SetAnchorPeers, SetEndpoints, SetOrgMsp};
+pub(super) use organisations::{AddOrg, RemoveOrg, SetAnchorPeers, SetEndpoints, SetOrgMsp};
 
 /// A longer batch timeout probably has the wrong unit, because clients time out sooner.
 const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);

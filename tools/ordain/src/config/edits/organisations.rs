@@ -133,6 +133,13 @@ impl AddOrg {
     }
 }
 
+/// Names the other channels of the organisation whose group is `name`.
+async fn other_channels(session: &Session, name: &str) -> Option<String> {
+    let (config, suffix) = (session.config().await.ok()?.bundle, format!("/{name}"));
+    let (_, msp) = config.msps().orgs().find(|(path, _)| path.ends_with(&suffix))?;
+    super::super::channels::other_memberships(&session.file, msp.name()).await
+}
+
 #[derive(Debug, Args)]
 pub(in crate::config) struct RemoveOrg {
     /// The part of the channel to remove the organisation from.
@@ -145,6 +152,10 @@ pub(in crate::config) struct RemoveOrg {
 }
 
 impl Edit for RemoveOrg {
+    async fn warnings(&self, session: &Session) -> Vec<String> {
+        other_channels(session, &self.name).await.into_iter().collect()
+    }
+
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         if let Some(consortium) = self.part.consortium(self.consortium.as_ref(), &config)? {
             return Ok(organisation::remove_from_consortium(
@@ -174,26 +185,15 @@ pub(in crate::config) struct SetOrgMsp {
 }
 
 impl Edit for SetOrgMsp {
+    async fn warnings(&self, session: &Session) -> Vec<String> {
+        other_channels(session, &self.name).await.into_iter().collect()
+    }
+
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         let id = self.org_msp_id.as_ref().unwrap_or(&self.name);
         let folder = MspFolder::read(&self.org_msp, id).map_err(Failure::new)?;
         output::warn(&folder.warnings);
         Ok(msp::set_msp(config, &self.name, &folder.settings)?)
-    }
-}
-
-#[derive(Debug, Args)]
-pub(in crate::config) struct Revoke {
-    /// The organisation's name in the config.
-    name: String,
-    /// Certificate revocation list from one of the organisation's CAs (PEM or DER).
-    #[arg(long, value_name = "FILE")]
-    crl: PathBuf,
-}
-
-impl Edit for Revoke {
-    fn apply(&self, config: Config) -> Result<Config, Failure> {
-        Ok(msp::revoke(config, &self.name, &file::read(&self.crl)?)?)
     }
 }
 

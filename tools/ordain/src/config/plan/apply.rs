@@ -11,6 +11,7 @@ use super::Submission;
 use super::sequence::{Sequence, Step};
 use crate::config::migrate;
 use crate::config::preflight::{Access, Preflight, warn_once};
+use crate::config::replacement::Replacement;
 use crate::config::rotate::wait_for;
 use crate::config::session::{Login, Progress, Session, open};
 use crate::connect::is_same_address;
@@ -25,6 +26,7 @@ pub(super) enum Outcome {
 pub(super) async fn apply(
     sequence: &Sequence,
     step: &Step,
+    replacement: Option<&Replacement>,
     login: &Login,
     how: &Submission<'_>,
 ) -> Result<Outcome, Failure> {
@@ -44,7 +46,9 @@ pub(super) async fn apply(
         return Ok(Outcome::Applied(None));
     }
     let is_same_type = current.orderer().consensus_type.kind == step.after.orderer().consensus_type.kind;
-    if is_same_type
+    if let Some(node) = replacement {
+        node.wait_before_step(&session, &current, timeout).await?;
+    } else if is_same_type
         && let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await?
     {
         return Ok(Outcome::LeftToOperator(node));

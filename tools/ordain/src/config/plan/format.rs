@@ -16,9 +16,6 @@ use super::{Plan, Sequence};
 use crate::config::file;
 use crate::{Failure, output};
 
-/// Identifies a plan that is no longer valid JSON, such as a truncated copy.
-const BEGINNING: &[u8] = b"{\n  \"plan\"";
-
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "plan", deny_unknown_fields)]
 enum Stored {
@@ -40,11 +37,19 @@ struct Tag {
     plan: Option<String>,
 }
 
+/// Also recognises a plan that is no longer valid JSON, such as a truncated copy.
+fn is_plan(content: &[u8]) -> bool {
+    match serde_json::from_slice::<Tag>(content) {
+        Ok(tag) => tag.plan.is_some(),
+        Err(_) => std::str::from_utf8(content)
+            .is_ok_and(|text| text.trim_start().starts_with('{') && text.contains("\"plan\"")),
+    }
+}
+
 impl Plan {
     /// Parses `content`, which was read from `path`. Returns `None` for another kind of file.
     pub(in crate::config) fn parse(path: &Path, content: &[u8]) -> Result<Option<Self>, Failure> {
-        let has_tag = serde_json::from_slice(content).is_ok_and(|tag: Tag| tag.plan.is_some());
-        if !has_tag && !content.starts_with(BEGINNING) {
+        if !is_plan(content) {
             return Ok(None);
         }
         Self::decode(content).map(Some).map_err(|cause| {

@@ -9,11 +9,13 @@ use client::genesis::Member;
 use client::removal::{self, RemovalError};
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
+use protos::ChannelId;
 use protos::wire::common::ConfigGroup;
 
 use super::sequence::{Draft, root};
 use super::updates;
 use crate::channel::create::config_in_block;
+use crate::config::channels::{SystemChannel, other_memberships};
 use crate::config::session::{Login, open_to_edit};
 use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
@@ -33,6 +35,9 @@ use crate::{Failure, output};
 pub(in crate::config) struct Add {
     /// The organisation's public file, as written by ordain network init-member.
     file: PathBuf,
+    /// Let the organisation read the channel, but not write to it. It must have no nodes.
+    #[arg(long)]
+    read_only: bool,
     #[command(flatten)]
     how: ChangeArgs,
     #[command(flatten)]
@@ -42,8 +47,34 @@ pub(in crate::config) struct Add {
 impl Add {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         let member = read_member(&self.file)?;
-        propose(&self.how, self.connection, |draft, _| add(draft, &member)).await
+        self.how.require_confirmation()?;
+        let login = Login::resolve(self.connection)?;
+        if let SystemChannel::Named(system) = SystemChannel::find(&login.file).await {
+            check_beside_system_channel(&member, &system)?;
+        }
+        let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
+        add(&mut draft, &member, self.read_only)?;
+        output::summary(&updates::propose(vec![draft], &login, &self.how).await?.json())
     }
+}
+
+/// The plan would join the member's nodes without the system channel, and does not change the consortium.
+fn check_beside_system_channel(member: &Member, system: &ChannelId) -> Result<(), Failure> {
+    let name = &member.msp_id;
+    if !member.nodes.is_empty() {
+        return Err(Failure::new(format!(
+            "cannot admit {name} with its nodes: the network has a system channel, which the nodes also need"
+        ))
+        .hint(
+            "add the organisation to each channel with ordain config add-org, and then follow \
+             docs/operating/system-channel.md#add-a-node",
+        ));
+    }
+    output::warn(&[format!(
+        "this does not add {name} to a consortium, so ordain channel create cannot copy this channel until you \
+         run: ordain config add-org consortium {name} --org-msp DIR --channel {system}"
+    )]);
+    Ok(())
 }
 
 /// Remove an organisation together with its consenters.
@@ -68,34 +99,40 @@ pub(in crate::config) struct Remove {
 
 impl Remove {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
-        propose(&self.how, self.connection, |draft, login| {
-            let block = login
-                .file
-                .genesis
-                .as_deref()
-                .and_then(|path| read_block(path).ok());
-            let genesis = block.and_then(|block| config_in_block(&block).ok());
-            remove(draft, &self.organisation, genesis.as_ref())
-        })
-        .await
+        self.how.require_confirmation()?;
+        let login = Login::resolve(self.connection)?;
+        let block = login
+            .file
+            .genesis
+            .as_deref()
+            .and_then(|path| read_block(path).ok());
+        let genesis = block.and_then(|block| config_in_block(&block).ok());
+        let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
+        remove(&mut draft, &self.organisation, genesis.as_ref())?;
+        output::warn(
+            other_memberships(&login.file, &self.organisation)
+                .await
+                .as_slice(),
+        );
+        output::summary(&updates::propose(vec![draft], &login, &self.how).await?.json())
     }
 }
 
-async fn propose(
-    how: &ChangeArgs,
-    connection: ConnectionArgs,
-    add_steps: impl FnOnce(&mut Draft, &Login) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    how.require_confirmation()?;
-    let login = Login::resolve(connection)?;
-    let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
-    add_steps(&mut draft, &login)?;
-    output::summary(&updates::propose(vec![draft], &login, how).await?.json())
-}
-
 /// Omits the steps that an earlier plan has applied.
-fn add(draft: &mut Draft, member: &Member) -> Result<(), Failure> {
-    let (name, application) = (&member.msp_id, member.group(Part::Application)?);
+fn add(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failure> {
+    let name = &member.msp_id;
+    let mut application = member.group(Part::Application)?;
+    if read_only {
+        if !member.nodes.is_empty() {
+            return Err(
+                Failure::new(format!("{name} has nodes, which must be able to write"))
+                    .hint("omit --read-only, or have it run ordain network init-member with --nodes 0"),
+            );
+        }
+        application.policies.remove(keys::WRITERS);
+        // The organisation's own administrator could otherwise add the policy.
+        application.mod_policy = format!("/Channel/{}/{}", keys::APPLICATION, keys::ADMINS);
+    }
     if !is_admitted(draft.latest(), name, &application) {
         member.check_distinct(draft.latest())?;
         draft.step(|mut config| -> Result<_, Failure> {
@@ -104,6 +141,9 @@ fn add(draft: &mut Draft, member: &Member) -> Result<(), Failure> {
             }
             Ok(add_organisation(config, Part::Application, name, application)?)
         })?;
+    }
+    if read_only {
+        output::warn(veto_warning(draft.latest()).as_slice());
     }
     let present: Vec<_> = entries(draft.latest()).iter().map(address).collect();
     for node in member
@@ -124,6 +164,25 @@ fn add(draft: &mut Draft, member: &Member) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A `MAJORITY` policy counts every organisation, even one that has no policies.
+fn veto_warning(config: &Bundle) -> Option<String> {
+    let root = root(config);
+    let members = &root.groups.get(keys::APPLICATION)?.groups;
+    let readers = members.values().filter(|group| !may_write(group)).count();
+    (2 * readers >= members.len()).then(|| {
+        format!(
+            "{readers} of {} application organisations are read-only, so they can block changes of membership, \
+             including their own removal; to prevent that, first name the other members in \
+             /Channel/Application/Admins with ordain config set-policy",
+            members.len()
+        )
+    })
+}
+
+fn may_write(group: &ConfigGroup) -> bool {
+    group.policies.contains_key(keys::WRITERS)
+}
+
 fn is_admitted(config: &Bundle, name: &str, group: &ConfigGroup) -> bool {
     let msp = |group: &ConfigGroup| group.values.get(keys::MSP).map(|msp| msp.value.clone());
     let root = root(config);
@@ -131,7 +190,7 @@ fn is_admitted(config: &Bundle, name: &str, group: &ConfigGroup) -> bool {
         .groups
         .get(keys::APPLICATION)
         .and_then(|parent| parent.groups.get(name));
-    existing.is_some_and(|existing| msp(existing) == msp(group))
+    existing.is_some_and(|existing| msp(existing) == msp(group) && may_write(existing) == may_write(group))
 }
 
 pub(super) fn remove(draft: &mut Draft, msp_id: &str, genesis: Option<&Bundle>) -> Result<(), Failure> {

@@ -22,6 +22,8 @@ use serde_json::{Value, json};
 use super::sequence::{Draft, root};
 use super::{Plan, Signers, members};
 use crate::channel::create::{config_in_block, join_own_nodes, new_genesis};
+use crate::config::channels::msp_groups;
+use crate::config::creation::msps::lacks_revocations;
 use crate::config::review::{self, Current, Source};
 use crate::config::session::{Login, open};
 use crate::config::{Preflight, SignAs, send};
@@ -115,9 +117,8 @@ impl NewChannel {
         });
         let signed: Vec<_> = signed.collect();
         let has_approved = |msp_id: &str| {
-            let groups = existing.msps().orgs().filter(|(_, msp)| msp.name() == msp_id);
-            let mut policies =
-                groups.filter_map(|(path, _)| existing.policy(&format!("{path}/{}", keys::ADMINS)));
+            let groups = msp_groups(existing, msp_id).into_iter();
+            let mut policies = groups.filter_map(|path| existing.policy(&format!("{path}/{}", keys::ADMINS)));
             policies.any(|admins| admins.evaluate(&signed).is_ok())
         };
         let members = self.config.msps().orgs().map(|(_, msp)| msp.name());
@@ -224,6 +225,16 @@ impl NewChannel {
             printable(&members.join(", "))
         ))?;
         review::warn(&shares::warnings(&self.config));
+        // A refusal would exclude this member from a channel that the others may have joined.
+        for msp_id in self.config.msps().msp_ids() {
+            if lacks_revocations(existing, &self.config, msp_id) {
+                review::warn(&[format!(
+                    "{channel} accepts certificates that {} has revoked in {from}; that member must repeat ordain \
+                     config revoke when the channel is ordering",
+                    plain(msp_id)
+                )]);
+            }
+        }
         Ok(
             json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing, "hash": hash}),
         )

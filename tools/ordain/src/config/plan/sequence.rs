@@ -15,7 +15,10 @@ use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
 use crate::Failure;
+use crate::config::replacement::{self, Replacement};
+use crate::config::session::Session;
 use crate::config::{preflight, task};
+use crate::consenters;
 
 /// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
 const STEPS_MAX: usize = 64;
@@ -60,6 +63,23 @@ impl Sequence {
             .iter()
             .rposition(is_applied)
             .map_or(0, |index| index + 1)
+    }
+
+    /// Returns the new node if the updates replace a consenter, even if they are already applied.
+    pub(super) async fn replacement(&self, session: &Session) -> Result<Option<Replacement>, Failure> {
+        let [first, second] = &self.updates[..] else {
+            return Ok(None);
+        };
+        let start = replacement::find_config(session, |config| first.applied_to(config).is_ok()).await?;
+        let Some(start) = start else {
+            return Ok(None);
+        };
+        let end =
+            consenters::applied(&start, first).and_then(|between| consenters::applied(&between, second));
+        match end.and_then(|end| replacement::new_address(&start, &end)) {
+            Some(address) => Replacement::new(session, &start, address).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// Returns the remaining steps. Fails if nodes would accept one of them early, because the resulting config would

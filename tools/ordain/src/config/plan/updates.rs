@@ -1,5 +1,7 @@
 //! Reviews, signs and submits the config updates of a plan.
 
+use std::collections::BTreeMap;
+
 use client::config_change::printable;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
@@ -15,7 +17,7 @@ use crate::config::review::{self, Source};
 use crate::config::session::{Login, open};
 use crate::config::show::ShowArgs;
 use crate::config::task::ChangeArgs;
-use crate::config::{migrate, send, within};
+use crate::config::{migrate, replacement, send, within};
 use crate::{Failure, output, shares};
 
 /// The pending steps of a plan after a command.
@@ -218,18 +220,27 @@ fn uses_maintenance(steps: &[Step]) -> bool {
     configs.any(|config| migrate::is_in_maintenance(config))
 }
 
-/// Checks the steps of a migration against the nodes in advance, so that one that cannot finish never locks clients out.
+fn replaces_consenter(steps: &[Step]) -> bool {
+    matches!(steps, [first, last] if replacement::new_address(&first.before, &last.after).is_some())
+}
+
+/// Checks the steps of a migration or a replacement against the nodes in advance, so that one that cannot finish never
+/// locks clients out or removes a consenter.
 async fn rehearse(
     sequence: &Sequence,
     steps: &[Step],
     login: &Login,
     preflight: Preflight,
 ) -> Result<(), Failure> {
-    if !uses_maintenance(steps) {
+    let session = if uses_maintenance(steps) {
+        let (session, current) = open(&login.clone().into_orderer(), &sequence.channel).await?;
+        migrate::refuse_outsider(&session, &current)?;
+        session
+    } else if replaces_consenter(steps) {
+        open(login, &sequence.channel).await?.0
+    } else {
         return Ok(());
-    }
-    let (session, current) = open(&login.clone().into_orderer(), &sequence.channel).await?;
-    migrate::refuse_outsider(&session, &current)?;
+    };
     for step in steps {
         let update = &sequence.updates[step.index];
         Box::pin(check_with_nodes(
@@ -250,12 +261,16 @@ pub(in crate::config) async fn submit(
     how: &Submission<'_>,
 ) -> Result<Summary, Failure> {
     let (mut channels, mut reports) = (Vec::new(), Vec::new());
+    let mut replacements = BTreeMap::new();
     let show = how.show.before_prompt(how.yes);
     for sequence in sequences {
         let (session, current) = open(login, &sequence.channel).await?;
         let steps = sequence.pending(current)?;
         reports.extend(check(sequence, &steps, session.is_verified(), how.preflight, &show).await?);
         channels.push((sequence, steps));
+        if let Some(node) = Box::pin(sequence.replacement(&session)).await? {
+            replacements.insert(&sequence.channel, node);
+        }
     }
     for report in &reports {
         report.require_signatures("ordain config sign, in the file that --output writes")?;
@@ -275,7 +290,14 @@ pub(in crate::config) async fn submit(
     let mut waiting_for = None;
     for ((sequence, step), report) in pending.iter().zip(&mut reports) {
         let name = sequence.name(step.index);
-        let outcome = Box::pin(apply(sequence, step, &login, how)).await;
+        let outcome = Box::pin(apply(
+            sequence,
+            step,
+            replacements.get(&sequence.channel),
+            &login,
+            how,
+        ))
+        .await;
         let explain = |failure| {
             let failure = within(&name, failure).append("; repeating the command resumes the plan");
             migrate::advise(failure, &step.before)
@@ -292,6 +314,11 @@ pub(in crate::config) async fn submit(
                 waiting_for = Some(node);
                 break;
             }
+        }
+    }
+    if waiting_for.is_none() && !how.send.no_wait {
+        for node in replacements.values() {
+            Box::pin(node.wait_for_vote(how.send.wait_max)).await?;
         }
     }
     let fields = json!({"waiting_for": waiting_for});

@@ -18,7 +18,6 @@ use client::crypto::{reissue_under, successor_ca};
 use configtx::identity::Certificate;
 use protos::block::data_hash;
 
-use crate::crypto::certificate_files;
 use crate::{Failure, ca_chain, files, output};
 
 pub(super) const OLD_CA: &str = "replaced.crt";
@@ -103,11 +102,9 @@ impl Ca {
             ))
             .hint("use another CA; install a renewed CA certificate with ordain config set-org-msp"));
         }
-        let (folder, mut issued) = (directory.join("issued"), Vec::new());
+        let folder = directory.join("issued");
         fs::create_dir_all(&folder).map_err(|error| Failure::file(&folder, &error))?;
-        for file in certificate_files(vec![folder])? {
-            issued.extend(ca_chain::read(&file)?);
-        }
+        let issued = ca_chain::read_all(vec![folder])?;
         Ok(Self {
             directory,
             old,

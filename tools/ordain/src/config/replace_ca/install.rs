@@ -22,7 +22,8 @@ pub(super) enum Trust {
 }
 
 fn read_text(file: &Path) -> Result<String, Failure> {
-    Ok(Certificate::pem_text(&files::read(file)?).unwrap_or_default())
+    Certificate::pem_text(&files::read_text_or_binary(file)?)
+        .ok_or_else(|| Failure::new(format!("{} has no readable certificate", file.display())))
 }
 
 /// Replaces the certificate of a node or user, and any CAs that follow it, with `chain`.
@@ -126,7 +127,7 @@ fn rebind_roles(ca: &Ca, msp: &Path, file: &Path) -> Result<(), Failure> {
         None => format!("{INTERMEDIATES}/{}.pem", id(&ca.new[0])),
     };
     let old = format!("{}/{}", folder(file).1, name(file));
-    let text = files::text(&files::read(&settings)?)?.replace(&old, &new);
+    let text = files::read_text(&settings)?.replace(&old, &new);
     files::replace(&settings, text.as_bytes(), FILE_MODE)
 }
 

@@ -19,14 +19,14 @@ mod install;
 mod staging;
 mod steps;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use client::participation::{AdminClient, BlockChoice};
+use client::participation::BlockChoice;
 use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::Value;
 
+use super::channels::{self, listeners};
 use super::file;
 use super::plan::{Plan, updates};
 use super::rotate::wait_for;
@@ -34,7 +34,7 @@ use super::session::{self, Login};
 use super::task::ChangeArgs;
 use crate::channel::create::config_in_block;
 use crate::connect::ConnectionArgs;
-use crate::{Failure, admin_tls, output};
+use crate::{Failure, output};
 use install::Trust;
 use staging::Staging;
 
@@ -63,7 +63,8 @@ pub(super) struct Args {
     /// Directory that contains the certificates of the organisation's nodes and users, at any depth.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// The organisation's channels [default: the connection file's channel, and those of its nodes].
+    /// The organisation's channels. A system channel that its nodes report is always included [default: the connection
+    /// file's channel, and those of its nodes].
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
     #[command(flatten)]
@@ -88,9 +89,9 @@ impl Args {
         if msp_id != login.file.identity.msp_id {
             login = login.into_orderer();
         }
-        let configs = configs(&login, &msp_id, self.channels).await?;
+        let configs = channels::with_member(&login, &msp_id, &self.channels).await?;
         if self.apply.is_none() && !self.finish {
-            staging::create(&self.dir, steps::settings(&configs[0], &msp_id)?)?;
+            staging::create(&self.dir, channels::msp_settings(&configs[0], &msp_id)?)?;
         }
         let staging = Staging::open(&self.dir, msp_id, &configs)?;
         let replacement = Replacement {
@@ -104,40 +105,6 @@ impl Args {
             Box::pin(replacement.begin(configs, self.apply.as_deref())).await?
         })
     }
-}
-
-async fn listeners(login: &Login) -> Result<Vec<(String, AdminClient)>, Failure> {
-    if login.file.orderers.iter().all(|node| node.admin.is_none()) {
-        return Ok(Vec::new());
-    }
-    admin_tls::listeners(&login.file).await
-}
-
-/// Returns the configs of the organisation's channels; at least one.
-async fn configs(login: &Login, msp_id: &str, named: Vec<ChannelId>) -> Result<Vec<Bundle>, Failure> {
-    let mut channels = BTreeSet::from_iter(named);
-    if channels.is_empty() {
-        channels.insert(login.file.channel_id()?);
-        for (_, admin) in listeners(login).await? {
-            for channel in admin.list().await?.channels {
-                channels.insert(ChannelId::parse(&channel.name)?);
-            }
-        }
-    }
-    let mut configs = Vec::new();
-    for channel in &channels {
-        let opened = session::open_to_edit(login, channel).await;
-        configs.push(
-            opened
-                .map_err(|failure| failure.append("; --channels selects the channels"))?
-                .1,
-        );
-    }
-    configs.retain(|config| config.msps().contains(msp_id));
-    if configs.is_empty() {
-        return Err(Failure::new(format!("no channel has a member {msp_id}")).hint("check the MSP id"));
-    }
-    Ok(configs)
 }
 
 impl Replacement {
@@ -196,7 +163,7 @@ impl Replacement {
     /// Checks that the channel, and each of the operator's nodes in it, accepts the new certificates.
     async fn check_trust(&self, channel: &ChannelId) -> Result<(), Failure> {
         steps::require_added(&self.staging, &session::open(&self.login, channel).await?.1)?;
-        for (_, admin) in listeners(&self.login).await? {
+        for (_, admin) in listeners(&self.login.file).await? {
             if admin
                 .keys()
                 .await?
@@ -213,7 +180,7 @@ impl Replacement {
 
     /// Checks that no node uses a certificate of the old TLS CA or, after the restarts, of the old signing CA.
     async fn check_nodes(&self, after_restart: bool) -> Result<(), Failure> {
-        for (address, admin) in listeners(&self.login).await? {
+        for (address, admin) in listeners(&self.login.file).await? {
             let keys = admin.keys().await?;
             let mut tls = keys
                 .server_in_use

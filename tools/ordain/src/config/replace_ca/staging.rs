@@ -7,8 +7,7 @@ use std::time::SystemTime;
 
 use configtx::Bundle;
 use configtx::identity::Certificate;
-use prost::Message as _;
-use protos::wire::msp::{FabricMspConfig, SerializedIdentity};
+use protos::wire::msp::FabricMspConfig;
 
 use super::ca::{self, Ca, OLD_CA};
 use super::install::{self, Trust};
@@ -69,7 +68,7 @@ impl Staging {
     }
 
     fn add(&mut self, file: PathBuf, configs: &[Bundle]) -> Result<(), Failure> {
-        let text = Certificate::pem_text(&files::read(&file)?).unwrap_or_default();
+        let text = Certificate::pem_text(&files::read_text_or_binary(&file)?).unwrap_or_default();
         let first = ca_chain::blocks(&text).next().unwrap_or_default();
         let Ok(found) = Certificate::from_pem(first.as_bytes()) else {
             return Ok(());
@@ -82,10 +81,14 @@ impl Staging {
         if found.is_ca() {
             self.trust_files.push(file);
         } else if found.is_signed_by(&ca.old[0]) {
-            let is_rejected = is_signing(&file)
-                && configs
+            let is_rejected = if is_signing(&file) {
+                let mut verdicts = configs
                     .iter()
-                    .any(|config| validate(config, &self.msp_id, &found).is_err());
+                    .map(|config| ca_chain::validate(config, &self.msp_id, &found));
+                verdicts.any(|verdict| verdict.is_err())
+            } else {
+                is_of_revoked_user(&file, &self.msp_id, configs)?
+            };
             if is_rejected || found.expires_at() < SystemTime::now() {
                 output::warn(&[format!(
                     "{} is revoked, expired or invalid, and is not replaced",
@@ -102,7 +105,7 @@ impl Staging {
     /// Fails if installing the enrolment certificates would lock their holders out of a channel with `config`.
     pub(super) fn require_accepted(&self, config: &Bundle) -> Result<(), Failure> {
         for (file, new) in self.outdated_files.iter().filter(|(file, _)| is_signing(file)) {
-            validate(config, &self.msp_id, new).map_err(|cause| {
+            ca_chain::validate(config, &self.msp_id, new).map_err(|cause| {
                 Failure::new(format!(
                     "the replacement for {} would be invalid: {cause}",
                     file.display()
@@ -162,10 +165,23 @@ fn is_signing(file: &Path) -> bool {
         .is_some_and(|parent| SIGNING_DIRECTORIES.iter().any(|name| parent.ends_with(name)))
 }
 
-fn validate(config: &Bundle, msp_id: &str, certificate: &Certificate) -> Result<(), Failure> {
-    let identity = SerializedIdentity {
-        mspid: msp_id.to_owned(),
-        id_bytes: certificate.to_pem().into(),
+/// Admin listeners ignore revocations, so a revoked user must not get a certificate of the new TLS CA.
+fn is_of_revoked_user(file: &Path, msp_id: &str, configs: &[Bundle]) -> Result<bool, Failure> {
+    let user = file
+        .ancestors()
+        .nth(2)
+        .filter(|_| file.ends_with("tls/client.crt"));
+    let Some(folder) = user
+        .map(|user| user.join("msp/signcerts"))
+        .filter(|folder| folder.is_dir())
+    else {
+        return Ok(false);
     };
-    Ok(config.identify(&identity.encode_to_vec())?.validate()?)
+    let own = ca_chain::read_all(vec![folder])?;
+    let is_revoked = |one: &Arc<Certificate>| {
+        configs
+            .iter()
+            .any(|config| ca_chain::is_revoked(config, msp_id, one))
+    };
+    Ok(!own.is_empty() && own.iter().all(is_revoked))
 }

@@ -7,37 +7,17 @@ use client::config_edit::msp::set_msp;
 use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
-use prost::Message as _;
 use protos::wire::common::Consenter;
-use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
+use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier};
 
 use super::ca::{Ca, is_among};
 use super::staging::Staging;
 use crate::Failure;
+use crate::config::channels::{group_name, msp_settings};
 use crate::config::plan::sequence::Draft;
-use crate::network::msp_value;
-
-fn group_path<'a>(config: &'a Bundle, msp_id: &str) -> &'a str {
-    let found = config.msps().orgs().find(|(_, msp)| msp.name() == msp_id);
-    found.map_or("", |(path, _)| path)
-}
-
-pub(super) fn settings(config: &Bundle, msp_id: &str) -> Result<FabricMspConfig, Failure> {
-    let Some(value) = msp_value(config, msp_id) else {
-        return Err(Failure::new(format!(
-            "{msp_id} has no X.509 MSP in channel {}",
-            config.channel_id()
-        )));
-    };
-    Ok(FabricMspConfig::decode(MspConfig::decode(value.clone())?.config)?)
-}
 
 fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
-    let name = group_path(&config, &msp.name)
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
-        .to_owned();
+    let name = group_name(&config, &msp.name)?.to_owned();
     let mut draft = Draft::new(config);
     draft.step(|config| set_msp(config, &name, msp))?;
     Ok(draft)
@@ -46,7 +26,7 @@ fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
 /// Adds the new CAs, and then replaces the certificates of one consenter after another.
 pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
     let signing = &staging.signing;
-    let mut msp = settings(&config, &staging.msp_id)?;
+    let mut msp = msp_settings(&config, &staging.msp_id)?;
     add_cas(staging, &mut msp)?;
     for admin in msp.admins.clone() {
         if let Some(reissued) = signing.replacement(&admin)? {
@@ -148,7 +128,7 @@ fn update_consenter(draft: &mut Draft, staging: &Staging, entry: Consenter) -> R
 
 /// Fails unless the whole plan is applied. A signer may have removed steps from the file.
 pub(super) fn require_added(staging: &Staging, config: &Bundle) -> Result<(), Failure> {
-    let current = settings(config, &staging.msp_id)?;
+    let current = msp_settings(config, &staging.msp_id)?;
     let mut complete = current.clone();
     add_cas(staging, &mut complete)?;
     let is_outdated = |entry: &Consenter| {
@@ -168,7 +148,7 @@ pub(super) fn require_added(staging: &Staging, config: &Bundle) -> Result<(), Fa
 pub(super) fn remove(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
     require_added(staging, &config)?;
     let signing = &staging.signing;
-    let mut msp = settings(&config, &staging.msp_id)?;
+    let mut msp = msp_settings(&config, &staging.msp_id)?;
     for (ca, lists) in ca_lists(staging, &mut msp) {
         for list in lists {
             list.retain(|pem| !ca.is_retired(pem));

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::NewKeys;
 use super::session::Login;
 use super::signers::SignAs;
 use super::task;
@@ -123,6 +124,22 @@ impl Args {
         let text = format!("the keys of {} were not checked", unchecked.join(", "));
         Err(Failure::new(text).hint("see the warnings above, and run this command again"))
     }
+}
+
+/// Writes the updates that `--output` will write once the node has the files with `keys`.
+pub(super) async fn write_renewal(mut login: Login, keys: &NewKeys, folder: &Path) -> Result<(), Failure> {
+    login.file.admin_tls = admin_tls::resolve(&login.file, None).await?;
+    let rotation = Rotation {
+        login: login.into_orderer(),
+        sign_as: Vec::new(),
+        timeout: node::RESPONSE_TIMEOUT,
+    };
+    for (address, admin) in node::admins(&rotation.login.file, &[keys.address.to_string()])? {
+        let mut node = Node::request(address, admin, &rotation.login.file).await?;
+        node.assume(keys, &rotation.login).await?;
+        rotation.write_updates(&node, folder).await?;
+    }
+    Ok(())
 }
 
 fn require_signatures(is_signed: bool) -> Result<(), Failure> {

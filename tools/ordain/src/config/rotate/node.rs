@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, OrdererAddresses};
-use client::participation::keys::{ChannelKeys, KeyStatus};
+use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
 use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
 use client::status::{NodeAccess, NodeStatus, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::config::NewKeys;
+use crate::config::session::{Login, open};
 use crate::connect::{NOTICE_DELAY, Wait};
 use crate::node::quorum::{SmallChannels, obstacle};
 use crate::{Failure, output};
@@ -108,6 +110,32 @@ impl Node {
             keys,
             channels,
         })
+    }
+
+    /// Continues as if the node had reported `keys`.
+    pub(super) async fn assume(&mut self, keys: &NewKeys, login: &Login) -> Result<(), Failure> {
+        if let Some(pem) = &keys.tls {
+            self.keys.tls = Some(TlsCertificates {
+                server: pem.clone(),
+                client: pem.clone(),
+            });
+        }
+        if let Some(pem) = &keys.enrolment {
+            self.keys.enrolment.clone_from(pem);
+        }
+        for channel in &mut self.channels {
+            let is_bft = open(login, &channel.id).await?.1.orderer().is_bft();
+            for (kind, is_new) in [
+                (CertificateKind::Server, keys.tls.is_some()),
+                (CertificateKind::Client, keys.tls.is_some()),
+                (CertificateKind::Enrolment, keys.enrolment.is_some() && is_bft),
+            ] {
+                if is_new && !channel.keys.outdated.contains(&kind) {
+                    channel.keys.outdated.push(kind);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the channels whose configs lack one of the node's keys.

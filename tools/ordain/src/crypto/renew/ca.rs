@@ -9,20 +9,22 @@ use client::crypto::CaRenewal;
 use jiff::Timestamp;
 
 use super::{FILE_MODE, Renewal};
+use crate::ca_chain::has_extension;
 use crate::{Failure, files, output};
 
 /// Issues all certificates before it replaces the first file. An interrupted run can be repeated.
 pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
     let mut renewal = CaRenewal::open(crypto, SystemTime::now()).ok_or_else(|| {
         Failure::new(format!("{} contains no root CA with its key", crypto.display())).hint(
-            "use --crypto to specify that directory, or ask the CA's operator to reissue the certificates with \
+            "put offline keys back as ca/priv_sk and tlsca/priv_sk, use --crypto to specify that directory, or ask the CA's operator to reissue the certificates with \
              the same keys and start dates",
         )
     })?;
     let mut issued = Vec::new();
     for file in certificate_files([paths, &[crypto.to_owned()]].concat())? {
-        if let Ok(text) = files::text(&files::read(&file)?) {
-            issued.extend(renewal.renew_file(text)?.map(|renewed| (file, renewed)));
+        match files::read_text(&file) {
+            Ok(text) => issued.extend(renewal.renew_file(&text)?.map(|renewed| (file, renewed))),
+            Err(cause) => output::warn(&[format!("{cause}; the file is not renewed")]),
         }
     }
     let mut renewals = Vec::new();
@@ -42,8 +44,16 @@ pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Fa
     Ok(renewals)
 }
 
+/// Returns the files in `paths`, and the `.pem` and `.crt` files in its directories.
+pub(crate) fn certificate_files(paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+    files_below(paths, |file| has_extension(file, &["pem", "crt"]))
+}
+
 /// Follows symbolic links, with which a crypto directory refers to its nodes, and returns each file once.
-pub(crate) fn certificate_files(mut pending: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+pub(crate) fn files_below(
+    mut pending: Vec<PathBuf>,
+    is_wanted: fn(&Path) -> bool,
+) -> Result<Vec<PathBuf>, Failure> {
     let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
     while let Some(path) = pending.pop() {
         let unreadable = |error| Failure::unreadable(&path, &error);
@@ -56,10 +66,7 @@ pub(crate) fn certificate_files(mut pending: Vec<PathBuf>) -> Result<Vec<PathBuf
         }
         for entry in fs::read_dir(&path).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?.path();
-            let is_pem = entry
-                .extension()
-                .is_some_and(|ending| ending == "pem" || ending == "crt");
-            if entry.is_dir() || (is_pem && entry.is_file()) {
+            if entry.is_dir() || (is_wanted(&entry) && entry.is_file()) {
                 pending.push(entry);
             }
         }

@@ -7,13 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use client::crypto::{self, RenewalError};
+use client::crypto::{self, CryptoError, RenewalError};
 use jiff::Timestamp;
 use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde::Serialize;
 
 use super::{FLAGS_TREE, Failure};
-use crate::{files, output};
+use crate::{files, network, output};
 
 /// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
@@ -29,16 +29,20 @@ const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 /// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto directory. A node
 /// reloads TLS certificates automatically, and uses a new enrolment certificate (signcerts) after a restart. Channel
 /// configs need to be updated only if the key changes: after --new-key, run ordain config rotate.
+///
+/// With your own CAs, pass --csr in the directory of ordain network init-member, have the requests signed, and install
+/// the certificates with ordain network export --certificates.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew orderer1                        all certificates of this node
   ordain crypto renew orderer1/tls/server.crt
   ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config rotate
   ordain crypto renew --ca .                          the CAs, and all their certificates below this directory
+  ordain crypto renew --csr                           requests for your own CAs, for all nodes and users
   ordain crypto renew server.crt --crypto crypto-config")]
 pub(super) struct Args {
     /// Certificate (PEM), or directory of a node or user.
-    #[arg(required = true, value_name = "PATH")]
+    #[arg(required_unless_present = "csr", value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Directory with the organisations and their CA keys.
     #[arg(long, value_name = "DIR", default_value = FLAGS_TREE)]
@@ -50,6 +54,10 @@ pub(super) struct Args {
     /// the .pem and .crt files below PATH and --crypto. Then restart the nodes, and run ordain config set-org-msp.
     #[arg(long, conflicts_with = "new_key")]
     ca: bool,
+    /// Write signing requests for your own CAs instead, by default for all nodes and users. With --new-key, they are for
+    /// new enrolment and TLS keys. No file in use changes.
+    #[arg(long, conflicts_with_all = ["ca", "crypto"])]
+    csr: bool,
 }
 
 /// The state of one certificate file after the command.
@@ -64,6 +72,9 @@ struct Renewal {
 
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
+        if self.csr {
+            return network::request_renewal(&self.paths, self.new_key);
+        }
         if self.ca {
             let renewals = ca::renew(&self.crypto, &self.paths)?;
             return output::summary(&serde_json::json!({"certificates": renewals}));
@@ -96,7 +107,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
     let mut issued = BTreeMap::new();
     for file in certificates {
         let content = files::read(file)?;
-        let renewed = crypto::renew_with_new_key(crypto, files::text(&content)?, SystemTime::now());
+        let renewed = crypto::renew_with_new_key(crypto, &files::text(&content)?, SystemTime::now());
         let renewed = renewed.map_err(|error| explain(file, &error))?;
         // A node's folder can be specified twice: directly, and through its symlink in the crypto folder.
         let resolved = file.canonicalize().map_err(|error| Failure::file(file, &error))?;
@@ -104,8 +115,8 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
     }
     let mut renewals = Vec::new();
     for (file, key_file, (certificate, key)) in issued.into_values() {
-        save_backup(&key_file)?;
-        save_backup(file)?;
+        save_backup(&key_file, &key_file)?;
+        save_backup(file, file)?;
         files::replace(&key_file, key.as_bytes(), KEY_MODE)?;
         files::replace(file, certificate.pem.as_bytes(), FILE_MODE)?;
         let end = Timestamp::try_from(certificate.expires_at).map_err(Failure::new)?;
@@ -135,14 +146,14 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
     .hint("--new-key requires the TLS key to be stored next to its certificate, for example tls/server.key"))
 }
 
-/// Saves a backup copy of `file`. An earlier copy is never overwritten, because a channel may still list that key.
-fn save_backup(file: &Path) -> Result<(), Failure> {
-    let mut copy = file.with_added_extension("old");
+/// Copies `file` to `NAME.old`. An earlier copy is never overwritten, because a channel may still list that key.
+pub(crate) fn save_backup(file: &Path, name: &Path) -> Result<(), Failure> {
+    let mut copy = name.with_added_extension("old");
     for number in 2_u32.. {
         if copy.symlink_metadata().is_err() {
             break;
         }
-        copy = file.with_added_extension(format!("old{number}"));
+        copy = name.with_added_extension(format!("old{number}"));
     }
     let failed = |error| Failure::file(&copy, &error);
     let part = AtomicFile::create_output(&copy, ".part", KEY_MODE).map_err(failed)?;
@@ -176,7 +187,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
         expires,
     };
     let content = files::read(file)?;
-    let renewed = match crypto::renew(crypto, files::text(&content)?, SystemTime::now()) {
+    let renewed = match crypto::renew(crypto, &files::text(&content)?, SystemTime::now()) {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
             output::step(format!(
@@ -201,9 +212,9 @@ fn is_far_away(end: &str) -> bool {
 fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
-        RenewalError::NoAuthority { .. } => failure.hint(
-            "use --crypto to specify the directory with that CA and its key, or ask the CA's operator to issue \
-             a certificate for the same key",
+        RenewalError::NoAuthority { .. } | RenewalError::Crypto(CryptoError::NoFile { .. }) => failure.hint(
+            "use --crypto to specify the directory with that CA and its key; with your own CA, write requests \
+             with ordain crypto renew --csr",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
             "renew the CAs together with their certificates: run ordain crypto renew --ca DIR with the \
@@ -284,6 +295,7 @@ mod tests {
                 crypto,
                 new_key: true,
                 ca: false,
+                csr: false,
             }
             .run()
         };
@@ -312,6 +324,7 @@ mod tests {
             crypto: crypto.to_owned(),
             new_key: false,
             ca: false,
+            csr: false,
         };
         renew.run()
     }

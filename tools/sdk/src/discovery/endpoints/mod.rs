@@ -3,7 +3,7 @@
 //! Responses count as votes, so the endpoints come from the config's [roster](Bundle::roster).
 
 use bytes::Bytes;
-use configtx::Bundle;
+use configtx::{Bundle, bft};
 
 use crate::connection::Address;
 
@@ -61,7 +61,16 @@ impl Endpoints {
         });
     }
 
-    fn has_majority(&self, addresses: &[Address]) -> bool {
+    pub(super) fn addresses(&self) -> Vec<Address> {
+        self.members.iter().map(|member| member.address.clone()).collect()
+    }
+
+    /// Whether an unreachable node has left, rather than being a consenter that is down. `running` are reachable members.
+    pub(super) fn is_gone(&self, address: &Address, running: &[Address]) -> bool {
+        self.find(address).is_none() || running.len() >= self.consenters.max(1)
+    }
+
+    pub(super) fn has_majority(&self, addresses: &[Address]) -> bool {
         // Raft nodes may share the address of a load balancer.
         let nodes = if self.is_bft {
             self.consenters
@@ -73,6 +82,13 @@ impl Endpoints {
             .iter()
             .filter(|member| includes(addresses, &member.address));
         2 * present.count() > nodes
+    }
+
+    /// Whether these responses of the config's nodes confirm another config. On BFT, objections that may all come from
+    /// faulty members do not count, because the correct members may have moved or replaced their CAs.
+    pub(super) fn confirms(&self, agreeing: usize, disagreeing: usize) -> bool {
+        let may_be_faulty = self.is_bft && disagreeing <= bft::faulty_max(self.consenters);
+        agreeing > if may_be_faulty { 0 } else { disagreeing }
     }
 
     fn find(&self, address: &Address) -> Option<&Endpoint> {
@@ -90,7 +106,7 @@ impl Endpoints {
     }
 }
 
-fn includes(addresses: &[Address], address: &Address) -> bool {
+pub(super) fn includes(addresses: &[Address], address: &Address) -> bool {
     addresses.iter().any(|other| other.is_same(address))
 }
 
@@ -98,6 +114,8 @@ fn includes(addresses: &[Address], address: &Address) -> bool {
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) listed: Vec<Address>,
+    /// The listed nodes that have an admin address, and so belong to the file's operator.
+    pub(super) own_nodes: Vec<Address>,
     /// Whether the orderers have ever reported their config.
     pub(super) is_confirmed: bool,
     /// The listed addresses in use that no config has had, such as proxy and follower addresses.
@@ -112,18 +130,28 @@ impl Selection {
             private: listed.clone(),
             used: listed.clone(),
             listed,
+            own_nodes: Vec::new(),
             is_confirmed: false,
         }
     }
 
-    pub(super) fn observe(&mut self, config: &Endpoints) {
-        self.private.retain(|address| config.find(address).is_none());
+    /// Records that these addresses are or were endpoints.
+    pub(super) fn observe(&mut self, endpoints: &[Address]) {
+        self.private.retain(|address| !includes(endpoints, address));
+    }
+
+    pub(super) fn lists_an_endpoint(&self) -> bool {
+        self.private.len() < self.listed.len()
     }
 
     /// A file with only private addresses describes another route to the nodes. A file with any may be newer than the
-    /// genesis block.
+    /// genesis block, unless they are own nodes: `add-node` lists a node before it is an endpoint.
     fn follows(&self, config: &Endpoints) -> bool {
-        self.private.is_empty() || (self.private.len() < self.listed.len() && !config.is_genesis)
+        let are_own_nodes = self
+            .private
+            .iter()
+            .all(|address| includes(&self.own_nodes, address));
+        self.private.is_empty() || (self.lists_an_endpoint() && (are_own_nodes || !config.is_genesis))
     }
 
     fn remaining(&self, config: &Endpoints) -> Vec<Address> {
@@ -134,25 +162,34 @@ impl Selection {
 
     /// Returns the addresses to probe before an [`update`](Self::update).
     pub(super) fn candidates(&self, config: &Endpoints) -> Vec<Address> {
-        let members = config.members.iter().map(|member| member.address.clone());
-        let mut unused: Vec<_> = members
-            .filter(|address| self.follows(config) && !includes(&self.used, address))
-            .collect();
+        let remaining = self.remaining(config);
+        let mut candidates = config.addresses();
+        candidates.retain(|address| self.follows(config) && !includes(&self.used, address));
         // A file with an address for every BFT consenter stays in use while its proxies respond.
-        if config.is_bft && !unused.is_empty() && self.remaining(config).len() == config.consenters {
-            unused.extend_from_slice(&self.private);
+        if config.is_bft && !candidates.is_empty() && remaining.len() == config.consenters {
+            candidates.extend_from_slice(&self.private);
         }
-        unused
+        // Former nodes may be the reason why too few orderers report a config. Dropping them needs a majority too.
+        if !self.is_confirmed && remaining.len() < self.used.len() {
+            candidates.extend(
+                remaining
+                    .into_iter()
+                    .filter(|address| config.find(address).is_some()),
+            );
+        }
+        candidates
     }
 
     /// Adds the endpoints that respond and drops the removed ones, if that leaves a majority of the config's nodes.
     pub(super) fn update(&mut self, config: &Endpoints, responding: &[Address]) {
         let is_member = |address: &Address| config.find(address).is_some();
         let mut next = self.remaining(config);
-        if !responding.is_empty() && responding.iter().all(is_member) {
+        let mut added = responding.to_vec();
+        added.retain(|address| !is_member(address) || !next.contains(address));
+        if !added.is_empty() && added.iter().all(is_member) {
             // A private address may lead to a BFT member, which would then have two votes.
             next.retain(|address| !config.is_bft || is_member(address));
-            next.extend_from_slice(responding);
+            next.extend(added);
         }
         // Otherwise a former member in the genesis block could be the only orderer that responds.
         let witnesses = if self.is_confirmed { &next[..] } else { responding };

@@ -17,10 +17,30 @@ fn learn(selection: &mut Selection, members: &str, is_bft: bool, reachable: &str
     for address in at(members) {
         config.add(address, Vec::new());
     }
-    selection.observe(&config);
+    selection.observe(&config.addresses());
     let mut responding = selection.candidates(&config);
     responding.retain(|address| at(reachable).contains(address));
     selection.update(&config, &responding);
+}
+
+#[test]
+fn new_own_node_does_not_prevent_failover_to_the_founders() {
+    let mut genesis = Endpoints {
+        consenters: 3,
+        is_genesis: true,
+        ..Endpoints::default()
+    };
+    for address in at("123") {
+        genesis.add(address, Vec::new());
+    }
+    for (own_nodes, expected) in [("1", "19"), ("19", "1923")] {
+        let mut selection = Selection::new(at("19"));
+        selection.own_nodes = at(own_nodes);
+        selection.observe(&genesis.addresses());
+        let responding = selection.candidates(&genesis);
+        selection.update(&genesis, &responding);
+        assert_eq!(selection.used, at(expected), "{own_nodes}");
+    }
 }
 
 #[test]
@@ -50,10 +70,35 @@ fn selection_follows_reachable_endpoints_without_double_votes() {
 
 #[test]
 fn unconfirmed_config_needs_a_responding_majority() {
-    for (reachable, expected) in [("3", "1"), ("23", "123")] {
-        let mut selection = Selection::new(at("1"));
+    for (listed, reachable, expected) in [
+        ("1", "3", "1"),
+        ("1", "23", "123"),
+        ("7891", "12", "12"),
+        ("7891", "17", "7891"),
+    ] {
+        let mut selection = Selection::new(at(listed));
+        selection.observe(&at(listed));
         learn(&mut selection, "123", false, reachable);
-        assert_eq!(selection.used, at(expected));
+        assert_eq!(selection.used, at(expected), "{listed} with {reachable}");
+    }
+}
+
+#[test]
+fn faulty_bft_members_cannot_block_a_confirmation() {
+    for (is_bft, agreeing, disagreeing, expected) in [
+        (true, 1, 1, true),
+        (true, 0, 0, false),
+        (true, 2, 2, false),
+        (false, 1, 1, false),
+        (false, 2, 1, true),
+    ] {
+        let config = Endpoints {
+            consenters: 4,
+            is_bft,
+            ..Endpoints::default()
+        };
+        let confirms = config.confirms(agreeing, disagreeing);
+        assert_eq!(confirms, expected, "{is_bft} {agreeing} {disagreeing}");
     }
 }
 

@@ -138,6 +138,21 @@ fn follower_sends_view_data_once_per_resend_interval() {
     }
 }
 
+/// The transport recognises a retransmission only by its bytes, and ECDSA signatures are randomised.
+#[test]
+fn unchanged_view_data_is_signed_once() {
+    let mut exchange = NewViewExchange::default();
+    let sent = send(&mut exchange, 2, None).sent;
+    for (prepared, expected) in [(None, sent), (Some("a"), Vec::new())] {
+        exchange.resend_interval_passed();
+        let output = step(0, |ctx| {
+            ctx.keys = &crate::bft::testing::FailingHsm;
+            exchange.send(2, || data(2, prepared), &members(4), ctx)
+        });
+        assert_eq!(output.sent, expected);
+    }
+}
+
 #[test]
 fn leader_announces_once_after_quorum_of_view_data() {
     assert!(!send(&mut leader(&[(3, None)]), 1, None).result);

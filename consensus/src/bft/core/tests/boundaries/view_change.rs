@@ -134,13 +134,67 @@ fn request_is_resent_at_each_interval_while_waiting() {
     assert!(resends(ViewChanger::new(0, 0)).is_empty());
 }
 
+/// With a timeout of one tick, a leader could otherwise never earn more time.
 #[test]
-fn timeout_grows_to_four_times_its_initial_length() {
-    // A member that restarts during a view change starts its timeout at tick 0.
-    let (mut views, members) = (ViewChanger::new(0, 1), members(4));
-    let is_due = |now: &u64| step(*now, |ctx| views.check_timeout(&members, ctx)).result;
-    let expiries: Vec<_> = (0..=14 * TIMEOUT).filter(is_due).collect();
-    assert_eq!(expiries, [1, 3, 6, 10, 14].map(|count| count * TIMEOUT));
+fn leader_that_responds_only_in_the_first_tick_is_not_silent() {
+    let mut views = ViewChanger::new(0, 0);
+    let mut members = members(4);
+    for from in [3, 4] {
+        receive(&mut views, 1, from, 2);
+        members.note_message(ConsenterId(from), 1);
+    }
+    views.leave_if_requested(members.config(), 1).unwrap();
+    views.expect_blocks(1 << 20, members.config());
+    let base = crate::bft::core::step::ticks(members.config().view_change_timeout);
+    assert!(!step(1 + base, |ctx| views.check_timeout(&members, ctx)).result);
+}
+
+/// Lets `count` consecutive attempts time out while `responding` send messages. Returns their lengths in ticks.
+fn timeouts(block_bytes: usize, responding: &[u64], count: u64) -> Vec<u64> {
+    let (mut views, mut members, mut now) = (ViewChanger::new(0, 0), members(4), 1);
+    let attempt = |view| {
+        for from in [3, 4] {
+            receive(&mut views, now, from, view);
+        }
+        views.leave_if_requested(members.config(), now).unwrap();
+        views.expect_blocks(block_bytes, members.config());
+        let start = now;
+        loop {
+            now += 1;
+            for from in responding {
+                members.note_message(ConsenterId(*from), now);
+            }
+            if step(now, |ctx| views.check_timeout(&members, ctx)).result {
+                return now - start;
+            }
+        }
+    };
+    (1..=count).map(attempt).collect()
+}
+
+#[test]
+fn timeout_grows_without_a_cap_for_responding_leaders() {
+    assert_eq!(
+        timeouts(0, &[1, 3, 4], 7),
+        [1, 2, 3, 4, 5, 6, 7].map(|count| count * TIMEOUT)
+    );
+    // Member 1 leads view 4.
+    assert_eq!(
+        timeouts(0, &[3, 4], 5),
+        [1, 2, 3, 1, 4].map(|count| count * TIMEOUT)
+    );
+}
+
+#[test]
+fn first_timeout_covers_large_blocks_up_to_three_times_its_length() {
+    assert_eq!(timeouts(1_000_000, &[1, 3, 4], 1), [TIMEOUT + 8]);
+    assert_eq!(timeouts(100_000_000, &[1, 3, 4], 1), [3 * TIMEOUT]);
+}
+
+#[test]
+fn timeout_doubles_if_blocks_are_large() {
+    let first = TIMEOUT + 8;
+    assert_eq!(timeouts(1_000_000, &[1, 3, 4], 3), [first, 3 * first, 7 * first]);
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn commit(view: u64, seq: u64, digest: &str) -> Commit {
 fn buffered(sizes: &[usize], bytes_max: usize) -> usize {
     let mut votes = Votes::new(&Limits::default());
     for (sequence, bytes) in (1..).zip(sizes) {
-        votes.add_proposal(proposal(0, sequence, *bytes), bytes_max);
+        votes.add_proposal(proposal(0, sequence, *bytes), *bytes, bytes_max);
     }
     let sequences = 1..=sizes.len() as u64;
     sequences
@@ -68,7 +68,7 @@ fn proposals_of_a_view_are_bounded_in_count_and_bytes() {
 fn only_first_proposal_of_a_position_is_buffered() {
     let mut votes = Votes::new(&Limits::default());
     for message in [proposal(0, 1, 1), proposal(0, 1, 2), proposal(1, 1, 3)] {
-        votes.add_proposal(message, 100);
+        votes.add_proposal(message, 1, 100);
     }
     assert_eq!(votes.take_proposal(at(0, 1)), Some(proposal(0, 1, 1)));
     assert_eq!(votes.take_proposal(at(0, 1)), None);
@@ -139,7 +139,7 @@ fn newest_commit_shows_the_progress_of_its_sender() {
 fn remaining<const N: usize>(positions: [Position; N], prune: impl Fn(&mut Votes)) -> [[bool; 3]; N] {
     let mut votes = Votes::new(&Limits::default());
     for Position { view, sequence } in positions {
-        votes.add_proposal(proposal(view, sequence, 1), 100);
+        votes.add_proposal(proposal(view, sequence, 1), 1, 100);
         votes.add_prepare(SENDER, prepare(view, sequence, "a"));
         votes.add_commit(SENDER, commit(view, sequence, "a"), view);
     }

@@ -77,13 +77,20 @@ impl Cluster {
                 }
             }
         }
+        let followers: Vec<_> = self
+            .cores()
+            .filter(|(_, core)| follows(core))
+            .map(|(id, _)| id)
+            .collect();
+        steps.extend(
+            subsets(&followers)
+                .filter(|group| !group.is_empty())
+                .map(Step::Alarm),
+        );
         steps.retain(|step| {
-            let taken = self
-                .steps
-                .iter()
-                .filter(|taken| discriminant(*taken) == discriminant(step));
+            let taken = self.steps.iter().filter(|taken| taken.kind() == step.kind());
             taken.count()
-                < if matches!(step, Step::Elect(..)) {
+                < if matches!(step, Step::Elect(..) | Step::Alarm(_)) {
                     self.bounds.elections
                 } else {
                     1
@@ -119,6 +126,7 @@ impl Cluster {
                 self.replicate(*leader, group);
             }
             Step::Elect(candidate, group) => self.elect(*candidate, group),
+            Step::Alarm(group) => self.alarm(group),
             Step::StallLedger(id) => self.world.nodes.get_mut(id).unwrap().is_ledger_slow = true,
             Step::Wipe(id) => self.wipe(*id),
             Step::PowerFailure => self.running().into_iter().for_each(|id| self.restart(id)),
@@ -163,6 +171,23 @@ impl Cluster {
             }
         }
         self.replicate(candidate, group);
+    }
+
+    /// The leader is not in the group, so the alarm is true for the group, and false for the other members.
+    fn alarm(&mut self, group: &[u64]) {
+        self.connect(group);
+        for id in group {
+            let leader = self.world.core(*id).node.leader().unwrap();
+            self.world.report_lost(*id, &[leader.0]);
+        }
+        self.run();
+        // The ticks repeat the requests, as the ticks that lead to the identification of new members do.
+        for _ in 0..3 {
+            for id in group {
+                self.world.step(*id, Event::Tick);
+            }
+            self.run();
+        }
     }
 
     /// A member of the genesis block joins with that block. The added member keeps its ledger.
@@ -214,7 +239,7 @@ impl Cluster {
 
     pub(super) fn fingerprint(&self) -> u64 {
         let nodes = self.world.nodes.keys().map(|id| self.node_fingerprint(*id));
-        let steps = self.steps.iter().map(|step| hash(discriminant(step)));
+        let steps = self.steps.iter().map(|step| hash(step.kind()));
         let mut parts: Vec<_> = nodes.chain(steps).collect();
         parts.sort_unstable();
         hash((parts, self.history.committed.len()))
@@ -242,6 +267,7 @@ impl Cluster {
             let role = (
                 core.leads(),
                 core.node.leader().is_some(),
+                core.node.has_campaigned_early(),
                 discriminant(&core.voting.status()),
             );
             let is_new = core.seen.is_new(ConsenterId(self.changed));
@@ -260,6 +286,10 @@ impl Cluster {
         let faults = (id == self.changed, self.wiped == Some(id), node.is_ledger_slow);
         hash((durable, volatile, counted, faults))
     }
+}
+
+fn follows(core: &RaftCore) -> bool {
+    core.node.leader().is_some() && !core.leads()
 }
 
 fn is_bare_majority(group: &[u64], core: &RaftCore) -> bool {

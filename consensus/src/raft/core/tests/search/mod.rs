@@ -1,10 +1,11 @@
 //! A bounded exhaustive search of the real core.
 //!
 //! The search runs every order of one membership change, one envelope, one stalled ledger, one power failure, one wipe
-//! and a given number of elections, with every choice of nodes. `checks` has the properties. The reductions are:
+//! and a given number of elections, with every choice of nodes. Each election follows either a timeout, or a true or
+//! false alarm about the leader. `checks` has the properties. The reductions are:
 //!
 //! - A step connects a group of nodes, which exchange messages until they are idle. All other messages are lost.
-//! - The group of an election is a bare majority of the candidate's voters.
+//! - The group of an election is a bare majority of the candidate's voters. An alarm reaches any group.
 //! - With more than three members, steps follow the order of their [phases](Step::phase).
 //! - Log writes finish within their step.
 //! - States are equal if their nodes have the same fingerprints in any order. These omit timers and flow control.
@@ -12,6 +13,7 @@
 //! A core cannot be cloned, so each state is rebuilt from its steps.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem::{Discriminant, discriminant};
 
 use cluster::Cluster;
 
@@ -33,6 +35,8 @@ enum Step {
     Submit(u64, Vec<u64>),
     /// The group loses its leader, and this node times out first.
     Elect(u64, Vec<u64>),
+    /// The transports of the group report its leader as lost.
+    Alarm(Vec<u64>),
     StallLedger(u64),
     Wipe(u64),
     PowerFailure,
@@ -44,7 +48,15 @@ impl Step {
             Self::StallLedger(_) => 0,
             Self::Change(..) | Self::Submit(..) | Self::Wipe(_) => 1,
             Self::PowerFailure => 2,
-            Self::Elect(..) => 3,
+            Self::Elect(..) | Self::Alarm(_) => 3,
+        }
+    }
+
+    /// Steps of the same kind share a limit.
+    fn kind(&self) -> Discriminant<Self> {
+        match self {
+            Self::Alarm(_) => discriminant(&Self::Elect(0, Vec::new())),
+            _ => discriminant(self),
         }
     }
 }

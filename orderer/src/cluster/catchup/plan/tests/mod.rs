@@ -71,6 +71,30 @@ fn slow_sources_do_not_delay_catch_up() {
 }
 
 #[test]
+fn blocks_that_take_longer_than_the_pull_timeout_arrive() {
+    for (sources, seconds) in [(1, 6), (2, 6), (2, 100)] {
+        let mut world = World::new(1, 11, &vec![Behaviour::Slow(seconds * 1000); sources]);
+        // Ten blocks, and the attempts before the timeout is long enough.
+        world.run(Goal::Through(BlockNumber(10)), Duration::from_secs(14 * seconds));
+        assert_eq!(world.appended(), 11, "{sources} sources, {seconds} s per block");
+    }
+}
+
+#[test]
+fn repeated_search_fetches_blocks_that_exceed_the_pull_timeout() {
+    for (sources, seconds, searches) in [(1, 6, 2), (3, 6, 2), (3, 100, 6)] {
+        let mut world = World::new(1, 4, &vec![Behaviour::Slow(seconds * 1000); sources]);
+        let search = |factor, _| world.run_with_factor(Goal::Newest, Duration::from_hours(1), factor);
+        let factor = (0..searches).fold(1, search);
+        assert_eq!(
+            (world.appended(), factor),
+            (4, 1),
+            "{sources} sources, {seconds} s per block"
+        );
+    }
+}
+
+#[test]
 fn only_valid_blocks_are_appended_despite_faulty_sources() {
     for seed in 0..300 {
         let mut world = World::random(seed);

@@ -172,8 +172,13 @@ impl World {
 
     /// Runs until the goal is reached or `time` has elapsed.
     pub(super) fn run(&mut self, goal: Goal, time: Duration) {
+        self.run_with_factor(goal, time, 1);
+    }
+
+    /// Returns the timeout factor for the next search.
+    pub(super) fn run_with_factor(&mut self, goal: Goal, time: Duration, factor: u32) -> u32 {
         let height = Height(self.ledger.len() as u64);
-        let mut plan = Plan::new(limits(), goal, height, self.behaviours.len());
+        let mut plan = Plan::new(limits(), goal, height, self.behaviours.len()).with_timeout_factor(factor);
         self.generations
             .iter_mut()
             .for_each(|generation| *generation += 1);
@@ -194,6 +199,7 @@ impl World {
             self.serve_waiting();
             self.held_max = self.held_max.max(plan.held_bytes());
         }
+        plan.next_timeout_factor()
     }
 
     fn execute(&mut self, action: Action) {

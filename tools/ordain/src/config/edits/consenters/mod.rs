@@ -1,5 +1,7 @@
 //! Subcommands that edit the consenters of a Raft or BFT channel.
 
+mod replace;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -14,6 +16,8 @@ use super::super::file;
 use super::super::session::{Progress, Session};
 use super::Edit;
 use crate::enrolment::Enrolment;
+
+pub(in crate::config) use replace::ReplaceConsenter;
 
 /// TLS certificates of a consenter.
 #[derive(Debug, Args)]
@@ -114,7 +118,7 @@ impl ProgressArgs {
             Progress::Follows => Vec::new(),
             Progress::Behind(why) => vec![format!(
                 "{address} is not following {channel} yet: {why}. Until it catches up, one more failure can \
-                 stop the channel; join the node to the channel first (ordain channel join)"
+                 stop the channel; join the node to the channel first (ordain channel join), unless it has a system channel"
             )],
             Progress::Unknown => vec![format!(
                 "cannot determine whether {address} follows {channel}; the node counts as failed until it \
@@ -169,43 +173,6 @@ pub(in crate::config) struct RemoveConsenter {
 impl Edit for RemoveConsenter {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(consenter::remove_consenter(config, &self.address)?)
-    }
-}
-
-#[derive(Debug, Args)]
-pub(in crate::config) struct ReplaceConsenter {
-    /// Address of the old consenter in the config.
-    #[arg(value_name = "HOST:PORT")]
-    old: Address,
-    /// Address at which the other consenters reach the new node.
-    #[arg(value_name = "NEW-HOST:PORT")]
-    new: Address,
-    #[command(flatten)]
-    certificates: CertificateArgs,
-    #[command(flatten)]
-    identity: IdentityArgs,
-    #[command(flatten)]
-    progress: ProgressArgs,
-}
-
-impl Edit for ReplaceConsenter {
-    fn apply(&self, config: Config) -> Result<Config, Failure> {
-        let (old, new, certificates) = (&self.old, &self.new, self.certificates.read()?);
-        Ok(match self.identity.read()? {
-            Some(enrolment) => bft_consenter::replace(config, old, new, &certificates, Some(&enrolment))?,
-            None => consenter::replace_consenter(config, old, new, &certificates)?,
-        })
-    }
-
-    fn new_node(&self) -> Option<OrdererAddresses> {
-        self.progress.node(&self.new)
-    }
-
-    async fn warnings(&self, session: &Session) -> Vec<String> {
-        if self.new == self.old {
-            return Vec::new();
-        }
-        self.progress.warnings(session, &self.new).await
     }
 }
 

@@ -1,0 +1,87 @@
+"""The file beside the genesis block that holds the newest verified config (docs/spec/clients.md).
+
+It supplies only endpoints and TLS CAs. Blocks are always verified from the genesis block.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import NamedTuple
+
+from .cursor import copy_owner
+from .endpoints import includes, valid_addresses
+from .messages import Block, bft_entries, config_sequence, encode
+
+FORMAT = "ordain-saved-config 1"
+"""The format's name and version."""
+ENDPOINTS_MAX = 1024
+"""Limits the growth of the file while an organisation keeps changing its endpoints."""
+ADDRESS_BYTES_MAX = 260
+"""The longest DNS name, with a port."""
+
+
+def rank(config: Block) -> tuple[bool, int]:
+    """Ranks newer configs higher. One member can sign Raft configs up to any sequence, to hide a migration."""
+    return bool(bft_entries(config)), config_sequence(config)
+
+
+class SavedConfig(NamedTuple):
+    """A config block, with its endpoints and those saved before it. They distinguish a removed node from a proxy."""
+
+    block: Block
+    endpoints: list[str]
+
+
+class ConfigFile:
+    """The saved config of the channel with this genesis block. Other processes may update it at any time."""
+
+    def __init__(self, genesis: Block, genesis_path: Path, listed: list[str]) -> None:
+        self.genesis = genesis
+        self._listed = listed
+        self._path = Path(f"{genesis_path}.latest")
+
+    def read(self) -> SavedConfig:
+        """Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version."""
+        with suppress(OSError, ValueError):
+            # Reading a pipe would block.
+            first_line, body = (self._path.read_bytes() if self._path.is_file() else b"").split(b"\n", 1)
+            if first_line == self._first_line(body):
+                endpoints, content = body.split(b"\n", 1)
+                if (block := Block.read(content)).is_config():
+                    return SavedConfig(block, valid_addresses(endpoints.decode().split()))
+        return SavedConfig(self.genesis, [])
+
+    def is_writable(self) -> bool:
+        """Whether this user may create the file."""
+        return os.access(self._path.parent, os.W_OK)
+
+    def write(self, config: Block, endpoints: list[str], *, may_roll_back: bool) -> None:
+        """Saves a config that has these endpoints, unless the file keeps a newer config. Raises OSError."""
+        temporary = Path(f"{self._path}.{secrets.token_hex(8)}.tmp")
+        try:
+            with open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, 0o644)) as file:
+                file.write(self._encode(config, endpoints))
+                copy_owner(self._path, file.fileno())
+                file.flush()
+                os.fsync(file.fileno())
+            # This check comes last, because another process may have saved a config during the sync.
+            old, new = rank(self.read().block), rank(config)
+            if new >= old or (may_roll_back and new[0] == old[0]):
+                temporary.replace(self._path)
+        finally:
+            temporary.unlink(missing_ok=True)
+
+    def _encode(self, config: Block, endpoints: list[str]) -> bytes:
+        # Otherwise an organisation could displace the listed nodes, which would then count as proxies.
+        former = sorted(self.read().endpoints, key=lambda address: not includes(self._listed, address))
+        endpoints = [one for one in dict.fromkeys(endpoints + former) if len(one) <= ADDRESS_BYTES_MAX][:ENDPOINTS_MAX]
+        header = encode({1: config.number, 2: config.previous_hash, 3: config.data_hash})
+        body = " ".join(endpoints).encode() + b"\n" + encode({1: header, 2: encode({1: config.entries[0]})})
+        return self._first_line(body) + b"\n" + body
+
+    def _first_line(self, body: bytes) -> bytes:
+        return f"{FORMAT} {self.genesis.hash().hex()} {sha256(body).hexdigest()}".encode()

@@ -1,0 +1,147 @@
+//! Links on which a block takes longer than the timeouts (`docs/spec/bft.md` §3.2, §3.8).
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::world::*;
+use crate::transport::{ClusterMessage, MessageKind};
+
+const BLOCK_BYTES: usize = 8_000;
+/// Smaller messages take no time, but keep their order.
+const LARGE_BYTES_MIN: usize = BLOCK_BYTES / 2;
+
+/// A message and its remaining bytes.
+type Transfer = (ClusterMessage, usize);
+
+/// One stream per sender, receiver and kind. Like the transport, it drops a copy of a queued large message, and moves a
+/// later copy to the stream for envelopes.
+pub(super) struct SlowLinks {
+    bytes_per_tick: usize,
+    streams: BTreeMap<(u64, u64, MessageKind), VecDeque<Transfer>>,
+    sent: Vec<(u64, u64, ClusterMessage)>,
+}
+
+impl SlowLinks {
+    fn new(seconds_per_block: u64) -> Self {
+        Self {
+            bytes_per_tick: BLOCK_BYTES / usize::try_from(seconds_per_block * SECOND).unwrap(),
+            streams: BTreeMap::new(),
+            sent: Vec::new(),
+        }
+    }
+
+    pub(super) fn send(&mut self, from: u64, to: u64, mut kind: MessageKind, message: ClusterMessage) {
+        let mut bytes = match &message {
+            ClusterMessage::Consensus { payload, .. } => payload.len(),
+            ClusterMessage::Submit { envelope, .. } => envelope.size(),
+        };
+        let sent = (from, to, message.clone());
+        if bytes < LARGE_BYTES_MIN {
+            bytes = 0;
+        } else if self.sent.contains(&sent) {
+            let kinds = [MessageKind::Append, MessageKind::Submit];
+            let streams = kinds
+                .iter()
+                .filter_map(|kind| self.streams.get(&(from, to, *kind)));
+            if streams.flatten().any(|(queued, _)| *queued == message) {
+                return;
+            }
+            kind = MessageKind::Submit;
+        } else {
+            self.sent.push(sent);
+        }
+        let stream = self.streams.entry((from, to, kind)).or_default();
+        stream.push_back((message, bytes));
+    }
+
+    pub(super) fn tick(&mut self) {
+        for (_, bytes) in self.streams.values_mut().filter_map(VecDeque::front_mut) {
+            *bytes = bytes.saturating_sub(self.bytes_per_tick);
+        }
+    }
+
+    pub(super) fn next_arrival(&mut self) -> Option<(u64, u64, ClusterMessage)> {
+        self.streams.iter_mut().find_map(|((from, to, _), stream)| {
+            let (message, _) = stream.pop_front_if(|(_, bytes)| *bytes == 0)?;
+            Some((*from, *to, message))
+        })
+    }
+}
+
+fn large_request() -> Request {
+    request("x".repeat(BLOCK_BYTES).leak())
+}
+
+/// Submits a request to all members, and returns the seconds until the last member has ordered it.
+fn seconds_to_order(world: &mut World, request: &Request, seconds_max: u64) -> Option<u64> {
+    let members: Vec<_> = world.nodes.keys().copied().collect();
+    let tickets: Vec<_> = members
+        .iter()
+        .map(|id| world.submit(*id, request.clone()))
+        .collect();
+    let (id, ticket) = (members[members.len() - 1], tickets[tickets.len() - 1]);
+    (1..=seconds_max).find(|_| {
+        world.ticks(SECOND);
+        world.node(id).outcomes.get(&ticket).is_some_and(Result::is_ok)
+    })
+}
+
+/// The test keys repeat the signed bytes in the signature, so view data has the size of two blocks.
+fn view_change_seconds(world: &World, seconds_per_block: u64) -> u64 {
+    (world.nodes[&2].config.quorum() as u64 + 1) * 2 * seconds_per_block
+}
+
+#[test]
+fn crashed_leader_is_replaced_within_a_few_transfer_times() {
+    for seconds_per_block in [1, 2, 5, 20, 50] {
+        let mut world = World::with(&generated_config(1..=4));
+        world.submit(1, large_request());
+        world.run();
+        world.links = Some(SlowLinks::new(seconds_per_block));
+        world.crash(1);
+        let limit = 30 + 5 * view_change_seconds(&world, seconds_per_block);
+        let took = seconds_to_order(&mut world, &request("a"), limit);
+        assert!(took.is_some(), "{seconds_per_block} s per block");
+    }
+}
+
+/// The followers need no request from the new leader to leave its view.
+#[test]
+fn view_change_ends_with_more_members_than_a_quorum() {
+    for (members, seconds_per_block) in [(4, 2), (4, 10), (7, 2)] {
+        let mut world = World::with(&generated_config(1..=members));
+        world.submit(1, large_request());
+        world.run();
+        world.links = Some(SlowLinks::new(seconds_per_block));
+        world.step(1, Event::TransferLeadership);
+        let took = seconds_to_order(&mut world, &request("a"), 2_000);
+        assert!(
+            took.is_some(),
+            "{members} members, {seconds_per_block} s per block"
+        );
+    }
+}
+
+#[test]
+fn block_that_takes_longer_than_the_complain_timeout_is_ordered() {
+    for seconds_per_block in [12, 40] {
+        let mut world = World::with(&generated_config(1..=4));
+        world.links = Some(SlowLinks::new(seconds_per_block));
+        let took = seconds_to_order(&mut world, &large_request(), 3_000);
+        assert!(took.is_some(), "{seconds_per_block} s per block");
+    }
+}
+
+#[test]
+fn outage_does_not_extend_the_timeout_of_a_faulty_leader() {
+    let mut world = World::with(&generated_config(1..=4));
+    world.loses = |_, _, content| matches!(content, Content::ViewData(_));
+    world.step(1, Event::TransferLeadership);
+    world.run();
+    world.cut_off_all();
+    world.ticks(600 * SECOND);
+    world.cut.clear();
+    // Member 3 responds, but never starts view 2.
+    world.loses = |_, to, content| matches!(to, 2 | 3) && matches!(content, Content::ViewData(_));
+    assert!(seconds_to_order(&mut world, &request("a"), 15).is_some());
+    assert_eq!(world.core(4).view().view, 3);
+}

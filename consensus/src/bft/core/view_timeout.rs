@@ -1,0 +1,75 @@
+//! The time that a member gives the next leader to start its view (`docs/spec/bft.md` §3.8).
+//!
+//! A `NewView` carries a block from each member of a quorum, so no fixed time is enough for every link. Each failed attempt
+//! therefore adds its duration to the next timeout. A leader that starts its view late leaves it again before it decides a
+//! block, so the start of a view does not end this growth.
+
+use super::TICK;
+use super::pace::transfer_time;
+use super::step::ticks;
+use crate::bft::options::BftConfig;
+
+/// A first attempt gets at most this many view-change timeouts for its blocks, because a faulty leader can use that time too.
+const TRANSFER_TIMEOUTS_MAX: u64 = 2;
+
+/// Times are in ticks.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ViewTimeout {
+    /// Expected time for the view data and the `NewView`.
+    transfer: u64,
+    /// Grows with the longest attempt since the last view that worked.
+    extension: u64,
+    /// Duration of the current attempt, excluding outages.
+    waited: u64,
+    /// When the current view started. `None` between views, and for the view that was running before a restart.
+    started_at: Option<u64>,
+}
+
+impl ViewTimeout {
+    pub(super) fn ticks(&self, config: &BftConfig) -> u64 {
+        ticks(config.view_change_timeout) + self.transfer + self.extension
+    }
+
+    /// The time since a view change started the current view.
+    pub(super) fn view_age(&self, now: u64) -> Option<u64> {
+        self.started_at.map(|at| now - at)
+    }
+
+    /// `bytes` is the size of the blocks in this member's view data.
+    pub(super) fn expect_blocks(&mut self, bytes: usize, config: &BftConfig) {
+        let time = transfer_time(bytes.saturating_mul(config.quorum() + 1));
+        let transfer = u64::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u64::MAX);
+        self.transfer = transfer.min(TRANSFER_TIMEOUTS_MAX * ticks(config.view_change_timeout));
+    }
+
+    pub(super) fn count_tick(&mut self) {
+        self.waited += 1;
+    }
+
+    /// An idle follower keeps only the extension that this attempt needed. No block will reset it, so a faulty member could
+    /// force rotations and add to its own timeout in each. A leader does not know when its `NewView` arrives.
+    pub(super) fn enter_view(&mut self, is_idle_follower: bool, now: u64) {
+        self.started_at = Some(now);
+        if is_idle_follower {
+            self.extension = self.extension.min(self.needed_extension());
+        }
+    }
+
+    /// Large blocks make the link the probable cause of a long attempt, and each failed attempt expensive.
+    fn needed_extension(&self) -> u64 {
+        let growth = if self.transfer > 0 { 2 } else { 1 };
+        growth * self.waited
+    }
+
+    /// A view has worked if it has decided a block, or has outlasted the timeouts of the members that were waiting for it.
+    pub(super) fn leave_view(&mut self, has_decided: bool, config: &BftConfig, now: u64) {
+        let has_lasted = self.view_age(now) >= Some(2 * self.ticks(config));
+        self.extension = if has_decided || has_lasted {
+            0
+        } else {
+            self.extension.max(self.needed_extension())
+        };
+        self.waited = 0;
+        self.started_at = None;
+    }
+}

@@ -1,0 +1,144 @@
+//! Elects a new leader without waiting for the election timeout when the transport has lost the leader (ADR 035).
+//!
+//! A member that has lost its leader *suspects* it: it starts a pre-vote and responds to other candidates. Members that
+//! do not suspect the leader ignore these requests, so only a majority can replace it. Raft's rules for votes are
+//! unchanged, so a false alarm cannot affect safety.
+//!
+//! All members start at the same time. To avoid a split vote, each grants a pre-vote only to a candidate that precedes it.
+
+use protos::ConsenterId;
+
+use super::context::StepContext;
+use super::{Action, RaftCore};
+use crate::raft::node::{Node, mix};
+use crate::raft::wire::Incoming;
+
+#[derive(Debug, Default)]
+pub(super) struct Failover {
+    /// The peers that the transport last reported as lost.
+    lost: Vec<ConsenterId>,
+    suspicion: Option<Suspicion>,
+}
+
+#[derive(Debug)]
+struct Suspicion {
+    /// The term of the lost leader.
+    term: u64,
+    /// This member supports another candidate.
+    has_yielded: bool,
+    /// This member and a candidate that it precedes have both won the pre-vote.
+    has_rival: bool,
+}
+
+impl Failover {
+    /// A message from a current leader ends the suspicion.
+    pub(super) fn note_message(&mut self, node: &Node, message: &Incoming) {
+        if message.is_from_leader() && message.term >= node.term() {
+            self.suspicion = None;
+        }
+    }
+
+    /// Returns the suspicion until this member leaves the lost leader, through an election or a timeout.
+    fn of_current_leader(&mut self, node: &Node) -> Option<&mut Suspicion> {
+        let is_current =
+            |suspicion: &&mut Suspicion| suspicion.term == node.term() && node.leader().is_some();
+        self.suspicion.as_mut().filter(is_current)
+    }
+
+    /// Returns the suspicion while this member is a candidate because of it.
+    fn of_candidate(&mut self, node: &Node) -> Option<&mut Suspicion> {
+        let is_candidate = node.is_candidate() && node.has_campaigned_early();
+        let is_cause = |suspicion: &&mut Suspicion| is_candidate && suspicion.term + 1 == node.term();
+        self.suspicion.as_mut().filter(is_cause)
+    }
+}
+
+impl RaftCore {
+    pub(super) fn peers_lost(&mut self, lost: Vec<ConsenterId>, ctx: &mut StepContext<'_>) {
+        let before = std::mem::replace(&mut self.failover.lost, lost);
+        let is_newly_lost = |leader| self.failover.lost.contains(&leader) && !before.contains(&leader);
+        if self.reachable_voters() <= self.node.voters().len() / 2 {
+            // The fault is probably in this node's network or in a shared proxy. When it ends, the leader must get the
+            // time to reconnect.
+            self.failover.suspicion = None;
+            self.node.abandon_early_pre_vote();
+        } else if !self.node.leads() && self.node.leader().is_some_and(is_newly_lost) {
+            self.failover.suspicion = Some(Suspicion {
+                term: self.node.term(),
+                has_yielded: false,
+                has_rival: false,
+            });
+            ctx.push(Action::OpenStreams);
+            self.campaign_early();
+        }
+    }
+
+    fn reachable_voters(&self) -> usize {
+        let voters = self.node.voters().iter();
+        voters.filter(|id| !self.failover.lost.contains(id)).count()
+    }
+
+    /// Called on each tick, because a pre-vote may be lost or ignored, and a vote may be split.
+    pub(super) fn repeat_early_campaign(&mut self) {
+        let current = self.failover.of_current_leader(&self.node);
+        let is_unanswered = current.is_some_and(|suspicion| !suspicion.has_yielded);
+        let candidacy = self.failover.of_candidate(&self.node);
+        if is_unanswered || candidacy.is_some_and(|suspicion| suspicion.has_rival) {
+            self.campaign_early();
+        }
+    }
+
+    pub(super) fn step_vote_request(&mut self, request: Incoming) {
+        let precedes = self.may_campaign_early() && self.precedes(&request);
+        if let Some(suspicion) = self.failover.of_candidate(&self.node) {
+            suspicion.has_rival |=
+                precedes && request.term == self.node.term() && !request.is_pre_vote_request();
+        }
+        let suspicion = self.failover.of_current_leader(&self.node);
+        let Some(suspicion) = suspicion.filter(|suspicion| request.term > suspicion.term) else {
+            return self.node.step(request);
+        };
+        if precedes && request.is_pre_vote_request() {
+            if suspicion.has_yielded {
+                return self.node.step(request);
+            }
+            // The sender may have ignored this member's request, if it did not suspect the leader yet.
+            return self.node.campaign_early();
+        }
+        suspicion.has_yielded = true;
+        self.node.abandon_early_pre_vote();
+        self.node.step_without_lease(request);
+    }
+
+    /// The vote is split if this member is still a candidate after all reachable voters have responded.
+    pub(super) fn step_vote_response(&mut self, response: Incoming) {
+        self.node.step(response);
+        if self.node.is_candidate() && self.node.vote_count() >= self.reachable_voters() {
+            self.repeat_early_campaign();
+        }
+    }
+
+    fn may_campaign_early(&self) -> bool {
+        self.may_campaign() && self.node.is_voter(self.node.id())
+    }
+
+    fn campaign_early(&mut self) {
+        if self.may_campaign_early() {
+            self.node.campaign_early();
+        }
+    }
+
+    /// Whether this member is a better candidate than the sender of `request`. The newer log wins. A hash decides
+    /// between equal logs, which spreads the leadership of many channels over the members.
+    fn precedes(&self, request: &Incoming) -> bool {
+        let name = self.channel.as_str().bytes();
+        let election = name.fold(request.term, |hash, byte| mix(hash ^ u64::from(byte)));
+        let rank = |id: ConsenterId| mix(election ^ id.0);
+        let own = (
+            self.node.last_term(),
+            self.node.last_index(),
+            rank(self.node.id()),
+        );
+        own > (request.log_term(), request.index(), rank(request.sender()))
+    }
+}

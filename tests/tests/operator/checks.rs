@@ -1,0 +1,208 @@
+//! The outcomes that every procedure must have.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::Value;
+use tests::history::Outcome;
+
+use crate::load::Submission;
+use crate::network::Network;
+use crate::shell::Job;
+
+/// A newly started client. With these flags it retries after a failover, as an application's client does.
+const BROADCAST: &str = "ordain broadcast --in-flight 1 --acknowledge committed --position --json";
+
+impl Network {
+    /// Stopping every node in turn takes most of the time, so the caller chooses between that and one random node.
+    pub(crate) fn check_outcomes(&mut self, stops_every_node: bool) {
+        self.wait_until_all_vote();
+        let loaded = self.loaded_channels();
+        self.check_writers(&loaded);
+        self.check_refusals(&loaded);
+        self.check_proofs();
+        self.check_doctor();
+        self.check_channel_creation();
+        if self.shape().tolerates_failure() {
+            let chosen = self.any_node();
+            for node in (0..self.nodes.len()).filter(|node| stops_every_node || *node == chosen) {
+                self.stop_or_kill(node);
+                self.check_writers(&loaded);
+                self.start(node);
+                self.wait_until_all_vote();
+            }
+        }
+        for node in self.nodes.iter().chain(&self.retired) {
+            assert!(
+                !node.process.stderr().contains("panicked"),
+                "{} has panicked",
+                node.address
+            );
+        }
+    }
+
+    /// Waits until the nodes are exactly the consenters of every channel, and `ordain status` reports no problem.
+    pub(crate) fn wait_until_all_vote(&mut self) {
+        self.end_outage();
+        for site in self.members() {
+            self.until(|network| network.check_votes(site));
+        }
+    }
+
+    fn check_votes(&self, site: usize) -> Result<(), String> {
+        let directory = &self.sites[site].directory;
+        let status = self.shell.query(directory, "ordain status --json");
+        if !status.status.success() {
+            return Err(self.shell.query(directory, "ordain status --once").describe());
+        }
+        let status = status.json()?;
+        for node in self.nodes_of(site) {
+            let address = &self.nodes[node].address;
+            let report = items(&status["nodes"]).find(|report| report["node"] == **address);
+            let channels = report.map_or(&Value::Null, |report| &report["channels"]);
+            for name in self.all_channels() {
+                let channel = items(channels).find(|channel| channel["name"] == *name);
+                if !channel.is_some_and(|channel| self.votes(channel, &name)) {
+                    return Err(format!(
+                        "{address} does not vote with all nodes in {name}: {channels}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn votes(&self, channel: &Value, name: &str) -> bool {
+        let consensus = &channel["consensus"];
+        let consenters =
+            items(&consensus["addresses"]).filter_map(|address| Some(address.as_str()?.to_owned()));
+        channel["ready"] == true
+            && channel["consensusRelation"] == "consenter"
+            && (consensus["type"] != "etcdraft") == self.is_bft(name)
+            && consenters.collect::<BTreeSet<_>>() == self.addresses()
+    }
+
+    pub(crate) fn check_writers(&mut self, channels: &[usize]) {
+        let writers = self.users_of(channels, true);
+        let jobs: Vec<_> = writers
+            .iter()
+            .map(|(channel, user)| self.start_client(*channel, *user))
+            .collect();
+        for ((channel, _), (submission, job)) in writers.into_iter().zip(jobs) {
+            let output = job.finish();
+            self.shell.record(&output);
+            assert!(
+                output.status.success(),
+                "a writer cannot submit: {}",
+                output.describe()
+            );
+            submission.commit();
+            let receipt = output.json().expect("a receipt");
+            let position =
+                ["block", "index"].map(|key| receipt["position"][key].as_u64().expect("a position"));
+            self.channels[channel].positions.push(position.into());
+            self.tallies.entry("ordain broadcast").or_default().succeeded += 1;
+        }
+    }
+
+    fn check_refusals(&mut self, channels: &[usize]) {
+        for (channel, user) in self.users_of(channels, false) {
+            self.until(|network| {
+                let (submission, job) = network.start_client(channel, user);
+                let output = job.finish();
+                network.shell.record(&output);
+                assert!(
+                    !output.status.success(),
+                    "a removed or revoked user can submit: {}",
+                    output.describe()
+                );
+                if !output.stderr.contains("FORBIDDEN") {
+                    return Err(output.describe());
+                }
+                submission.end(Outcome::Rejected);
+                Ok(())
+            });
+        }
+    }
+
+    /// Returns pairs of a channel and a user.
+    fn users_of(&self, channels: &[usize], may_write: bool) -> Vec<(usize, usize)> {
+        let users = |channel: &usize| {
+            let channel = *channel;
+            let all = self.channels[channel].may_write.iter();
+            all.filter(move |(_, may)| **may == may_write)
+                .map(move |(user, _)| (channel, *user))
+        };
+        channels.iter().flat_map(users).collect()
+    }
+
+    fn start_client(&self, channel: usize, user: usize) -> (Submission, Job) {
+        let channel = &self.channels[channel];
+        let user = &self.users[user];
+        let line = format!(
+            "{BROADCAST} --channel {} --msp-id {} --msp {}",
+            channel.name,
+            user.organisation,
+            user.msp.display()
+        );
+        // An operator passes a new channel's genesis block on to its users.
+        let genesis = self.sites[user.site].genesis(&channel.name);
+        let copy = user
+            .directory
+            .join(Path::new(&genesis).file_name().expect("a name"));
+        if !copy.exists() {
+            std::fs::copy(genesis, copy).expect("a genesis block");
+        }
+        let submission = Submission::begin(&channel.recorder);
+        let job = self.shell.start(&user.directory, &line, &submission.data);
+        (submission, job)
+    }
+
+    /// Verifies the proof that the previous check has written, and a new proof of an earlier envelope.
+    pub(crate) fn check_proofs(&mut self) {
+        for channel in self.loaded_channels() {
+            let name = self.channels[channel].name.clone();
+            let proof = format!("{}/{name}.proof", self.root.display());
+            let verify = format!("ordain verify {proof} --genesis {}", self.sites[0].genesis(&name));
+            if Path::new(&proof).exists() {
+                self.run(0, &verify);
+                std::fs::remove_file(&proof).expect("a proof");
+            }
+            let choices: Vec<_> = (0..self.channels[channel].positions.len()).collect();
+            let chosen = self.any_of(&choices);
+            let (block, index) = self.channels[channel].positions[chosen];
+            self.run(
+                0,
+                &format!("ordain proof --channel {name} --block {block} --index {index} --output {proof}"),
+            );
+            self.run(0, &verify);
+        }
+    }
+
+    fn check_doctor(&mut self) {
+        for site in self.members_and_auditors() {
+            self.until(|network| {
+                let report = network
+                    .shell
+                    .query(&network.sites[site].directory, "ordain doctor --json")
+                    .json()?;
+                let problem = items(&report["findings"]).find(|finding| finding["severity"] == "problem");
+                problem.map_or(Ok(()), |finding| {
+                    Err(format!("doctor reports to site {site}: {finding}"))
+                })
+            });
+        }
+    }
+
+    fn check_channel_creation(&mut self) {
+        let source = self.any_of(&self.loaded_channels());
+        let channel = self.create_channel(source);
+        self.check_writers(&[channel]);
+        self.check_refusals(&[channel]);
+        self.discard_channel(channel);
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}

@@ -1,0 +1,56 @@
+//! A random operator runs the real commands on real nodes, and checks that each command leaves a healthy network.
+//!
+//! ```text
+//! seed ─▶ shape ─▶ founding ─▶ procedure ─▶ checks ─▶ procedure ─▶ checks ... ─▶ history checker
+//! ```
+//!
+//! Run with `cargo suite operator -- --ignored`. `docs/testing.md` lists the variables.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `seeds` | the choice of seeds, and their concurrent runs |
+//! | `run` | one seed, and its failure report |
+//! | `shape` | the kinds of networks |
+//! | `founding` | the creation of a network and of its members |
+//! | `network` | the directories, nodes, channels and users |
+//! | `procedures` | the table of procedures, and their commands |
+//! | `commands` | the classification of all commands |
+//! | `operator` | the execution of a command: interruptions, refusals and a stopped node |
+//! | `signing` | the signatures that a config update needs |
+//! | `snapshot` | the state that a refusal must not change |
+//! | `checks` | the outcomes that every procedure must have |
+//! | `load` | the clients of a channel, and the check of their history |
+//! | `openssl` | an organisation's own CA |
+//! | `shell` | processes and the transcript |
+
+mod checks;
+mod commands;
+mod founding;
+mod load;
+mod network;
+mod openssl;
+mod operator;
+mod procedures;
+mod run;
+mod seeds;
+mod shape;
+mod shell;
+mod signing;
+mod snapshot;
+
+use std::time::Duration;
+
+use tests::fixture::variables;
+
+use seeds::Settings;
+
+#[test]
+#[ignore = "needs OpenSSL 3"]
+fn random_procedures_leave_a_healthy_network() {
+    seeds::run(&Settings {
+        seeds: seeds::parse(&variables::number("ORDAIN_SEED", "1".to_owned())),
+        steps: variables::number("ORDAIN_STEPS", 8),
+        jobs: variables::number("ORDAIN_JOBS", 2),
+        duration: Duration::from_secs(variables::number("ORDAIN_SECONDS", 0)),
+    });
+}

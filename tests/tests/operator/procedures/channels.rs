@@ -1,0 +1,235 @@
+//! The life cycle of channels, from `cluster.md`, `members.md`, `retention.md`, `bft.md` and `system-channel.md`.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use rand::RngExt as _;
+use tests::fixture::recorder::Recorder;
+
+use super::Procedure;
+use crate::network::{Channel, Network, SYSTEM_CHANNEL};
+use crate::shape::{Origin, Shape};
+
+/// Bounds the CPU time of the checks.
+const LOADED_CHANNELS_MAX: usize = 3;
+
+pub(super) const PROCEDURES: &[Procedure] = &[
+    Procedure::new("create-channel", &["ordain channel create"], create)
+        .only_if(|shape| shape.channels < LOADED_CHANNELS_MAX),
+    Procedure::new("remove-channel", &["ordain channel remove"], remove)
+        .only_if(|shape| shape.channels > 1 && !shape.has_system_channel()),
+    Procedure::new("rejoin", &["ordain channel join"], rejoin)
+        .only_if(|shape| shape.tolerates_failure() && !shape.has_system_channel()),
+    Procedure::new("remove-system-channel", &[], remove_system_channel)
+        .only_if(Shape::has_system_channel)
+        .rarely(),
+    Procedure::new(
+        "migrate-to-raft",
+        &["ordain config migrate-to-raft"],
+        migrate_to_raft,
+    )
+    .only_if(|shape| shape.origin == Origin::Init && shape.channels < LOADED_CHANNELS_MAX),
+    Procedure::new(
+        "migrate-to-bft",
+        &["ordain config migrate-to-bft"],
+        migrate_to_bft,
+    )
+    .only_if(|shape| !shape.has_bft),
+    Procedure::new("prune", &["ordain channel prune"], prune),
+    Procedure::new(
+        "accept-archive",
+        &["ordain channel accept-archive"],
+        accept_archive,
+    )
+    .rarely(),
+    Procedure::new("bench", &["ordain bench", "ordain broadcast"], bench).rarely(),
+];
+
+fn create(network: &mut Network) {
+    let source = network.any_of(&network.loaded_channels());
+    let channel = network.create_channel(source);
+    network.start_load(channel);
+}
+
+fn remove(network: &mut Network) {
+    network.wait_until_all_vote();
+    let channel = network.any_of(&network.loaded_channels()[1..]);
+    network.check_history(channel);
+    network.discard_channel(channel);
+}
+
+fn rejoin(network: &mut Network) {
+    // The node counts as failed until it has the blocks again.
+    network.wait_until_all_vote();
+    let node = network.any_node();
+    let channel = network.any_channel();
+    let site = network.nodes[node].site;
+    network.remove_from_node(node, &channel);
+    let genesis = network.sites[site].genesis(&channel);
+    network.run(
+        site,
+        &format!(
+            "ordain channel join --block {genesis} --admin {}",
+            network.nodes[node].admin
+        ),
+    );
+}
+
+fn remove_system_channel(network: &mut Network) {
+    network.update(0, SYSTEM_CHANNEL, "maintenance on");
+    network.wait_until_all_vote();
+    for node in 0..network.nodes.len() {
+        network.remove_from_node(node, SYSTEM_CHANNEL);
+        network.nodes[node]
+            .process
+            .set_variable("ORDERER_GENERAL_BOOTSTRAPMETHOD", "none");
+    }
+    network.has_system_channel = false;
+}
+
+/// Creates a solo channel on one node, migrates it, and adds the other nodes.
+fn migrate_to_raft(network: &mut Network) {
+    let name = network.new_name("solo");
+    let first = network.any_node();
+    let site = network.sites[0].clone();
+    let mut genesis = format!(
+        "ordain genesis --channel {name} --consensus solo --batch-timeout 25ms --endpoint {} --orderer-org {}={}",
+        network.nodes[first].address,
+        site.orderers.id,
+        site.orderers.msp()
+    );
+    for organisation in network.partners.iter().chain([&site.clients]) {
+        genesis = format!("{genesis} --org {}={}", organisation.id, organisation.msp());
+    }
+    network.run(0, &genesis);
+    network.run(
+        0,
+        &format!(
+            "ordain channel join --block {name}.block --admin {}",
+            network.nodes[first].admin
+        ),
+    );
+    network.update(
+        0,
+        &name,
+        &format!("migrate-to-raft --orderer {}", network.nodes[first].address),
+    );
+    for node in (0..network.nodes.len()).filter(|node| *node != first) {
+        network.prepare_consenter(node, &name);
+        network.add_consenter(node, &name);
+    }
+    network.publish_endpoints(0, &name);
+    // The new genesis block need not have the revocations of the other channels.
+    let mut may_write = network.channels[0].may_write.clone();
+    may_write.retain(|_, may| *may);
+    let channel = network.add_channel(&name, false, may_write);
+    network.start_load(channel);
+}
+
+fn migrate_to_bft(network: &mut Network) {
+    let channel = network.any_of(&network.loaded_channels());
+    let name = network.channels[channel].name.clone();
+    let node = network.any_node();
+    network.update(network.nodes[node].site, &name, "migrate-to-bft");
+    network.channels[channel].is_bft = true;
+}
+
+fn prune(network: &mut Network) {
+    let channel = network.any_channel();
+    for node in 0..network.nodes.len() {
+        if node == 0 || network.rng.random() {
+            let line = format!(
+                "ordain channel prune {channel} --older-than 0s --admin {}",
+                network.nodes[node].admin
+            );
+            network.run(network.nodes[node].site, &line);
+        }
+    }
+}
+
+/// Rebuilds a lost archive from the other nodes.
+fn accept_archive(network: &mut Network) {
+    let node = network.any_node();
+    let site = network.nodes[node].site;
+    let archive = network.nodes[node].archive();
+    fs::rename(&archive, network.new_path("lost-archive")).expect("an archive");
+    fs::create_dir_all(archive).expect("an archive");
+    let line = format!(
+        "ordain channel accept-archive --rebuild --admin {}",
+        network.nodes[node].admin
+    );
+    network.run(site, &line);
+}
+
+/// Uses a channel of its own, because the history checker would not know the benchmark's envelopes.
+fn bench(network: &mut Network) {
+    let channel = network.create_channel(0);
+    network.run(
+        0,
+        &format!("ordain bench -n 50 --channel {}", network.channels[channel].name),
+    );
+    network.check_writers(&[channel]);
+    network.discard_channel(channel);
+}
+
+impl Network {
+    pub(crate) fn add_channel(
+        &mut self,
+        name: &str,
+        is_bft: bool,
+        may_write: BTreeMap<usize, bool>,
+    ) -> usize {
+        self.channels.push(Channel {
+            name: name.to_owned(),
+            is_bft,
+            is_in_maintenance: false,
+            may_write,
+            recorder: Recorder::new(),
+            load: None,
+            positions: Vec::new(),
+        });
+        self.channels.len() - 1
+    }
+
+    /// Creates a copy of `source`, which must accept and refuse the same users.
+    pub(crate) fn create_channel(&mut self, source: usize) -> usize {
+        let name = self.new_name("channel");
+        let from = self.channels[source].name.clone();
+        let command = format!("ordain channel create {name} --from {from}");
+        if self.members_and_auditors().len() == 1 {
+            self.run(0, &command);
+        } else {
+            let plan = self.new_path("plan");
+            self.run(0, &format!("{command} --plan {plan}"));
+            self.sign_by_others(0, &from, &plan);
+            for site in self.members_and_auditors() {
+                self.submit(site, &from, &plan);
+            }
+        }
+        let source = &self.channels[source];
+        // With a system channel, a new channel has the system channel's consensus type.
+        let is_bft = source.is_bft && !self.has_system_channel;
+        let channel = self.add_channel(&name, is_bft, source.may_write.clone());
+        self.wait_until_all_vote();
+        channel
+    }
+
+    /// Removes a channel from all nodes. With a system channel that is impossible, so the channel stays without load.
+    pub(crate) fn discard_channel(&mut self, channel: usize) {
+        if self.has_system_channel {
+            return;
+        }
+        let name = self.channels.remove(channel).name;
+        for node in 0..self.nodes.len() {
+            self.remove_from_node(node, &name);
+        }
+    }
+
+    fn remove_from_node(&mut self, node: usize, channel: &str) {
+        let line = format!(
+            "ordain channel remove {channel} --admin {} --yes",
+            self.nodes[node].admin
+        );
+        self.run(self.nodes[node].site, &line);
+    }
+}

@@ -1,0 +1,226 @@
+//! Changes of the consenters, from `cluster.md`, `bft.md` and `system-channel.md`.
+
+use rand::RngExt as _;
+
+use super::Procedure;
+use crate::network::{FIRST_CHANNEL, Network, SYSTEM_CHANNEL, certificate_in};
+use crate::shape::{Origin, Shape};
+
+pub(super) const PROCEDURES: &[Procedure] = &[
+    Procedure::new(
+        "replace-consenter",
+        &["ordain config replace-consenter"],
+        replace_consenter,
+    ),
+    Procedure::new("add-node", &["ordain network add-node"], add_node)
+        .only_if(|shape| shape.can_grow() && !shape.has_system_channel()),
+    Procedure::new("add-consenter", &["ordain config add-consenter"], add_consenter).only_if(Shape::can_grow),
+    Procedure::new(
+        "remove-consenter",
+        &["ordain config remove-consenter"],
+        remove_consenter,
+    )
+    .only_if(has_spare_node),
+    Procedure::new("restart", &["orderer start", "ordain node log-level"], restart).rarely(),
+];
+
+/// Whether the channels tolerate a failure, and an organisation has two nodes.
+fn has_spare_node(shape: &Shape) -> bool {
+    shape.tolerates_failure() && shape.origin != Origin::Members(shape.nodes)
+}
+
+fn replace_consenter(network: &mut Network) {
+    let is_old_node_lost = network.rng.random_ratio(1, 3) && network.shape().tolerates_failure();
+    let old = network.any_node();
+    let site = network.nodes[old].site;
+    let new = network.create_node(site);
+    for channel in network.all_channels() {
+        network.prepare_consenter(new, &channel);
+    }
+    if is_old_node_lost {
+        network.kill(old);
+    }
+    for channel in network.all_channels() {
+        let edit = format!(
+            "replace-consenter {} {}",
+            network.nodes[old].address,
+            network.consenter(new, &channel)
+        );
+        network.update(site, &channel, &edit);
+    }
+    network.decommission(old);
+}
+
+/// `add-node` adds the node to the connection file's channel.
+fn add_node(network: &mut Network) {
+    let site = network.any_member();
+    let node = network.create_node(site);
+    let command = format!(
+        "ordain network add-node --address {}",
+        network.nodes[node].address
+    );
+    if network.members().len() == 1 {
+        network.run(site, &command);
+    } else {
+        let file = network.new_path("update");
+        network.run(site, &format!("{command} --output {file}"));
+        network.sign_by_others(site, FIRST_CHANNEL, &file);
+        network.submit(site, FIRST_CHANNEL, &file);
+    }
+    for channel in network
+        .all_channels()
+        .iter()
+        .filter(|name| *name != FIRST_CHANNEL)
+    {
+        network.prepare_consenter(node, channel);
+        network.add_consenter(node, channel);
+    }
+}
+
+fn add_consenter(network: &mut Network) {
+    let site = network.any_member();
+    let node = network.create_node(site);
+    for channel in network.all_channels() {
+        network.prepare_consenter(node, &channel);
+        network.add_consenter(node, &channel);
+    }
+}
+
+fn remove_consenter(network: &mut Network) {
+    let has_sibling = |node: &usize| network.nodes_of(network.nodes[*node].site).len() > 1;
+    let candidates: Vec<_> = (0..network.nodes.len()).filter(has_sibling).collect();
+    let node = network.any_of(&candidates);
+    for channel in network.all_channels() {
+        network.remove_consenter(node, &channel);
+    }
+    network.decommission(node);
+}
+
+fn restart(network: &mut Network) {
+    let node = network.any_node();
+    network.run(
+        network.nodes[node].site,
+        "ordain node log-level info:orderer.common.deliver=warn",
+    );
+    network.restart(node);
+}
+
+impl Network {
+    /// Creates and starts a node that is not a consenter yet.
+    fn create_node(&mut self, site: usize) -> usize {
+        let address = self.new_address();
+        let csr = self.csr_flag(site);
+        let created = self.run(
+            site,
+            &format!("ordain network add-node --address {address} --only-files --json {csr}"),
+        );
+        self.sign_and_install(site);
+        let created = created.json().expect("the node's directory");
+        let directory = self.sites[site]
+            .directory
+            .join(created["folder"].as_str().expect("a directory"));
+        let node = self.install_node(site, &directory, &address);
+        self.start_empty(node);
+        node
+    }
+
+    /// Starts a node that has no data.
+    pub(super) fn start_empty(&mut self, node: usize) {
+        if self.has_system_channel {
+            let block = self.config_block(SYSTEM_CHANNEL);
+            let node = &mut self.nodes[node];
+            node.process
+                .set_variable("ORDERER_GENERAL_BOOTSTRAPMETHOD", "file");
+            node.process.set_variable("ORDERER_GENERAL_BOOTSTRAPFILE", &block);
+        }
+        self.start(node);
+    }
+
+    fn config_block(&mut self, channel: &str) -> String {
+        let block = self.new_path("config-block");
+        self.run(
+            0,
+            &format!("ordain config fetch --channel {channel} --block --format protobuf --output {block}"),
+        );
+        block
+    }
+
+    /// Makes a node follow a channel. With a system channel, a node fetches the blocks only once it is a consenter.
+    pub(super) fn prepare_consenter(&mut self, node: usize, channel: &str) {
+        if self.has_system_channel {
+            return;
+        }
+        let block = self.config_block(channel);
+        let line = format!(
+            "ordain channel join --block {block} --admin {}",
+            self.nodes[node].admin
+        );
+        self.run(self.nodes[node].site, &line);
+        self.wait_until_follower(node, channel);
+    }
+
+    pub(super) fn wait_until_follower(&mut self, node: usize, channel: &str) {
+        let directory = self.sites[self.nodes[node].site].directory.clone();
+        let line = format!(
+            "ordain channel info {channel} --admin {} --json",
+            self.nodes[node].admin
+        );
+        self.until(|network| {
+            let output = network.shell.query(&directory, &line);
+            let info = output.json()?;
+            let follows = info["consensusRelation"] == "follower" && info["status"] == "active";
+            if follows || info["consensusRelation"] == "config-tracker" {
+                Ok(())
+            } else {
+                Err(output.describe())
+            }
+        });
+    }
+
+    /// Returns the arguments that describe a node as a consenter.
+    fn consenter(&self, node: usize, channel: &str) -> String {
+        let node = &self.nodes[node];
+        let arguments = format!(
+            "{} --tls-cert {}/tls/server.crt",
+            node.address,
+            node.directory.display()
+        );
+        if !self.is_bft(channel) {
+            return arguments;
+        }
+        let certificate = certificate_in(&node.directory.join("msp/signcerts"));
+        format!(
+            "{arguments} --identity {}:{certificate}",
+            self.sites[node.site].orderers.id
+        )
+    }
+
+    pub(super) fn add_consenter(&mut self, node: usize, channel: &str) {
+        let edit = format!("add-consenter {}", self.consenter(node, channel));
+        self.update(self.nodes[node].site, channel, &edit);
+    }
+
+    pub(super) fn remove_consenter(&mut self, node: usize, channel: &str) {
+        let site = self.any_member();
+        self.update(
+            site,
+            channel,
+            &format!("remove-consenter {}", self.nodes[node].address),
+        );
+    }
+
+    /// Retires a node that is no longer a consenter, once its vote is not needed, and deletes its endpoint.
+    fn decommission(&mut self, node: usize) {
+        self.end_outage();
+        if self.nodes[node].process.is_running() {
+            for channel in self.all_channels() {
+                self.wait_until_follower(node, &channel);
+            }
+        }
+        let site = self.nodes[node].site;
+        self.retire(node);
+        for channel in self.all_channels() {
+            self.publish_endpoints(site, &channel);
+        }
+    }
+}

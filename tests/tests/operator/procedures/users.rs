@@ -1,0 +1,107 @@
+//! Users and their connection files, from `routine.md`.
+
+use rand::RngExt as _;
+
+use super::Procedure;
+use crate::network::{FIRST_CHANNEL, Network, SYSTEM_CHANNEL, User};
+
+pub(super) const PROCEDURES: &[Procedure] = &[
+    Procedure::new("add-user", &[], add_user),
+    Procedure::new("revoke", &["ordain config revoke"], revoke),
+    Procedure::new("revoke-by-channel", &[], revoke_by_channel),
+    Procedure::new("refresh", &[], refresh),
+];
+
+fn add_user(network: &mut Network) {
+    let site = network.any_member();
+    let name = network.new_name("user");
+    let role = if network.rng.random_ratio(1, 4) {
+        "--admin"
+    } else {
+        ""
+    };
+    let csr = network.csr_flag(site);
+    network.run(site, &format!("ordain network add-user {name} {role} {csr}"));
+    network.sign_and_install(site);
+    let directory = network.sites[site].directory.join("users").join(&name);
+    let user = User {
+        site,
+        organisation: network.sites[site].clients.id.clone(),
+        name,
+        msp: directory.join("msp"),
+        directory,
+    };
+    network.add_user(user, true);
+}
+
+/// Returns a user that no operator connects as. Adds a user if there is none.
+fn ordinary_user(network: &mut Network) -> usize {
+    let is_ordinary = |user: &usize| {
+        let User { site, directory, .. } = &network.users[*user];
+        network.channels[0].may_write[user] && *directory != network.sites[*site].directory
+    };
+    let users: Vec<_> = (0..network.users.len()).filter(is_ordinary).collect();
+    if users.is_empty() {
+        add_user(network);
+        return network.users.len() - 1;
+    }
+    network.any_of(&users)
+}
+
+fn revoke(network: &mut Network) {
+    let user = ordinary_user(network);
+    let site = network.users[user].site;
+    let name = network.users[user].name.clone();
+    let source = if network.sites[site].own_ca.is_some() {
+        format!("--crl {}", network.revocation_list(user))
+    } else {
+        format!("--user {name}")
+    };
+    network.run(
+        site,
+        &format!(
+            "ordain config revoke {} {source} --yes",
+            network.users[user].organisation
+        ),
+    );
+    network.expect_refusal(|user| user.name == name);
+}
+
+/// Passes a list from OpenSSL to each application channel, and to a system channel only if a refusal asks for that.
+fn revoke_by_channel(network: &mut Network) {
+    let user = ordinary_user(network);
+    let site = network.users[user].site;
+    let name = network.users[user].name.clone();
+    let organisation = network.sites[site].clients.clone();
+    let edit = format!(
+        "revoke {} --crl {}",
+        organisation.id,
+        network.revocation_list(user)
+    );
+    for channel in network.application_channels() {
+        network.update_own(site, &channel, &organisation, &edit);
+    }
+    network.expect_refusal(|user| user.name == name);
+    if network.has_system_channel {
+        let request = network.new_path("request");
+        let line = format!("ordain channel create copy --from {FIRST_CHANNEL} --request {request}");
+        network.wait_until_all_vote();
+        if !network
+            .attempt(&network.sites[site].directory.clone(), &line)
+            .status
+            .success()
+        {
+            network.update_own(site, SYSTEM_CHANNEL, &organisation, &edit);
+        }
+    }
+}
+
+fn refresh(network: &mut Network) {
+    let mut writers = network.channels[0].may_write.clone();
+    writers.retain(|_, may| *may);
+    let user = network.any_of(&writers.into_keys().collect::<Vec<_>>());
+    network.run_in(
+        &network.users[user].directory.clone(),
+        "ordain config fetch --refresh",
+    );
+}

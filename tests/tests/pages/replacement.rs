@@ -1,0 +1,206 @@
+//! Replaces consenters of running networks, as `docs/operating/config.md` describes.
+
+use std::fs;
+use std::time::SystemTime;
+
+use client::config_edit::consenter::{TlsChange, replace_consenter};
+use client::config_update::UpdateEnvelope;
+use client::msp_folder;
+use configtx::compute_update::compute_update;
+use configtx::validator::consenters::{address, entries};
+use tests::fixture::ports;
+
+use super::consenters::{AS_ADMIN, Network, ORDERERS};
+
+/// Where a node's admin listener is, relative to its address.
+const ADMIN_PORT_OFFSET: u16 = 3;
+const SHARED_ID: &str = "would get its Raft ID";
+
+/// A running node that has not joined the channel.
+struct Spare {
+    number: usize,
+    address: String,
+    admin: String,
+}
+
+impl Spare {
+    fn start(network: &mut Network) -> Self {
+        let port = ports::free();
+        let address = format!("127.0.0.1:{port}");
+        network.nodes.push(address.clone());
+        let (number, admin) = (
+            network.nodes.len(),
+            format!("127.0.0.1:{}", port + ADMIN_PORT_OFFSET),
+        );
+        network.run(&format!(
+            "ordain network add-node --address {address} --only-files; start_node {number}; \
+             until ordain channel list --admin {admin} > list.log 2>&1; do sleep 0.2; done"
+        ));
+        Self {
+            number,
+            address,
+            admin,
+        }
+    }
+
+    fn join(&self, network: &mut Network) {
+        network.run(&format!("ordain channel join --admin {}", self.admin));
+    }
+
+    /// Returns the command that replaces node `old` with this node.
+    fn command(&self, network: &Network, old: usize) -> String {
+        format!(
+            "ordain config replace-consenter {} {} --tls-cert orderer{}/tls/server.crt",
+            network.nodes[old - 1],
+            self.address,
+            self.number
+        )
+    }
+
+    /// Writes `single.pb`, the signed update with which Fabric's tools would replace node `old`.
+    fn write_single_update(&self, network: &mut Network, old: usize) {
+        let (config, folder) = (network.config(), network.folder.path());
+        let pem = fs::read(folder.join(format!("orderer{}/tls/server.crt", self.number))).expect("a file");
+        let tls = TlsChange {
+            client: Some(pem.clone().into()),
+            server: Some(pem.into()),
+        };
+        let [old, new] =
+            [&network.nodes[old - 1], &self.address].map(|text| text.parse().expect("an address"));
+        let edited = replace_consenter(config.config().clone(), &old, &new, &tls).expect("a config");
+        let update = compute_update("mychannel", config.config(), &edited).expect("an update");
+        let mut envelope = UpdateEnvelope::new(config.channel_id().clone(), &update);
+        let admin = msp_folder::signing_identity(&folder.join(ORDERERS), "OrdererMSP").expect("an identity");
+        envelope.sign(&admin, [1; 24]);
+        fs::write(
+            folder.join("single.pb"),
+            envelope.seal(&admin, [2; 24], SystemTime::now()),
+        )
+        .expect("a file");
+    }
+}
+
+#[track_caller]
+fn assert_consenters(network: &mut Network, numbers: &[usize]) {
+    let listed: Vec<_> = entries(&network.config()).iter().map(address).collect();
+    let expected: Vec<_> = numbers
+        .iter()
+        .map(|number| network.nodes[number - 1].clone())
+        .collect();
+    assert_eq!(listed, expected);
+}
+
+#[test]
+fn healthy_raft_node_is_removed_after_its_replacement_votes() {
+    let mut network = Network::ordering(3, "");
+    let spare = Spare::start(&mut network);
+    let replace = spare.command(&network, 3);
+    network.assert_fails(
+        &format!("{replace} --yes --node-admin {} --wait-max 1s", spare.admin),
+        "to catch up",
+    );
+    spare.join(&mut network);
+    let mistyped = replace.replacen(&network.nodes[2], "127.0.0.1:1", 1);
+    network.assert_fails(&format!("{mistyped} --yes"), "127.0.0.1:1");
+    spare.write_single_update(&mut network, 3);
+    network.assert_fails("ordain config submit single.pb --yes", SHARED_ID);
+    network.assert_fails(&format!("ordain broadcast --raw single.pb {AS_ADMIN}"), SHARED_ID);
+    assert_eq!(network.config().sequence().0, 0);
+
+    let planned = network.run(&format!("{replace} --output replace.plan"));
+    assert!(!planned.contains("fault tolerance will decrease"), "{planned}");
+    network.assert_prints("ordain config submit replace.plan --yes", "votes in mychannel");
+    assert_consenters(&mut network, &[1, 2, 4]);
+    network.assert_prints("ordain config submit replace.plan --yes", "votes in mychannel");
+    network.assert_prints(&format!("{replace} --yes"), "nothing to change");
+    network.assert_prints(
+        &format!("ordain channel info --admin {}", spare.admin),
+        "raft member 4",
+    );
+    network.run("stop_node 3; stop_node 2; order");
+}
+
+#[test]
+fn dead_raft_node_is_removed_first_without_admin_listeners() {
+    let mut network = Network::ordering(3, "");
+    network.write_connection_of(1, "first.json");
+    let spare = Spare::start(&mut network);
+    spare.join(&mut network);
+    network.run("stop_node 3; order");
+    let replace = format!("{} -c first.json --yes --json", spare.command(&network, 3));
+    network.assert_prints(&replace, r#""new_sequence":2"#);
+    assert_consenters(&mut network, &[1, 2, 4]);
+    network.run("stop_node 2; order");
+}
+
+#[test]
+fn interrupted_raft_replacement_resumes_after_either_step() {
+    let mut network = Network::ordering(2, "");
+    let third = Spare::start(&mut network);
+    third.join(&mut network);
+    network.run(&format!(
+        "ordain config add-consenter {} --tls-cert orderer3/tls/server.crt --yes",
+        third.address
+    ));
+    let replace = format!("{} --yes", third.command(&network, 2));
+    network.run("stop_node 3");
+    network.assert_fails(&format!("{replace} --wait-max 1s"), "to vote in mychannel");
+    assert_consenters(&mut network, &[1, 2, 3]);
+    network.run(&format!("start_node 3; {replace}"));
+    assert_consenters(&mut network, &[1, 3]);
+
+    let fourth = Spare::start(&mut network);
+    fourth.join(&mut network);
+    network.run(&format!("ordain config remove-consenter {} --yes", third.address));
+    network.assert_prints(
+        &format!("{} --yes", fourth.command(&network, 3)),
+        "votes in mychannel",
+    );
+    assert_consenters(&mut network, &[1, 4]);
+    network.run("order");
+
+    // Node 2 has a successor, so there is nothing to resume.
+    let repeated = format!("{} --dry-run", third.command(&network, 2));
+    let second = network.nodes[1].clone();
+    network.assert_fails(&repeated, &second);
+}
+
+#[test]
+fn new_key_without_the_log_is_reported_without_admin_listeners() {
+    let mut network = Network::ordering(3, "");
+    network.write_connection_of(1, "first.json");
+    network.run("stop_node 3; order; ordain crypto renew --new-key orderer3");
+    let node = network.nodes[2].clone();
+    let replace = format!(
+        "ordain config replace-consenter {node} {node} --tls-cert orderer3/tls/server.crt -c first.json --yes"
+    );
+    network.assert_prints(&replace, "must run on that consenter's data directory");
+
+    // The node runs with the new key, but has lost the channel.
+    let (_, port) = node.split_once(':').expect("an address");
+    let admin = port.parse::<u16>().expect("a port") + ADMIN_PORT_OFFSET;
+    network.run(&format!(
+        "rm -r orderer3/data; start_node 3
+         until ordain channel list --admin 127.0.0.1:{admin} > list.log 2>&1; do sleep 0.2; done"
+    ));
+    network.assert_fails(&format!("{replace} --wait-max 1s"), "to vote in mychannel");
+}
+
+#[test]
+fn bft_replacement_votes_after_one_update() {
+    let mut network = Network::ordering(4, "--consensus bft");
+    let spare = Spare::start(&mut network);
+    let replace = format!(
+        "{} --identity OrdererMSP:$(ls orderer5/msp/signcerts/*) --yes",
+        spare.command(&network, 4)
+    );
+    network.assert_fails(
+        &format!("{replace} --node-admin {} --wait-max 1s", spare.admin),
+        "to catch up",
+    );
+    spare.join(&mut network);
+    network.assert_prints(&replace, "votes in mychannel");
+    network.assert_prints(&replace, "nothing to change");
+    assert_eq!(network.config().sequence().0, 1);
+    network.run("stop_node 4; stop_node 3; order");
+}

@@ -1,0 +1,150 @@
+//! Runs `docs/operating/routine.md` for one member with generated CAs and one with OpenSSL CAs.
+
+use crate::runbook::{Runbook, free_address};
+
+const OWN_KEY: &str = "Keep the key on the user's machine";
+const ADMIT: &str = "Admit a member without nodes";
+const RENEW: &str = "Renew certificates from your own CA";
+const NEW_KEYS: &str = "With new keys";
+const RENEW_GENERATED: &str = "Renew generated certificates";
+
+fn open(nodes: usize, command: &str) -> Runbook {
+    let mut book = Runbook::open("routine.md", nodes);
+    book.run(include_str!("routine.sh"));
+    book.run(command);
+    book
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn unfit_certificates_are_named_and_file_forms_accepted() {
+    open(0, "unfit_certificates_and_file_forms");
+}
+
+#[test]
+fn revocations_outlast_plans_and_ca_replacement() {
+    open(1, "revocations_outlast_plans_and_ca_replacement");
+}
+
+#[test]
+fn system_channel_gets_revocations_and_stops_add_node() {
+    open(2, "beside_a_system_channel");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn users_are_added_and_revoked_on_every_channel() {
+    let mut book = open(2, "found etcdraft 1 2; create_second_channel; mkdir $VAULT");
+    book.follow("Keep generated CAs offline", 0);
+    book.follow("Add a user", 0);
+    for step in 1..=3 {
+        book.follow(OWN_KEY, step);
+    }
+    book.run("write_as users/bob/connection.json; [ ! -e users/bob/tls/client.crt ]");
+    book.run("ordain network add-user carol --admin; (cd users/carol; ordain channel list)");
+    book.run("ordain network add-user pay --agent agent.test:9051; [ -e users/pay/agent.yaml ]");
+
+    book.run(
+        "mv $VAULT $VAULT.offline
+         refused 'stored offline' ordain network add-user dave; [ ! -e users/dave ]
+         refused 'stored offline' ordain network add-node --only-files; [ ! -e orderer2 ]
+         refused 'stored offline' ordain config revoke bank --user alice --yes
+         refused 'stored offline' ordain crypto renew orderer1
+         ordain network export; follow_as_alice; mv $VAULT.offline $VAULT",
+    );
+    book.follow("Revoke a user", 0);
+    book.run("check_alice_is_revoked");
+    assert!(!book.follow("Revoke a user", 0).contains("is in block"));
+    book.run(&format!("revocation_tolerates_a_stopped_node {}", free_address()));
+    book.run("ordain config revoke bank --user User1 --yes; refused revoked write_as connection.json");
+    book.run("(cd users/carol; order)");
+
+    book.run(
+        "as_member carrier; refused 'pass --csr' ordain network add-user alice
+         ordain network add-user alice --csr; sign_requests
+         ordain network export --certificates requests/ca/alice*.pem; follow_as_alice
+         issue ca requests/ca/alice@carrier.test.csr -days 400
+         ordain network export --certificates requests/ca/alice*.pem",
+    );
+    book.follow("With your own CA", 0);
+    book.run(
+        "check_alice_is_revoked; ordain crypto renew --csr; [ ! -e requests/ca/alice@carrier.test.csr ]",
+    );
+    book.run("requests_get_only_what_is_granted; earlier_certificate_is_reported; renewed_ca_gets_a_plan");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn members_grow_by_an_auditor_and_a_node() {
+    let mut book = open(3, "found etcdraft 1 2; cd $ROOT");
+    book.follow(ADMIT, 1);
+    book.run(
+        "as_member audit
+         ordain network assemble ../bank/bank.json --output ../other | grep 'AuditMSP  no nodes'
+         as_member bank; refused 'has nodes' ordain config add-member ../carrier/carrier.json --read-only --dry-run",
+    );
+    book.follow(ADMIT, 2);
+    book.run("as_member carrier");
+    book.follow(ADMIT, 3);
+    book.run("as_member audit");
+    book.follow(ADMIT, 4);
+    book.run("check_auditor_only_reads; as_member carrier; add_node_with_own_ca");
+}
+
+#[test]
+#[ignore = "needs faketime and openssl"]
+fn raft_members_renew_before_and_after_expiry() {
+    renew(open(3, "found etcdraft 1 2,3"), &[1]);
+}
+
+#[test]
+#[ignore = "needs faketime and openssl"]
+fn bft_members_renew_before_and_after_expiry() {
+    renew(open(4, "found bft 1,2 3,4"), &[1, 2]);
+}
+
+/// The channel has no quorum without the carrier, whose certificates last 365 days.
+fn renew(mut book: Runbook, bank_nodes: &[u32]) {
+    book.run("ordain network add-user alice; move_to_day 300; as_member carrier; order");
+    renew_with_old_keys(&mut book);
+    book.run("order; move_to_day 400; order; await_ready; on_node 1");
+
+    book.follow(NEW_KEYS, 1);
+    book.run("cp orderer1/tls/server.key ../first.key; sign_requests");
+    book.follow(NEW_KEYS, 2);
+    rotate(&mut book, 1);
+    book.run("refused differ cmp orderer1/tls/server.key ../first.key");
+
+    book.run("move_to_day 800; ordain crypto renew --csr --new-key; sign_requests");
+    assert!(book.follow(NEW_KEYS, 2).contains("run this command again"));
+    book.follow_on(&[1, 2], RENEW, 3);
+    book.run("order; await_ready");
+    assert!(book.follow(NEW_KEYS, 2).contains("ordain config rotate"));
+    rotate(&mut book, 1);
+    book.run("on_node 2; ordain config rotate $NODE --output updates");
+    rotate(&mut book, 2);
+
+    book.run("move_to_day 3700");
+    renew_with_old_keys(&mut book);
+    book.run("as_member bank");
+    book.follow(RENEW_GENERATED, 1);
+    book.follow_on(bank_nodes, RENEW_GENERATED, 2);
+    book.run("order; await_ready");
+    book.follow(RENEW_GENERATED, 3);
+    book.run("cd users/alice; order");
+}
+
+fn renew_with_old_keys(book: &mut Runbook) {
+    book.follow(RENEW, 1);
+    book.run("sign_requests");
+    book.follow(RENEW, 2);
+    book.follow_on(&[1, 2], RENEW, 3);
+}
+
+fn rotate(book: &mut Runbook, node: u32) {
+    book.run("on_behalf_of bank");
+    book.follow(NEW_KEYS, 3);
+    book.run(&format!("as_member carrier; on_node {node}"));
+    book.follow(NEW_KEYS, 4);
+    book.run("order; await_ready");
+}

@@ -1,0 +1,95 @@
+//! Writes the config updates that `ordain network export --certificates` makes necessary.
+
+use std::path::{Path, PathBuf};
+
+use client::config_edit::msp::set_msp;
+use client::connection::Address;
+use client::msp_folder::MspFolder;
+
+use super::channels::{self, LOOKUP_TIMEOUT};
+use super::plan::sequence::Draft;
+use super::plan::updates;
+use super::preflight::Preflight;
+use super::rotate;
+use super::send::SendArgs;
+use super::session::Login;
+use super::show::ShowArgs;
+use super::task::ChangeArgs;
+use crate::connect::ConnectionArgs;
+use crate::{Failure, output};
+
+const FOLDER: &str = "updates";
+
+/// The parts of a renewal that the channels must learn.
+pub(crate) struct Renewal {
+    pub(crate) node: Option<NewKeys>,
+    /// The id and directory of an MSP that has a renewed CA.
+    pub(crate) msp: Option<(String, PathBuf)>,
+}
+
+/// The PEM certificates for a node's new keys, which may not have reached its machine yet.
+pub(crate) struct NewKeys {
+    pub(crate) address: Address,
+    pub(crate) tls: Option<String>,
+    pub(crate) enrolment: Option<String>,
+}
+
+impl Renewal {
+    /// Only warns about a failure, because expired nodes must restart with the installed files before they can respond.
+    pub(crate) async fn write_updates(&self, connection: PathBuf) {
+        let login = || Login::resolve(ConnectionArgs::from_file(connection.clone()));
+        if let Some(keys) = &self.node {
+            let write = async { rotate::write_renewal(login()?, keys, Path::new(FOLDER)).await };
+            let command = format!("ordain config rotate {} --output {FOLDER}", keys.address);
+            attempt(Box::pin(write), &command).await;
+        }
+        if let Some((msp_id, msp)) = &self.msp {
+            let write = async { write_ca_plan(&login()?, msp_id, msp).await };
+            let command = format!(
+                "ordain config set-org-msp {msp_id} --org-msp {} --channel NAME for each channel",
+                msp.display()
+            );
+            attempt(Box::pin(write), &command).await;
+        }
+    }
+}
+
+async fn attempt(write: impl Future<Output = Result<(), Failure>>, command: &str) {
+    if let Err(cause) = channels::in_time("the nodes", write).await {
+        output::warn(&[format!(
+            "cannot write all config updates: {cause}; when the channels are ordering, run {command}"
+        )]);
+    }
+}
+
+async fn write_ca_plan(login: &Login, msp_id: &str, msp: &Path) -> Result<(), Failure> {
+    let settings = MspFolder::read(msp, msp_id).map_err(Failure::new)?.settings;
+    let found = channels::reachable_with_member(login, msp_id, &[]).await;
+    if !found.gaps.is_empty() {
+        return Err(Failure::new(found.gaps.join("; ")));
+    }
+    let mut drafts = Vec::new();
+    for config in found.configs {
+        let name = channels::group_name(&config, msp_id)?.to_owned();
+        let mut draft = Draft::new(config);
+        draft.step(|config| set_msp(config, &name, &settings))?;
+        drafts.push(draft);
+    }
+    let folder = Path::new(FOLDER);
+    std::fs::create_dir_all(folder).map_err(|error| Failure::file(folder, &error))?;
+    let plan = folder.join("ca.plan");
+    let how = ChangeArgs {
+        sign_as: Vec::new(),
+        output: Some(plan.clone()),
+        dry_run: false,
+        yes: false,
+        preflight: Preflight::default(),
+        show: ShowArgs::inherited(),
+        send: SendArgs::without_waiting(LOOKUP_TIMEOUT),
+    };
+    updates::propose(drafts, login, &how).await?;
+    output::step(format_args!(
+        "next: publish the renewed CAs: ordain config submit {}",
+        plan.display()
+    ))
+}

@@ -1,0 +1,362 @@
+//! Waits until a node that replaces a consenter votes. Every command that submits a replacement uses these checks.
+
+use std::time::Duration;
+
+use client::config_update::UpdateEnvelope;
+use client::connection::{Address, Connection, Target};
+use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::envelope::EnvelopeSigner;
+use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
+use configtx::Bundle;
+use configtx::identity::Certificate;
+use configtx::validator::consenters::{address, entries};
+use futures::future::join_all;
+use protos::wire::common::{Block, Consenter};
+use protos::{BlockNumber, block};
+use tokio::time::timeout;
+
+use super::rotate::wait_for;
+use super::send::SendArgs;
+use super::session::{Progress, Session};
+use crate::connect::{is_same_address, tls_for};
+use crate::{Failure, admin_tls, consenters};
+
+/// A node that does not respond within this time counts as stopped.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many config blocks a repeated command searches for the start of a replacement.
+const CONFIGS_MAX: usize = 16;
+
+/// A node's part in a channel.
+enum Role {
+    Voter,
+    /// A consenter that cannot order, for this reason.
+    Stalled(String),
+    /// A node that has the channel, but does not vote, for this reason.
+    Follower(String),
+    /// With a system channel, a node fetches no blocks until it is a consenter.
+    Tracker,
+    NotJoined,
+    Unreachable(String),
+}
+
+impl Role {
+    fn from_info(info: &ChannelInfo) -> Self {
+        let trouble = info
+            .consensus
+            .as_ref()
+            .and_then(|consensus| consensus.trouble.clone());
+        let reason = trouble.or_else(|| info.reason.clone());
+        let reason =
+            reason.unwrap_or_else(|| format!("it is a {} ({})", info.consensus_relation, info.status));
+        match info.consensus_relation.as_str() {
+            _ if info.is_ordering() => Self::Voter,
+            "consenter" => Self::Stalled(reason),
+            "config-tracker" => Self::Tracker,
+            _ => Self::Follower(reason),
+        }
+    }
+
+    fn require_voter(self) -> Result<(), String> {
+        match self {
+            Self::Voter => Ok(()),
+            Self::Stalled(reason) | Self::Follower(reason) | Self::Unreachable(reason) => Err(reason),
+            Self::Tracker => Err("it does not serve the channel".to_owned()),
+            Self::NotJoined => Err("it has not joined the channel (ordain channel join)".to_owned()),
+        }
+    }
+}
+
+/// The response of a node's admin listener.
+struct NodeReport<'a> {
+    /// The node's address in the connection file.
+    node: &'a str,
+    /// `None` if the node has not joined the channel.
+    info: Option<ChannelInfo>,
+}
+
+impl NodeReport<'_> {
+    fn cluster(&self) -> Option<&Consensus> {
+        self.info.as_ref()?.consensus.as_ref()
+    }
+}
+
+/// One of the two nodes of a replacement. It needs no session, because the update can remove the connected node.
+pub(super) struct Replacement {
+    target: Target,
+    signer: EnvelopeSigner,
+    /// All admin listeners in the connection file, each with its node's address.
+    admins: Vec<(String, AdminClient)>,
+}
+
+impl Replacement {
+    pub(super) async fn new(session: &Session, config: &Bundle, address: Address) -> Result<Self, Failure> {
+        let tls = tls_for(&session.file, config)?;
+        Ok(Self {
+            target: Target { address, tls },
+            signer: session.signer.clone(),
+            admins: admin_tls::listeners(&session.file).await.unwrap_or_default(),
+        })
+    }
+
+    /// Returns the node that must vote after a single `update`, once that node is ready. A consenter that only gets a new
+    /// address or key is not returned, because its operator restarts it after the update.
+    pub(super) async fn before_update(
+        session: &Session,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        send: &SendArgs,
+    ) -> Result<Option<Self>, Failure> {
+        let changed = consenters::applied(current, update).and_then(|new| changed_entry(current, &new));
+        let Some((old, new)) = changed else {
+            return Ok(None);
+        };
+        let node = Self::new(session, current, address(&new).parse()?).await?;
+        let role = node.role(&node.reports().await).await;
+        let is_moved = !node.is_at(&address(&old));
+        let is_idle = matches!(role, Role::Follower(_) | Role::Tracker | Role::NotJoined)
+            || (is_moved && matches!(role, Role::Stalled(_)));
+        if current.orderer().is_bft() {
+            let is_awaited = !send.no_wait && (is_idle || (is_moved && old.identity != new.identity));
+            if is_awaited {
+                node.wait_until_ready(session, send.wait_max).await?;
+            }
+            return Ok(is_awaited.then_some(node));
+        }
+        if matches!(role, Role::NotJoined) || (is_idle && is_moved && votes(session, current, &old).await?) {
+            return Err(lacks_log(&old, &new));
+        }
+        Ok((is_idle && !send.no_wait).then_some(node))
+    }
+
+    /// The new Raft node must be ready before either update, and must vote before the old node is removed.
+    pub(super) async fn wait_before_step(
+        &self,
+        session: &Session,
+        current: &Bundle,
+        time_limit: Duration,
+    ) -> Result<(), Failure> {
+        if is_consenter(current, &self.target.address) {
+            self.wait_for_vote(time_limit).await
+        } else {
+            self.wait_until_ready(session, time_limit).await
+        }
+    }
+
+    async fn wait_until_ready(&self, session: &Session, time_limit: Duration) -> Result<(), Failure> {
+        let address = &self.target.address;
+        let is_ready = async || match self.role(&self.reports().await).await {
+            role @ (Role::NotJoined | Role::Unreachable(_)) => role.require_voter(),
+            Role::Tracker => Ok(()),
+            _ => match session.progress(address, None).await {
+                Progress::Behind(reason) => Err(reason),
+                Progress::Follows | Progress::Unknown => Ok(()),
+            },
+        };
+        let waited = wait_for(&format!("{address} to catch up"), time_limit, is_ready).await;
+        waited.map_err(|failure| {
+            failure.hint(
+                "start the node, join it to the channel, and repeat the command. If this host cannot reach that \
+                 address, add the node's admin listener to the connection file",
+            )
+        })
+    }
+
+    pub(super) async fn wait_for_vote(&self, time_limit: Duration) -> Result<(), Failure> {
+        let (address, channel) = (&self.target.address, self.signer.channel());
+        let what = format!("consenter {address} to vote in {channel}");
+        let waited = wait_for(&what, time_limit, async || self.check_vote().await).await;
+        waited.map_err(|failure| {
+            failure.hint(
+                "the config lists the node, so it counts as a failed member; run ordain doctor. A Raft node that lacks \
+                 the consenter's log must be removed and added again (docs/operating/recover.md#a-lost-raft-log)",
+            )
+        })?;
+        eprintln!("{address} votes in {channel}");
+        Ok(())
+    }
+
+    /// Fails with the reason if the node does not vote now.
+    pub(super) async fn check_vote(&self) -> Result<(), String> {
+        let reports = self.reports().await;
+        self.role(&reports).await.require_voter()?;
+        let mut clusters = reports.iter().filter_map(NodeReport::cluster);
+        if clusters.any(|cluster| {
+            self.id_in(cluster)
+                .is_some_and(|id| cluster.missing().contains(&id))
+        }) {
+            return Err("the other consenters do not hear from it".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Whether the node is only a follower, for example after a lost log, and does not merely await its restart.
+    pub(super) async fn is_failed_follower(&self, config: &Bundle) -> bool {
+        let reports = self.reports().await;
+        if let Some(own) = reports.iter().find(|report| self.is_at(report.node)) {
+            let has_failed =
+                |info: &ChannelInfo| info.consensus_relation == "follower" && info.reason.is_some();
+            return own.info.as_ref().is_some_and(has_failed);
+        }
+        matches!(self.role(&reports).await, Role::Follower(_) | Role::Stalled(_))
+            && self.presents_listed_certificate(config).await
+    }
+
+    async fn presents_listed_certificate(&self, config: &Bundle) -> bool {
+        let Ok(Ok(connection)) = timeout(RESPONSE_TIMEOUT, self.target.connect()).await else {
+            return false;
+        };
+        let presented = connection.server_certificate().cloned().unwrap_or_default();
+        let is_presented = |entry: &Consenter| {
+            Certificate::from_pem(&entry.server_tls_cert)
+                .is_ok_and(|listed| listed.der()[..] == presented[..])
+        };
+        entries(config).iter().any(is_presented)
+    }
+
+    fn is_at(&self, address: &str) -> bool {
+        is_same_address(address, &self.target.address.to_string())
+    }
+
+    fn id_in(&self, cluster: &Consensus) -> Option<u64> {
+        let index = cluster.addresses.iter().position(|address| self.is_at(address))?;
+        cluster.members.get(index).copied()
+    }
+
+    async fn reports(&self) -> Vec<NodeReport<'_>> {
+        let asked = self.admins.iter().map(|(node, admin)| async move {
+            let response = timeout(RESPONSE_TIMEOUT, admin.info(self.signer.channel())).await;
+            let info = match response.ok()? {
+                Err(AdminError::Refused { status: 404, .. }) => None,
+                info => Some(info.ok()?),
+            };
+            Some(NodeReport { node, info })
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn role(&self, reports: &[NodeReport<'_>]) -> Role {
+        // With a separate cluster listener, the connection file has another address for the node.
+        let is_member = |cluster: &Consensus| self.id_in(cluster) == Some(cluster.id);
+        let is_own =
+            |report: &&NodeReport<'_>| self.is_at(report.node) || report.cluster().is_some_and(is_member);
+        if let Some(own) = reports.iter().find(is_own) {
+            return own.info.as_ref().map_or(Role::NotJoined, Role::from_info);
+        }
+        match timeout(RESPONSE_TIMEOUT, self.role_by_deliver()).await {
+            Ok(role) => role.unwrap_or_else(|failure| Role::Unreachable(failure.to_string())),
+            Err(_) => Role::Unreachable(format!("no response within {RESPONSE_TIMEOUT:?}")),
+        }
+    }
+
+    /// A follower responds like a node that has not joined. A consenter that cannot order serves only best-effort requests.
+    async fn role_by_deliver(&self) -> Result<Role, Failure> {
+        let connection = self.target.connect().await?;
+        let newest = |best_effort| fetch(&connection, &self.signer, Position::Newest, best_effort);
+        match newest(false).await {
+            Ok(_) => Ok(Role::Voter),
+            Err(error @ DeliverError::Refused { status: 404 | 503 }) => Ok(match newest(true).await {
+                Ok(_) => Role::Stalled(error.to_string()),
+                Err(_) => Role::Follower("it is a follower, or has not joined the channel".to_owned()),
+            }),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+async fn votes(session: &Session, config: &Bundle, entry: &Consenter) -> Result<bool, Failure> {
+    // An invalid address is a reason for a replacement.
+    let Ok(address) = address(entry).parse() else {
+        return Ok(false);
+    };
+    Ok(Replacement::new(session, config, address)
+        .await?
+        .check_vote()
+        .await
+        .is_ok())
+}
+
+fn lacks_log(old: &Consenter, new: &Consenter) -> Failure {
+    Failure::new(format!(
+        "the node at {} would get the Raft ID of consenter {}, but does not have its log",
+        address(new),
+        address(old)
+    ))
+    .hint("remove the consenter (ordain config remove-consenter), and add the node (ordain config add-consenter)")
+}
+
+pub(super) fn is_consenter(config: &Bundle, node: &Address) -> bool {
+    entries(config)
+        .iter()
+        .any(|entry| address(entry) == node.to_string())
+}
+
+/// Returns the old and the new entry if they are the only difference between the consenters.
+fn changed_entry(old: &Bundle, new: &Bundle) -> Option<(Consenter, Consenter)> {
+    let only_in = |config: &Bundle, other: &Bundle| {
+        let (mut own, others) = (entries(config), entries(other));
+        own.retain(|entry| !others.contains(entry));
+        own.pop().filter(|_| own.is_empty())
+    };
+    let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
+    only_in(old, new).zip(only_in(new, old)).filter(|_| is_same_type)
+}
+
+/// Returns the address that takes the place of one consenter's address in `new`.
+pub(super) fn new_address(old: &Bundle, new: &Bundle) -> Option<Address> {
+    let added = address(&changed_entry(old, new)?.1).parse().ok()?;
+    (!is_consenter(old, &added)).then_some(added)
+}
+
+/// Returns the newest of the channel's recent configs that matches. It is not verified, so no update may be based on it.
+pub(super) async fn find_config(
+    session: &Session,
+    is_match: impl Fn(&Bundle) -> bool,
+) -> Result<Option<Bundle>, Failure> {
+    let read = |number| {
+        fetch(
+            &session.connection,
+            &session.signer,
+            Position::Number(number),
+            true,
+        )
+    };
+    let mut found = session.config().await?.block.decode()?;
+    for _ in 0..CONFIGS_MAX {
+        let config = Bundle::from_block(&found)?;
+        if is_match(&config) {
+            return Ok(Some(config));
+        }
+        let Some(previous) = found.header.and_then(|header| header.number.checked_sub(1)) else {
+            break;
+        };
+        let earlier = match read(BlockNumber(previous)).await {
+            Ok(previous) => read(block::last_config(&previous)?).await,
+            failed => failed,
+        };
+        found = match earlier {
+            Err(DeliverError::Refused { status: 404 }) => break, // pruned
+            earlier => earlier?,
+        };
+    }
+    Ok(None)
+}
+
+async fn fetch(
+    connection: &Connection,
+    signer: &EnvelopeSigner,
+    position: Position,
+    best_effort: bool,
+) -> Result<Block, DeliverError> {
+    let seek = Seek {
+        best_effort,
+        ..Seek::one(position)
+    };
+    let block = DeliverStream::new(connection, signer.clone(), seek, Resume::NEVER)
+        .next()
+        .await?;
+    block
+        .and_then(|block| block.decode().ok())
+        .ok_or_else(|| DeliverError::Malformed {
+            reason: "the node sent no valid block".to_owned(),
+        })
+}

@@ -1,0 +1,154 @@
+//! The revocation lists in an organisation's directory.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use client::crypto::revocation::RevocationList;
+use client::genesis::Member;
+use configtx::identity::Certificate;
+use protos::block::data_hash;
+
+use super::member::{Directory, PUBLIC_MODE};
+use super::slots::{Slot, entries, remove, write};
+use crate::{Failure, ca_chain, output};
+
+/// Length of the hash that names a list's file.
+const NAME_BYTES: usize = 8;
+/// Holds the old enrolment certificates from `replace-ca --apply` until `--finish`.
+const REPLACED: &str = "new-ca/ca/replaced";
+
+pub(crate) fn read_lists(path: &Path) -> Result<Vec<RevocationList>, Failure> {
+    let blocks = ca_chain::der_blocks(path, &["X509 CRL", "CRL"])?;
+    let lists: Option<Vec<_>> = blocks.into_iter().map(RevocationList::parse).collect();
+    lists.filter(|lists| !lists.is_empty()).ok_or_else(|| {
+        Failure::new(format!("{} is not a certificate revocation list", path.display()))
+            .hint("specify the CA's list in PEM or DER format")
+    })
+}
+
+impl Directory {
+    /// Returns the certificate of `user`: a name, with or without the domain, or a certificate file.
+    pub(crate) fn user_certificate(&self, user: &str) -> Result<Certificate, Failure> {
+        let full_name = format!("{user}@{}", self.org.domain);
+        let mut slots = self.users()?.into_iter().flatten();
+        let named = slots.find(|slot| slot.profile.name == user || slot.profile.name == full_name);
+        let file = named.map_or_else(|| PathBuf::from(user), |slot| slot.certificate);
+        if !file.is_file() {
+            let users = self.paths.root().join("users");
+            return Err(
+                Failure::new(format!("{} has no user {user}", self.org.msp_id)).hint(format!(
+                    "specify a name in {}, or a certificate file",
+                    users.display()
+                )),
+            );
+        }
+        Ok(Certificate::from_der(ca_chain::read(&file)?[0].der())?)
+    }
+
+    pub(crate) fn revoke(&self, certificate: &Certificate) -> Result<RevocationList, Failure> {
+        self.require_generated_cas().map_err(|failure| {
+            failure.hint("have your CA revoke the certificate, and pass its list with --crl")
+        })?;
+        Ok(RevocationList::issue(
+            &self.paths.root().join("ca"),
+            certificate,
+            SystemTime::now(),
+        )?)
+    }
+
+    /// Returns the saved lists, including those of replaced CAs.
+    pub(super) fn revocation_lists(&self) -> Result<Vec<RevocationList>, Failure> {
+        let mut lists = Vec::new();
+        for file in entries(&self.paths.msp().join("crls"))? {
+            lists.extend(read_lists(&file)?);
+        }
+        Ok(lists)
+    }
+
+    pub(super) fn is_revoked(&self, slot: &Slot) -> Result<bool, Failure> {
+        let lists = self.revocation_lists()?;
+        Ok(slot.installed()?.is_some_and(|own| is_listed(&lists, &own)))
+    }
+
+    /// Saves those `lists` that this organisation's CAs have signed, for the channels that it joins later. Deletes the
+    /// requests of revoked users, because a certificate issued for them would be valid again. Returns a message for each
+    /// certificate of these users that stays valid.
+    pub(crate) fn record(&self, lists: &[RevocationList]) -> Result<Vec<String>, Failure> {
+        let cas = self.cas()?;
+        for pem in signed_by(&cas, lists)? {
+            let name = hex::encode(&data_hash([pem.as_bytes()])[..NAME_BYTES]);
+            write(
+                &self.paths.msp().join(format!("crls/{name}.crl")),
+                &pem,
+                PUBLIC_MODE,
+            )?;
+        }
+        let mut gaps = Vec::new();
+        for user in self.users()? {
+            let Some(own) = user[0].installed()?.filter(|own| is_listed(lists, own)) else {
+                continue;
+            };
+            user.iter().try_for_each(|slot| remove(&slot.request))?;
+            gaps.extend(self.valid_predecessors(&user[0], &own, &cas)?);
+            if user.len() > 1 && !self.org.nodes.is_empty() {
+                output::warn(&[format!(
+                    "admin listeners ignore revocation lists, so the TLS certificate of {} can administer your \
+                     nodes until you run ordain config replace-ca",
+                    user[0].profile.name
+                )]);
+            }
+        }
+        if self.member_file().exists() {
+            self.write_member_file()?;
+        }
+        Ok(gaps)
+    }
+
+    /// The user still has the certificates that `current` has replaced, and they have other serial numbers.
+    fn valid_predecessors(
+        &self,
+        slot: &Slot,
+        current: &Certificate,
+        cas: &Member,
+    ) -> Result<Vec<String>, Failure> {
+        let lists = self.revocation_lists()?;
+        let ca = Certificate::from_pem(cas.ca[0].as_bytes())?;
+        let name = &slot.profile.name;
+        let mut found = Vec::new();
+        for file in slot.certificate_backups()? {
+            let old = &ca_chain::read(&file)?[0];
+            if old.is_signed_by(&ca) && !is_listed(&lists, old) {
+                found.push(format!(
+                    "{name} keeps access with an earlier certificate; also revoke {}",
+                    file.display()
+                ));
+            }
+        }
+        for file in entries(&self.root.join(REPLACED))? {
+            let old = &ca_chain::read(&file)?[0];
+            if old.public_key() == current.public_key() && !is_listed(&lists, old) {
+                found.push(format!(
+                    "{name} keeps access with a certificate of the old CA until you run ordain config replace-ca --finish"
+                ));
+            }
+        }
+        Ok(found)
+    }
+}
+
+pub(super) fn is_listed(lists: &[RevocationList], certificate: &Certificate) -> bool {
+    lists.iter().any(|list| list.contains(certificate))
+}
+
+/// Returns the `lists` that a CA of `member` has signed, as PEM. Channels refuse other lists.
+pub(super) fn signed_by(member: &Member, lists: &[RevocationList]) -> Result<Vec<String>, Failure> {
+    if lists.is_empty() {
+        return Ok(Vec::new());
+    }
+    let config = member.validate()?;
+    let is_own = |pem: &String| {
+        let mut msps = config.msps().msps();
+        msps.any(|msp| msp.has_signed_revocation_list(pem.as_bytes()))
+    };
+    Ok(lists.iter().map(RevocationList::to_pem).filter(is_own).collect())
+}
