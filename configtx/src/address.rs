@@ -60,10 +60,10 @@ impl FromStr for Address {
             |character: &char| character.is_ascii_alphanumeric() || "-._:[]%/".contains(*character);
         let character = bare.chars().find(|character| !is_legal(character));
         let invalid = InvalidAddress { character };
-        let (host, port) = bare
-            .rsplit_once(':')
-            .filter(|_| character.is_none())
-            .ok_or(invalid)?;
+        if character.is_some() {
+            return Err(invalid);
+        }
+        let (host, port) = bare.rsplit_once(':').ok_or(invalid)?;
         let unbracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = unbracketed.unwrap_or(host);
         if host.is_empty() || host.contains('/') || (host.contains(':') && unbracketed.is_none()) {

@@ -81,10 +81,8 @@ fn check_usual(extension: &X509Extension<'_>, name: &'static str) -> Result<(), 
         }
         ParsedExtension::PolicyConstraints(_) => {
             let numbers = members(extension.value);
-            require(
-                numbers.iter().all(|(_, number)| is_count(number)),
-                Rule::Der(name),
-            )
+            let are_counts = numbers.iter().all(|(_, number)| is_count(number));
+            require(are_counts, Rule::Der(name))
         }
         ParsedExtension::InhibitAnyPolicy(_) => {
             let number = Reader::new(extension.value).read(INTEGER);
@@ -152,8 +150,10 @@ fn certificate_layout(tbs: &[u8], is_version_3: bool) -> Option<()> {
 
 fn list_layout(parts: &Parts<'_>) -> Option<()> {
     let mut fields = Reader::new(parts.tbs).sequence()?;
-    matches!(fields.read_optional(INTEGER), None | Some([0 | 1])).then_some(())?;
-    (fields.element()? == parts.algorithm).then_some(())?;
+    let has_known_version = matches!(fields.read_optional(INTEGER), None | Some([0 | 1]));
+    if !has_known_version || fields.element()? != parts.algorithm {
+        return None;
+    }
     go_reader::name(&mut fields)?;
     go_reader::time(&mut fields)?;
     let _next = fields
@@ -172,10 +172,9 @@ fn list_layout(parts: &Parts<'_>) -> Option<()> {
             }
         },
     )?;
-    fields
-        .read_optional(LIST_EXTENSIONS)
-        .map(Reader::new)
-        .map_or(Some(()), list_extensions)?;
+    if let Some(extensions) = fields.read_optional(LIST_EXTENSIONS) {
+        list_extensions(Reader::new(extensions))?;
+    }
     fields.is_empty().then_some(())
 }
 
@@ -231,5 +230,5 @@ fn read_strict(reader: &mut Reader<'_>, depth: usize) -> Option<()> {
 }
 
 fn require(condition: bool, rule: Rule) -> Result<(), Rule> {
-    condition.then_some(()).ok_or(rule)
+    if condition { Ok(()) } else { Err(rule) }
 }

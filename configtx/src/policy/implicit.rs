@@ -72,7 +72,10 @@ impl ImplicitMeta {
             }
         }
         let is_reached = satisfied == needed;
-        (is_reached || satisfied + undecided < needed).then_some(is_reached != self.is_unknown())
+        if !is_reached && satisfied + undecided >= needed {
+            return None;
+        }
+        Some(is_reached != self.is_unknown())
     }
 }
 

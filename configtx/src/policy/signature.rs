@@ -167,7 +167,8 @@ fn first_uses(steps: &[Step], principals: usize) -> Vec<usize> {
 
 /// Decodes a `common.SignaturePolicy`. Protobuf allows a message to be split into several `parts`.
 fn flatten(parts: Vec<&[u8]>, principals: usize) -> Result<Vec<Step>, PolicyFault> {
-    let (mut steps, mut open) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut open = Vec::new();
     let mut next = Some(parts);
     loop {
         if let Some(parts) = next {
@@ -203,10 +204,8 @@ fn read_rule<'a>(parts: &[&'a [u8]], principals: usize) -> Result<(Step, Vec<&'a
     }
     let index = signed_by.ok_or(PolicyFault::NoRule)?;
     let valid = usize::try_from(index).ok().filter(|index| *index < principals);
-    Ok((
-        Step::SignedBy(valid.ok_or(PolicyFault::Index { index, principals })?),
-        Vec::new(),
-    ))
+    let index = valid.ok_or(PolicyFault::Index { index, principals })?;
+    Ok((Step::SignedBy(index), Vec::new()))
 }
 
 fn number_and_messages<'a>(parts: &[&'a [u8]]) -> Result<(i32, Vec<&'a [u8]>), PolicyFault> {
@@ -222,7 +221,9 @@ fn number_and_messages<'a>(parts: &[&'a [u8]]) -> Result<(i32, Vec<&'a [u8]>), P
 #[expect(clippy::cast_possible_truncation, reason = "protobuf truncates an int32")]
 fn number(field: Field<'_>) -> Option<i32> {
     let mut encoded = field.encoded;
-    (decode_key(&mut encoded).ok()? == (NUMBER, WireType::Varint)).then_some(())?;
+    if decode_key(&mut encoded).ok()? != (NUMBER, WireType::Varint) {
+        return None;
+    }
     decode_varint(&mut encoded).ok().map(|value| value as i32)
 }
 

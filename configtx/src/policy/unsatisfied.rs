@@ -35,9 +35,8 @@ impl Policy {
     /// Whether `identity` has any of the roles that the policy asks for.
     pub(crate) fn names(&self, identity: &AnyIdentity) -> bool {
         let is_named = |rules_max| {
-            self.principals(rules_max)
-                .iter()
-                .any(|one| identity.satisfies(one))
+            let principals = self.principals(rules_max);
+            principals.iter().any(|principal| identity.satisfies(principal))
         };
         is_named(RULES_MAX) || is_named(usize::MAX)
     }

@@ -134,9 +134,8 @@ impl Update {
             || outline::has_mistyped_entry(&signed);
         let Some(root) = current.config().channel_group.as_ref().filter(|_| is_large) else {
             let update = Self::read(data)?;
-            return update
-                .apply_within(current, WORK_MAX)
-                .map(|outcome| (update, outcome));
+            let outcome = update.apply_within(current, WORK_MAX)?;
+            return Ok((update, outcome));
         };
         let outline = outline::update(&signed, root).map_err(undecodable("config update"))?;
         let existing = Self::new(outline.message, signed, data.clone())?;
@@ -263,8 +262,10 @@ impl Update {
     /// # Errors
     /// Fails if a signature header does not decode, which invalidates the whole update.
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
-        let (mut given, mut accepted) = (0, Vec::new());
-        let (mut counted, mut verified) = (BTreeSet::new(), BTreeSet::new());
+        let mut given = 0;
+        let mut accepted = Vec::new();
+        let mut counted = BTreeSet::new();
+        let mut verified = BTreeSet::new();
         let mut skipped = Vec::new();
         let mut skip = |index: usize, reason: &dyn Display| {
             if skipped.len() < SHOWN_MAX {
@@ -298,10 +299,8 @@ impl Update {
                 counted.insert(key);
                 accepted.push(signer);
             } else {
-                skip(
-                    index,
-                    &"it does not match the update and the signer's certificate",
-                );
+                let reason = "it does not match the update and the signer's certificate";
+                skip(index, &reason);
             }
         }
         Ok(Signers {
@@ -452,12 +451,8 @@ impl Signers {
         let invalid = validated.filter_map(|signer| signer.validate().err());
         let invalid =
             invalid.map(|error| format!("a signer is invalid: {:.REASON_CHARS_MAX$}", error.to_string()));
-        self.skipped
-            .iter()
-            .cloned()
-            .chain(invalid)
-            .take(SHOWN_MAX)
-            .collect()
+        let skipped = self.skipped.iter().cloned();
+        skipped.chain(invalid).take(SHOWN_MAX).collect()
     }
 }
 

@@ -35,9 +35,10 @@ impl Identity {
     /// therefore does not distinguish orderers from users.
     pub fn has_orderer_ou(&self) -> Option<bool> {
         let units = self.msp().0.node_ous.as_ref()?;
-        units
-            .has(NodeRole::Orderer)
-            .then(|| self.status().has_role(NodeRole::Orderer))
+        if !units.has(NodeRole::Orderer) {
+            return None;
+        }
+        Some(self.status().has_role(NodeRole::Orderer))
     }
 }
 
