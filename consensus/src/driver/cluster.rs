@@ -146,11 +146,12 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
         }
         self.log_error = progress.error;
         self.has_changed = true;
-        (progress.persisted > self.persisted).then(|| {
-            self.persisted = progress.persisted;
-            self.stopwatch.write_ended(self.persisted);
-            self.persisted
-        })
+        if progress.persisted <= self.persisted {
+            return None;
+        }
+        self.persisted = progress.persisted;
+        self.stopwatch.write_ended(self.persisted);
+        Some(self.persisted)
     }
 }
 

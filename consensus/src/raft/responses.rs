@@ -80,8 +80,10 @@ impl ChannelQuery {
     pub fn evaluate(&self, heights: &Heights, first_blocks: &[Hash]) -> Option<ChannelStatus> {
         let has_blocks = heights.told().any(|height| height > NEW);
         let Some(first) = self.first else {
-            let is_new = self.is_new(heights).then_some(ChannelStatus::New);
-            return is_new.or(has_blocks.then_some(ChannelStatus::HasBlocks { is_known: false }));
+            if self.is_new(heights) {
+                return Some(ChannelStatus::New);
+            }
+            return has_blocks.then_some(ChannelStatus::HasBlocks { is_known: false });
         };
         if has_blocks {
             let is_known = first_blocks.contains(&first);

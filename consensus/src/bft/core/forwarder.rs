@@ -87,7 +87,9 @@ impl Forwarder {
     fn release_expired(&mut self, config: &BftConfig, now: u64) {
         let hold_ticks = ticks(HOLD_TIMEOUT.min(config.complain_timeout / 4));
         while let Some((id, _)) = self.held.pop_front_if(|(_, since)| now - *since >= hold_ticks) {
-            self.unsent.extend((!self.is_lagging).then_some(id));
+            if !self.is_lagging {
+                self.unsent.push(id);
+            }
         }
     }
 
@@ -105,7 +107,9 @@ impl Forwarder {
         *self = Self::default();
         for (request, origin, timer) in pool.timers() {
             *timer = Timer::new(now);
-            self.unsent.extend((origin == own).then_some(request.id));
+            if origin == own {
+                self.unsent.push(request.id);
+            }
         }
     }
 
@@ -147,24 +151,25 @@ impl Forwarder {
         }
         let config = members.config();
         self.release_expired(config, ctx.now);
-        let resend = ticks(config.forward_timeout);
-        let remove = complain_ticks.saturating_add(ticks(config.remove_timeout));
+        let resend_ticks = ticks(config.forward_timeout);
+        let remove_ticks = complain_ticks.saturating_add(ticks(config.remove_timeout));
         let (mut late, mut overdue, mut expired) = (Vec::new(), Vec::new(), Vec::new());
         self.has_overdue = false;
         self.longest_wait = 0;
         for (request, _, timer) in pool.timers() {
-            if ctx.now - timer.since >= remove {
+            let waited = ctx.now - timer.since;
+            if waited >= remove_ticks {
                 expired.push(request.id);
                 continue;
             }
-            self.longest_wait = self.longest_wait.max(ctx.now - timer.since);
-            if ctx.now - timer.since >= complain_ticks || is_leader_slow && !self.has_overdue {
+            self.longest_wait = self.longest_wait.max(waited);
+            if waited >= complain_ticks || is_leader_slow && !self.has_overdue {
                 self.has_overdue = true;
                 if !std::mem::replace(&mut timer.is_overdue, true) {
                     overdue.push(request.id);
                 }
             }
-            if ctx.now - timer.forwarded_at.unwrap_or(timer.since) >= resend {
+            if ctx.now - timer.forwarded_at.unwrap_or(timer.since) >= resend_ticks {
                 timer.forwarded_at = None;
                 late.push(request.id);
             }

@@ -269,7 +269,9 @@ impl BftCore {
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
         self.discard_early_messages(ctx.now);
-        let (state, members, config) = (self.snapshot(), &self.members, self.members.config());
+        let state = self.snapshot();
+        let members = &self.members;
+        let config = self.members.config();
         self.lag
             .tick(state, self.round.votes(), members, &mut self.sync, ctx);
         self.sync
@@ -319,7 +321,8 @@ impl BftCore {
     }
 
     fn tick_silence(&mut self, ctx: &mut Step<'_>) {
-        let (state, Some(silence)) = (self.snapshot(), &mut self.silence) else {
+        let state = self.snapshot();
+        let Some(silence) = &mut self.silence else {
             return;
         };
         if self.round.votes().committed_from(state.sequence()) > self.members.config().faulty_max() {
@@ -333,7 +336,8 @@ impl BftCore {
     }
 
     fn tick_view_change(&mut self, ctx: &mut Step<'_>) {
-        let (state, members) = (self.snapshot(), &self.members);
+        let state = self.snapshot();
+        let members = &self.members;
         if state.is_silent {
             return;
         }
@@ -371,7 +375,8 @@ impl BftCore {
     }
 
     fn on_fetched(&mut self, block: &Block, ctx: &mut Step<'_>) {
-        let (requests, tip) = (BlockRequests::from_block(block), self.ledger.tip().number);
+        let requests = BlockRequests::from_block(block);
+        let tip = self.ledger.tip().number;
         if requests.number <= tip {
             return;
         }
@@ -385,7 +390,8 @@ impl BftCore {
     fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
         self.pool.remove_ordered(block, ctx);
         let (count, bytes) = (block.ids.len(), block.bytes);
-        let (batch, config) = (Share { count, bytes }, self.members.config());
+        let batch = Share { count, bytes };
+        let config = self.members.config();
         if let Some(delay) = self.pace.note_block(batch, self.pool.queue(), config, ctx.now) {
             let leader = self.snapshot().leader;
             ctx.notice(Notice::LeaderSlow { leader, delay });

@@ -125,7 +125,8 @@ impl Monitor {
         limits: &Limits,
         now: u64,
     ) -> bool {
-        let (idle, faulty_max) = (self.block_age(now), config.faulty_max());
+        let idle = self.block_age(now);
+        let faulty_max = config.faulty_max();
         idle >= limits.stall_ticks && votes.ahead_of(state.position()) > faulty_max
             || idle >= limits.undecided_ticks && votes.committed_from(state.sequence()) > faulty_max
     }

@@ -82,7 +82,11 @@ impl<T> Received<T> {
 
     /// Returns the message if it is for `view` and has not been returned before.
     fn take_unverified(&mut self, view: u64) -> Option<&T> {
-        (self.view == view && !std::mem::replace(&mut self.is_verified, true)).then_some(&self.message)
+        if self.view != view || self.is_verified {
+            return None;
+        }
+        self.is_verified = true;
+        Some(&self.message)
     }
 }
 

@@ -126,7 +126,8 @@ impl Pace {
         config: &BftConfig,
     ) -> Duration {
         let transfer = transfer_time(block.bytes);
-        let (round, work) = (allowance + config.batch_interval, self.work * WORK_FACTOR);
+        let round = allowance + config.batch_interval;
+        let work = self.work * WORK_FACTOR;
         if block.is_full_batch(config) || block.count >= config.pool_size {
             return transfer + round + allowance + work.min(self.elapsed);
         }

@@ -190,10 +190,8 @@ impl ViewChanger {
         }
         if state.is_leader() {
             // A departed member votes again only in a later view. Until then, the quorum may need a faulty member.
-            let is_new = self
-                .timeout
-                .view_age(ctx.now)
-                .is_some_and(|age| age < ticks(TENURE_MIN));
+            let view_age = self.timeout.view_age(ctx.now);
+            let is_new = view_age.is_some_and(|age| age < ticks(TENURE_MIN));
             let recalls_member = !is_new && self.departed(config, ctx.now).next().is_some();
             // Stopping the heartbeats is not enough: followers also count the leader's repeated votes as heartbeats.
             return complaints.has_overdue_request || complaints.is_handing_over || recalls_member;
@@ -233,7 +231,8 @@ impl ViewChanger {
 
     /// Requests the next view if none has started in time. Returns whether the timeout expired.
     pub(super) fn check_timeout(&mut self, members: &Membership, ctx: &mut Step<'_>) -> bool {
-        let (config, Some(since)) = (members.config(), self.waiting_since) else {
+        let config = members.config();
+        let Some(since) = self.waiting_since else {
             return false;
         };
         let is_between_views = self.running != self.current;

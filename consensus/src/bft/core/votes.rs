@@ -76,11 +76,10 @@ impl Votes {
     /// Buffers a leader's proposal that arrived in a message of `bytes` bytes, unless its position already has one or
     /// the messages of its view would exceed `bytes_max`.
     pub(super) fn add_proposal(&mut self, message: PrePrepare, bytes: usize, bytes_max: usize) {
-        let same_view = self
-            .proposals
-            .iter()
-            .filter(|(kept, _)| kept.view == message.view);
-        let (mut count, mut total) = (0, bytes);
+        let view = message.view;
+        let same_view = self.proposals.iter().filter(|(kept, _)| kept.view == view);
+        let mut count = 0;
+        let mut total = bytes;
         for (kept, kept_bytes) in same_view {
             if kept.seq == message.seq {
                 return;

@@ -133,16 +133,12 @@ impl ActiveList {
             return;
         }
         let list = tracker.recently_active(view);
+        let repeat_ticks = view.clock.to_ticks(REPEAT_INTERVAL);
         if self.is_due(list.clone(), view) {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(list));
-        } else if list == self.sent
-            && view
-                .clock
-                .now
-                .is_multiple_of(view.clock.to_ticks(REPEAT_INTERVAL))
-        {
+        } else if list == self.sent && view.clock.now.is_multiple_of(repeat_ticks) {
             self.sent_to.retain(|id| !list.contains(id));
         }
     }

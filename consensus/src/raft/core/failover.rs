@@ -39,14 +39,14 @@ impl Failover {
     }
 
     /// Returns the suspicion until this member leaves the lost leader, through an election or a timeout.
-    fn of_current_leader(&mut self, node: &Node) -> Option<&mut Suspicion> {
+    fn leader_suspicion(&mut self, node: &Node) -> Option<&mut Suspicion> {
         let is_current =
             |suspicion: &&mut Suspicion| suspicion.term == node.term() && node.leader().is_some();
         self.suspicion.as_mut().filter(is_current)
     }
 
     /// Returns the suspicion while this member is a candidate because of it.
-    fn of_candidate(&mut self, node: &Node) -> Option<&mut Suspicion> {
+    fn candidacy_suspicion(&mut self, node: &Node) -> Option<&mut Suspicion> {
         let is_candidate = node.is_candidate() && node.has_campaigned_early();
         let is_cause = |suspicion: &&mut Suspicion| is_candidate && suspicion.term + 1 == node.term();
         self.suspicion.as_mut().filter(is_cause)
@@ -57,7 +57,8 @@ impl RaftCore {
     pub(super) fn peers_lost(&mut self, lost: Vec<ConsenterId>, ctx: &mut StepContext<'_>) {
         let before = std::mem::replace(&mut self.failover.lost, lost);
         let is_newly_lost = |leader| self.failover.lost.contains(&leader) && !before.contains(&leader);
-        if self.reachable_voters() <= self.node.voters().len() / 2 {
+        let lacks_majority = self.reachable_voters() <= self.node.voters().len() / 2;
+        if lacks_majority {
             // The fault is probably in this node's network or in a shared proxy. When it ends, the leader must get the
             // time to reconnect.
             self.failover.suspicion = None;
@@ -80,9 +81,9 @@ impl RaftCore {
 
     /// Called on each tick, because a pre-vote may be lost or ignored, and a vote may be split.
     pub(super) fn repeat_early_campaign(&mut self) {
-        let current = self.failover.of_current_leader(&self.node);
+        let current = self.failover.leader_suspicion(&self.node);
         let is_unanswered = current.is_some_and(|suspicion| !suspicion.has_yielded);
-        let candidacy = self.failover.of_candidate(&self.node);
+        let candidacy = self.failover.candidacy_suspicion(&self.node);
         if is_unanswered || candidacy.is_some_and(|suspicion| suspicion.has_rival) {
             self.campaign_early();
         }
@@ -90,11 +91,11 @@ impl RaftCore {
 
     pub(super) fn step_vote_request(&mut self, request: Incoming) {
         let precedes = self.may_campaign_early() && self.precedes(&request);
-        if let Some(suspicion) = self.failover.of_candidate(&self.node) {
+        if let Some(suspicion) = self.failover.candidacy_suspicion(&self.node) {
             suspicion.has_rival |=
                 precedes && request.term == self.node.term() && !request.is_pre_vote_request();
         }
-        let suspicion = self.failover.of_current_leader(&self.node);
+        let suspicion = self.failover.leader_suspicion(&self.node);
         let Some(suspicion) = suspicion.filter(|suspicion| request.term > suspicion.term) else {
             return self.node.step(request);
         };

@@ -83,10 +83,10 @@ impl RaftCore {
     /// Returns the last message of a leader whose write has failed permanently. Unlike a regular transfer, it cannot
     /// wait until the successor has acknowledged all entries, so the message follows them on their stream.
     pub fn resignation(&self) -> Option<Action> {
-        let to = self
-            .tracker
-            .successor(view!(self))
-            .filter(|_| self.node.leads())?;
+        if !self.node.leads() {
+            return None;
+        }
+        let to = self.tracker.successor(view!(self))?;
         Some(Action::Send {
             to,
             kind: MessageKind::Append,

@@ -54,20 +54,19 @@ impl Node {
 
     /// Returns an append without entries, if replication to `to` is paused and the next entries are large.
     fn empty_append(&self, to: u64) -> Option<Message> {
-        let progress = self
-            .raw
-            .raft
-            .prs()
-            .get(to)
-            .filter(|progress| progress.is_paused())?;
+        let progress = self.raw.raft.prs().get(to)?;
+        if !progress.is_paused() {
+            return None;
+        }
         let previous = self.window().position(progress.next_idx.checked_sub(1)?)?;
-        self.are_large_from(progress.next_idx).then(|| {
-            let mut append = self.message(MessageType::MsgAppend, to);
-            append.index = previous.index;
-            append.log_term = previous.term;
-            append.commit = self.commit();
-            append
-        })
+        if !self.are_large_from(progress.next_idx) {
+            return None;
+        }
+        let mut append = self.message(MessageType::MsgAppend, to);
+        append.index = previous.index;
+        append.log_term = previous.term;
+        append.commit = self.commit();
+        Some(append)
     }
 
     fn are_large_from(&self, first: u64) -> bool {

@@ -137,14 +137,13 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
 /// Copies the blocks out of a message of `received` bytes, unless the new ones make up most of it. The log counts only the
 /// blocks that it keeps, so they must not keep padding or known entries in memory.
 fn detach_from_padding(message: &mut raftpb::Message, received: usize, node: &Node) {
-    let entries = message
-        .entries
-        .iter()
-        .filter(|entry| entry.index > node.last_index());
+    let last = node.last_index();
+    let entries = message.entries.iter().filter(|entry| entry.index > last);
     let snapshot = message.snapshot.iter().map(|snapshot| &snapshot.data);
     let new = entries.map(|entry| &entry.data).chain(snapshot);
     let new_bytes: usize = new.flatten().map(Bytes::len).sum();
-    if received <= new_bytes + new_bytes / 8 + HEADER_BYTES_MAX {
+    let is_mostly_new = received <= new_bytes + new_bytes / 8 + HEADER_BYTES_MAX;
+    if is_mostly_new {
         return;
     }
     let entries = message.entries.iter_mut().map(|entry| &mut entry.data);
