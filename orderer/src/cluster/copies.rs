@@ -30,18 +30,19 @@ pub(super) struct Fingerprint {
 impl Fingerprint {
     /// Returns `None` for a small message.
     pub(super) fn new(message: &QueuedMessage) -> Option<Self> {
-        let bytes = Some(message::size(message)).filter(|bytes| *bytes >= LARGE_BYTES_MIN)?;
+        let bytes = message::size(message);
+        if bytes < LARGE_BYTES_MIN {
+            return None;
+        }
         let buffers = match message {
             QueuedMessage::Consensus(message) => &message.payload[..],
             QueuedMessage::Submit { envelope, .. } => std::slice::from_ref(envelope.entry()),
         };
         let mut hasher = DefaultHasher::new();
         for buffer in buffers {
-            let ends = (
-                buffer.chunks(SAMPLE_BYTES).next(),
-                buffer.rchunks(SAMPLE_BYTES).next(),
-            );
-            ends.hash(&mut hasher);
+            let start = buffer.chunks(SAMPLE_BYTES).next();
+            let end = buffer.rchunks(SAMPLE_BYTES).next();
+            (start, end).hash(&mut hasher);
         }
         let sample = hasher.finish();
         Some(Self { bytes, sample })

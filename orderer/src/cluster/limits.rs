@@ -58,7 +58,7 @@ pub(super) struct CallerBudget {
 
 impl CallerBudget {
     fn new(caller: CallerKey, cluster: Arc<Cluster>) -> Self {
-        let memory = ReceiveBudget::of_one_sender(match caller {
+        let memory = ReceiveBudget::for_one_sender(match caller {
             CallerKey::Tls(_) => RAFT_BUDGET_BYTES,
             CallerKey::Enrolment(..) => BFT_BUDGET_BYTES,
         });

@@ -39,8 +39,9 @@ impl OpenStream {
             streams.insert(self.caller.clone(), after);
         }
         drop(streams);
+        let is_first_or_last = before == 0 || after == 0;
         // The signal wakes all Raft chains, so an outsider must not trigger it.
-        if before.min(after) == 0 && self.cluster.directory.knows(&self.caller) {
+        if is_first_or_last && self.cluster.directory.knows(&self.caller) {
             self.cluster.parts.connection_changes.send_replace(());
         }
     }

@@ -49,7 +49,7 @@ pub(super) async fn serve(
 ) -> Result<(), StreamsExhausted> {
     let _working = lane.count_worker();
     let mut backoff = StreamBackoff::new();
-    let mut stall_timeout = stall_max(&lane, &link);
+    let mut stall_timeout = initial_stall_timeout(&lane, &link);
     loop {
         lane.wanted().await;
         if lane.is_closed() {
@@ -161,7 +161,7 @@ async fn last(lane: &Lane, link: &Shared) -> CloseReason {
 
 /// Returns the initial stall timeout. Submit streams have none: a leader that cannot order stops reading envelopes, and closing
 /// the stream would lose those in flight. Raft and the connection detect a dead leader.
-fn stall_max(lane: &Lane, link: &Shared) -> Duration {
+fn initial_stall_timeout(lane: &Lane, link: &Shared) -> Duration {
     match lane.kind() {
         MessageKind::Submit => Duration::MAX,
         MessageKind::Heartbeat | MessageKind::Append => link.settings.rpc_timeout,

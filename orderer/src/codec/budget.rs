@@ -67,7 +67,7 @@ impl ReceiveBudget {
 
     /// Creates a budget for a single sender. A slow message then delays only the sender's other messages, so it is
     /// aborted only if none of it arrives.
-    pub(crate) fn of_one_sender(bytes: u32) -> Self {
+    pub(crate) fn for_one_sender(bytes: u32) -> Self {
         Self {
             pace_bytes_min: 1,
             ..Self::with_bytes(bytes)
@@ -217,7 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn single_sender_may_be_slow_but_not_silent() {
-        let mut pace = ReceiveBudget::of_one_sender(100).pace();
+        let mut pace = ReceiveBudget::for_one_sender(100).pace();
         pace.next_window(1, 100, true).unwrap();
         pace.next_window(1, 100, true).unwrap_err();
     }

@@ -17,7 +17,7 @@ const ADVICE: &str = "raise the open file limit (LimitNOFILE, prlimit) or the sy
 /// Enough to start a new file of the ledger or the log.
 const FREE_MIN: usize = 6;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The descriptors of a node without channels, and those of its first connections.
+/// The descriptors that a node needs without channels, including its first connections.
 const BASE_NEED: u64 = 48;
 /// The files of a channel, and one connection.
 const CHANNEL_NEED: u64 = 3;
@@ -27,10 +27,10 @@ const BFT_CHANNEL_NEED: u64 = 7;
 /// Another channel would leave too few descriptors for clients.
 #[derive(Debug, thiserror::Error)]
 #[error("this node has too few file descriptors for another channel; {ADVICE}, or remove a channel")]
-pub(super) struct NoRoom;
+pub(super) struct TooFewDescriptors;
 
 /// Counts what the channels can need rather than what is open now, because they open files on demand.
-pub(super) fn check_room_for_channel(manager: &Manager) -> Result<(), NoRoom> {
+pub(super) fn check_capacity_for_channel(manager: &Manager) -> Result<(), TooFewDescriptors> {
     let mut need = BASE_NEED + BFT_CHANNEL_NEED;
     for channel in manager.channels().values() {
         let is_bft = channel
@@ -39,7 +39,7 @@ pub(super) fn check_room_for_channel(manager: &Manager) -> Result<(), NoRoom> {
         need += if is_bft { BFT_CHANNEL_NEED } else { CHANNEL_NEED };
     }
     if need > DescriptorShare::Clients.size() {
-        return Err(NoRoom);
+        return Err(TooFewDescriptors);
     }
     Ok(())
 }

@@ -57,7 +57,8 @@ impl WriteMonitor {
     }
 
     fn transfer_leadership(&mut self, manager: &Manager, has_write_failed: bool) {
-        let (node, channels) = (manager.node(), manager.channels());
+        let node = manager.node();
+        let channels = manager.channels();
         let affects_all = has_write_failed
             || node.metrics.open_writes.hang().is_some()
             || node.space.low().is_some()

@@ -71,9 +71,8 @@ fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
         keys::CHANNEL_READERS_PATH
     };
     let Some(policy) = bundle.policy(path) else {
-        return Err(AccessDenied::Policy(cause(format!(
-            "policy {path} does not exist"
-        ))));
+        let reason = format!("policy {path} does not exist");
+        return Err(AccessDenied::Policy(cause(reason)));
     };
     let reader = reader(request, rules).map_err(|error| PolicyError::NotSatisfied {
         policy: path.to_owned(),

@@ -75,7 +75,8 @@ impl Source for ChannelSource {
     }
 
     fn recent(&self, first: BlockNumber, end: BlockNumber) -> Vec<SealedBlock> {
-        let (reader, end) = (self.view.reader(), self.view.retention().served_until(first, end));
+        let reader = self.view.reader();
+        let end = self.view.retention().served_until(first, end);
         let numbers = (first.0..end.0).map(BlockNumber);
         let recent = numbers.map_while(|number| reader.recent(number)).map(Ok);
         gather(recent, end).unwrap_or_default()
@@ -86,10 +87,8 @@ impl Source for ChannelSource {
         first: BlockNumber,
         end: BlockNumber,
     ) -> BoxFuture<'static, Result<Vec<SealedBlock>, ReadError>> {
-        let (reader, end) = (
-            self.view.reader().clone(),
-            self.view.retention().served_until(first, end),
-        );
+        let reader = self.view.reader().clone();
+        let end = self.view.retention().served_until(first, end);
         if end <= first {
             let (block, first) = (first, reader.first());
             return async move { Err(ReadError::Pruned { block, first }) }.boxed();

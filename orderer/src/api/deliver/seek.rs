@@ -277,8 +277,10 @@ impl Seek {
                 let blocks = sink.unless_gone(self.source.archived(first, end)).await?;
                 // Return `NOT_FOUND` even if the archive is unavailable: peers and orderers would misinterpret any
                 // other status.
-                let found = (!blocks.is_empty()).then_some((blocks, None));
-                return found.ok_or(NoBlock::Status(WireStatus::NotFound));
+                if blocks.is_empty() {
+                    return Err(NoBlock::Status(WireStatus::NotFound));
+                }
+                return Ok((blocks, None));
             }
             let channel = self.request.channel();
             let Some(damaged) = error.block() else {

@@ -82,11 +82,11 @@ impl Throttle {
         if clients.len() > organisations.known() {
             clients.retain(|organisation, _| organisations.is_active(organisation));
         }
-        let colleagues = clients
+        let client_shares = clients
             .entry(client.organisation)
             .or_insert_with(|| organisations.subdivision());
-        colleagues.divide_one_of(organisations);
-        colleagues.take(client.key, count, now).max(organisation_delay)
+        client_shares.divide_one_of(organisations);
+        client_shares.take(client.key, count, now).max(organisation_delay)
     }
 }
 

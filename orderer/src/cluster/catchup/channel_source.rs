@@ -149,10 +149,8 @@ impl BlockSource for ChannelSource {
         let Some(bundle) = self.appender.bundle() else {
             return async { Vec::new() }.boxed();
         };
-        let (links, time) = (
-            self.links(self.puller.sources(&bundle)),
-            self.puller.limits().pull_timeout,
-        );
+        let links = self.links(self.puller.sources(&bundle));
+        let time = self.puller.limits().pull_timeout;
         async move {
             let requests = links
                 .iter()
@@ -194,10 +192,8 @@ impl BlockSource for ChannelSource {
         let Some(bundle) = self.appender.bundle() else {
             return async { None }.boxed();
         };
-        let (links, time) = (
-            self.links(self.puller.sources(&bundle)),
-            self.puller.limits().pull_timeout,
-        );
+        let links = self.links(self.puller.sources(&bundle));
+        let time = self.puller.limits().pull_timeout;
         async move {
             let requests = links.iter().map(|link| newest_config(link, &bundle));
             let responses = join_all(requests.map(|request| with_timeout(time, request))).await;
@@ -223,7 +219,8 @@ impl BlockSource for ChannelSource {
         let link = endpoint_of(&other, &bundle).map(|endpoint| self.link(endpoint));
         let sources = self.links(self.puller.sources(&bundle));
         let sources: Vec<_> = sources.into_iter().map(Arc::new).collect();
-        let (ledger, limits) = (Arc::clone(&self.appender), self.puller.limits());
+        let ledger = Arc::clone(&self.appender);
+        let limits = self.puller.limits();
         async move { fork::find(&link?, &*ledger, &sources, limits).await.ok()? }.boxed()
     }
 
@@ -232,7 +229,8 @@ impl BlockSource for ChannelSource {
             return async { None }.boxed();
         };
         let listed = consenters.iter().filter_map(|one| endpoint_of(one, &bundle));
-        let (links, ledger) = (self.links(listed.collect()), Arc::clone(&self.appender));
+        let links = self.links(listed.collect());
+        let ledger = Arc::clone(&self.appender);
         async move {
             let searches = links.iter().map(|link| superseded::find(link, &*ledger));
             join_all(searches).await.into_iter().flatten().next()
@@ -245,7 +243,8 @@ async fn query_heights(links: &[Link], time: Duration) -> Vec<Height> {
     let requests = links.iter().map(|link| async move {
         let (height, certificate) = with_timeout(time, link.height_and_certificate()).await.ok()?;
         // Any endpoint can reveal blocks, but only a counted one adds to the majority that reports a new channel.
-        (link.endpoint().is_counted || height > Height(1)).then_some((height, certificate))
+        let has_blocks = height > Height(1);
+        (link.endpoint().is_counted || has_blocks).then_some((height, certificate))
     });
     let responses = join_all(requests).await.into_iter().flatten();
     // Count a node with two addresses only once, because the count may decide a majority.
@@ -274,17 +273,23 @@ async fn query_height(consenter: &Member, link: Option<&Link>, time: Duration) -
     with_timeout(time, request).await.ok().flatten()
 }
 
-/// Returns the hash of a source's block 1, after verifying its signatures against the genesis config `bundle`.
-async fn first_block(link: &Link, bundle: &Bundle) -> Result<Hash, SourceError> {
-    let found = link.block(BlockNumber(1)).await?;
+/// Fetches a block with its header hash, and verifies its number and content but not its signatures.
+async fn fetch_block(link: &Link, expected: BlockNumber) -> Result<(Block, Hash), SourceError> {
+    let found = link.block(expected).await?;
     let block = found.decode().map_err(SourceError::bad_block)?;
-    if found.number() != BlockNumber(1) {
-        let (expected, got) = (BlockNumber(1), found.number());
+    let got = found.number();
+    if got != expected {
         return Err(SourceError::OutOfOrder { expected, got });
     }
     verify_content(&block).map_err(SourceError::bad_block)?;
+    Ok((block, *found.hash()))
+}
+
+/// Returns the hash of a source's block 1, after verifying its signatures against the genesis config `bundle`.
+async fn first_block(link: &Link, bundle: &Bundle) -> Result<Hash, SourceError> {
+    let (block, hash) = fetch_block(link, BlockNumber(1)).await?;
     verify_signatures(&block, bundle).map_err(SourceError::bad_block)?;
-    Ok(*found.hash())
+    Ok(hash)
 }
 
 fn number(block: &Block) -> u64 {
@@ -295,13 +300,7 @@ fn number(block: &Block) -> u64 {
 async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceError> {
     let newest = link.newest().await?.decode().map_err(SourceError::bad_block)?;
     let last_config_number = last_config(&newest).map_err(SourceError::bad_block)?;
-    let found = link.block(last_config_number).await?;
-    let block = found.decode().map_err(SourceError::bad_block)?;
-    if found.number() != last_config_number {
-        let (expected, got) = (last_config_number, found.number());
-        return Err(SourceError::OutOfOrder { expected, got });
-    }
-    verify_content(&block).map_err(SourceError::bad_block)?;
+    let (block, _) = fetch_block(link, last_config_number).await?;
     // Block 0 has no signatures, and no source could have a later tip without it.
     if last_config_number != BlockNumber::GENESIS {
         verify_later_config(&block, bundle).map_err(SourceError::bad_block)?;

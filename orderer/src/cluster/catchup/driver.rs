@@ -105,9 +105,8 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
     let mut verifier = Verifier::new(chain, job.anchor);
     let trusted = job.anchor.filter(|_| job.has_quorum);
     verifier.ancestry = trusted.map(|anchor| Ancestry::new((anchor.number, anchor.hash)));
-    Driver::new(job, &bundle, verifier, watcher.timeout_factor())
-        .run(watcher)
-        .await
+    let driver = Driver::new(job, &bundle, verifier, watcher.timeout_factor());
+    driver.run(watcher).await
 }
 
 /// The result of one request to a source.
@@ -206,7 +205,8 @@ impl Driver {
             return;
         }
         wanted.rotate_left(turn);
-        let (puller, height) = (&self.job.puller, self.job.appender.tip().height);
+        let puller = &self.job.puller;
+        let height = self.job.appender.tip().height;
         self.plan =
             Plan::new(limits, self.job.goal, height, wanted.len()).with_timeout_factor(self.timeout_factor);
         self.steps = FuturesUnordered::new();

@@ -199,16 +199,16 @@ impl Link {
         let response = self.stream_within(&connection, seek, bytes_max).next().await;
         let is_large = matches!(&response, Err(DeliverError::Broken { source }) if is_too_large(source));
         if !is_large || bytes_max == self.block_bytes_max {
-            return required(response);
+            return require_block(response);
         }
         let turn = self.puller.large_response_turn(&self.channel);
         let _receiving = turn.lock().await;
         let mut stream = self.stream(&connection, seek);
-        required(stream.next().await)
+        require_block(stream.next().await)
     }
 }
 
-fn required(response: Result<Option<SealedBlock>, DeliverError>) -> Result<SealedBlock, SourceError> {
+fn require_block(response: Result<Option<SealedBlock>, DeliverError>) -> Result<SealedBlock, SourceError> {
     let block = response.map_err(source_error)?;
     block.ok_or_else(|| SourceError::Broken(cause("the source closed the stream without sending a block")))
 }

@@ -141,7 +141,8 @@ impl Step {
     {
         let call = self.metrics().families().grpc.node_step.begin();
         let mut messages = Self::messages(request, self.recv_bytes_max.min(LARGE_BYTES_MIN), &call);
-        let (step, caller) = (self.clone(), peer.clone());
+        let step = self.clone();
+        let caller = peer.clone();
         self.serve(call, peer, async move {
             match step.authenticate(&caller, &mut messages).await {
                 Ok(stream) => Arc::new(stream).run(messages).await,
@@ -212,12 +213,8 @@ impl Step {
                 "Closed the oldest connection of an orderer at {}: it has too many",
                 origin.address.ip()
             );
-            if self
-                .cluster
-                .messages()
-                .admit(text.clone(), Instant::now())
-                .is_some()
-            {
+            let limiter = self.cluster.messages();
+            if limiter.admit(text.clone(), Instant::now()).is_some() {
                 tracing::info!(target: LOGGER, "{text}");
             }
         }
@@ -373,10 +370,8 @@ impl Stream {
     }
 
     fn channel_bytes_max(&self, channel: &ChannelId, from: ConsenterId) -> Option<usize> {
-        let (chain, rules) = (
-            self.step.receivers.chain(channel)?,
-            self.step.receivers.rules(channel),
-        );
+        let chain = self.step.receivers.chain(channel)?;
+        let rules = self.step.receivers.rules(channel);
         let block = rules.map_or(0, |rules| block_bytes_max(rules.bundle()));
         let limit = receive_limit(self.step.recv_bytes_max, block.max(chain.message_bytes_max()));
         // The entries and snapshots for a lagging Raft member may have been ordered under any config.

@@ -40,7 +40,8 @@ pub(super) async fn query_sources(links: &[Link], channel: &ChannelId, time: Dur
     };
     let mut requests: FuturesUnordered<_> = links.iter().enumerate().map(ask).collect();
     let nodes = votes(links.iter().map(Link::endpoint));
-    let (mut candidates, mut errors) = (Candidates::default(), Vec::new());
+    let mut candidates = Candidates::default();
+    let mut errors = Vec::new();
     while let Some((at, response)) = requests.next().await {
         match response {
             Ok(genesis) => candidates.add(at, genesis),

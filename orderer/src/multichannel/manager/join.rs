@@ -15,7 +15,7 @@ use crate::cluster::onboarding::JoinBlock;
 use crate::cluster::onboarding::recent::RecentBlocks;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::{ChainSupport, PendingJoin};
-use crate::multichannel::descriptors::check_room_for_channel;
+use crate::multichannel::descriptors::check_capacity_for_channel;
 use crate::multichannel::error::JoinError;
 use crate::multichannel::health::Health;
 use crate::multichannel::join_block::CheckedJoin;
@@ -68,7 +68,7 @@ impl Manager {
             return Err(JoinError::PendingRemoval);
         }
         match self.get(channel.as_str()).map(|channel| channel.health()) {
-            None => check_room_for_channel(self).map_err(JoinError::refused),
+            None => check_capacity_for_channel(self).map_err(JoinError::refused),
             Some(Health::HalfRemoved(_)) => Err(JoinError::RemovalFailed),
             Some(Health::Removing) => Err(JoinError::PendingRemoval),
             Some(_) if self.lost.lock().contains(channel) => Ok(()),

@@ -344,10 +344,8 @@ fn diagnose_unlisted(config: &Config, location: String, members: &[Member]) -> F
     };
     let own = own_certificate(config);
     let address = member.address();
-    let (own, expected) = (
-        certificate::line(&own),
-        certificate::line(&member.server_tls_cert),
-    );
+    let own = certificate::line(&own);
+    let expected = certificate::line(&member.server_tls_cert);
     let what = format!(
         "the config lists a different key for {address}, which appears to be this node: with its current \
          certificate the node cannot vote, and other orderers reject it\nthis node: {own}\nin config: \

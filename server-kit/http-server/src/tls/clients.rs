@@ -48,8 +48,10 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        let hinted = self.authorities.as_ref().filter(|_| self.sends_hints);
-        hinted.map_or(&[], Authorities::subjects)
+        match &self.authorities {
+            Some(authorities) if self.sends_hints => authorities.subjects(),
+            _ => &[],
+        }
     }
 
     fn verify_client_cert(

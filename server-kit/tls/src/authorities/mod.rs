@@ -92,11 +92,8 @@ impl Authorities {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.check(
-            &Presented::new(certificate, intermediates),
-            Usage::ServerAuth,
-            now,
-        )?;
+        let peer = Presented::new(certificate, intermediates);
+        self.check(&peer, Usage::ServerAuth, now)?;
         check_name(certificate, name)
     }
 
@@ -107,11 +104,8 @@ impl Authorities {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.check(
-            &Presented::new(certificate, intermediates),
-            Usage::ClientAuth,
-            now,
-        )
+        let peer = Presented::new(certificate, intermediates);
+        self.check(&peer, Usage::ClientAuth, now)
     }
 
     /// Returns the CA subjects that a server sends to clients, which use them to select a certificate. Empty if they

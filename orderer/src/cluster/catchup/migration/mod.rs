@@ -29,14 +29,16 @@ pub(super) async fn discover(links: &[Arc<Link>], chain: &ChainVerifier, limits:
     for link in links {
         requests.push(async move { (link, with_timeout(limits.pull_timeout, link.newest()).await) });
     }
-    let (start, mut proving) = (Instant::now(), FuturesUnordered::new());
+    let start = Instant::now();
+    let mut proving = FuturesUnordered::new();
     let nodes = votes(links.iter().map(|link| link.endpoint()));
     let mut responders = Vec::new();
     loop {
         let responses = votes(responders.iter().copied());
+        let has_majority = 2 * responses > nodes;
         let timeout = if !proving.is_empty() {
             PROOF_TIMEOUT
-        } else if requests.is_empty() || 2 * responses > nodes {
+        } else if requests.is_empty() || has_majority {
             return None;
         } else if responses > bft::faulty_max(nodes) {
             LATE_RESPONSE_TIMEOUT

@@ -389,9 +389,8 @@ impl Plan {
                 State::Fetching(fetch) => {
                     let waited = fetch.reading.map(|since| now.saturating_sub(since));
                     let timeout = source.block_timeout(pull_timeout);
-                    waited
-                        .filter(|waited| *waited >= timeout)
-                        .and_then(|_| self.late(id))
+                    let is_late = waited.is_some_and(|waited| waited >= timeout);
+                    if is_late { self.time_out(id) } else { None }
                 }
                 _ => None,
             };
@@ -403,7 +402,7 @@ impl Plan {
 
     /// Returns the fault of a source that was silent for the pull timeout. The tail may be silent unless it has fallen
     /// behind.
-    fn late(&mut self, id: SourceId) -> Option<SourceError> {
+    fn time_out(&mut self, id: SourceId) -> Option<SourceError> {
         let source = &mut self.sources[id.0];
         let fetch = source.fetch()?;
         if fetch.last.is_some() {

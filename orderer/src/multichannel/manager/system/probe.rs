@@ -57,7 +57,7 @@ impl Probe {
         let Some(system) = self.node.system.config.load_full() else {
             return Finding::Unknown;
         };
-        let responses = |among: Vec<Endpoint>| {
+        let count_responses = |among: Vec<Endpoint>| {
             let responded = links
                 .iter()
                 .zip(&findings)
@@ -73,7 +73,9 @@ impl Probe {
             .filter_map(|member| endpoint_of(member, &system))
             .collect();
         // Fabric serves no blocks on a separate cluster listener.
-        if own + responses(consenters).max(responses(endpoints(&system))) >= members.len() {
+        let others = count_responses(consenters).max(count_responses(endpoints(&system)));
+        let have_all_responded = own + others >= members.len();
+        if have_all_responded {
             Finding::Nothing
         } else {
             Finding::Unknown

@@ -18,7 +18,7 @@ use protos::{ChannelId, Envelope};
 
 use super::SystemChannel;
 use super::acknowledge::CreatingChain;
-use crate::multichannel::descriptors::{NoRoom, check_room_for_channel};
+use crate::multichannel::descriptors::{TooFewDescriptors, check_capacity_for_channel};
 use crate::multichannel::manager::Channels;
 use crate::multichannel::{Manager, NodeContext};
 use crate::processor::config_update::{config_envelope, last_update, signed_envelope};
@@ -42,7 +42,7 @@ enum CreationRefusal {
     #[error("consensus metadata update for channel creation is invalid: invalid new config metadata: {0}")]
     Metadata(#[from] MetadataError),
     #[error(transparent)]
-    Descriptors(#[from] NoRoom),
+    Descriptors(#[from] TooFewDescriptors),
     /// Tools match Fabric's spelling.
     #[error("channel creation would exceed maximimum number of channels: {0}")]
     TooMany(u64),
@@ -110,7 +110,7 @@ impl Manager {
             return Err(refuse(CreationRefusal::Exists(channel.clone())));
         }
         let envelope = self.node.wrap(&rules, &template, request, now)?;
-        check_room_for_channel(self).map_err(refuse)?;
+        check_capacity_for_channel(self).map_err(refuse)?;
         let submission = Submission {
             envelope,
             kind: SubmissionKind::Config,
@@ -186,7 +186,8 @@ impl NodeContext {
         request: &Opened,
         now: SystemTime,
     ) -> Result<Envelope, ProcessError> {
-        let (system, members) = (rules.bundle(), &Members::default());
+        let system = rules.bundle();
+        let members = &Members::default();
         let new = &system::propose(system, template, request).map_err(refuse)?;
         if maintenance::is_on(system.orderer()) {
             let reason = "channel creation is not permitted: maintenance mode".to_owned();
