@@ -159,7 +159,7 @@ fn check_challengers(count: usize) -> Option<Finding> {
     let what = "a claim takes at most 4 challenges, so 4 dishonest challengers can exclude this agent";
     (count > 3).then(|| {
         finding::warning(
-            "too_many_challengers",
+            finding::Code::TooManyChallengers,
             "Relay.Gateway.Challengers",
             what,
             "list at most 3 challengers",

@@ -8,7 +8,7 @@ use http_server::tls::Acceptor;
 use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, WARNING_TIME, in_configs};
 
 use super::channels::{Channel, Channels};
-use crate::finding;
+use crate::finding::{self, Code};
 
 /// How often the listeners' TLS files are reloaded, and expiry is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,13 +36,13 @@ pub(super) fn findings(name: &str, channel: &Channel) -> Vec<Finding> {
     for found in certificates::findings(&list(channel), &[], SystemTime::now()) {
         let next = found.next.unwrap_or_default();
         findings.push(if found.severity == Severity::Problem {
-            finding::problem("agent_certificate_expired", &location, found.what, next)
+            finding::problem(Code::AgentCertificateExpired, &location, found.what, next)
         } else {
-            finding::warning("agent_certificate_expires", &location, found.what, next)
+            finding::warning(Code::AgentCertificateExpires, &location, found.what, next)
         });
     }
     let restart =
-        |what: &str| finding::warning("agent_restart_required", &location, what, "restart the agent");
+        |what: &str| finding::warning(Code::AgentRestartRequired, &location, what, "restart the agent");
     if channel.member.submitter().client().is_signer_outdated() {
         findings.push(restart(
             "the signing certificate was replaced on disk, but the agent still signs with the old one",

@@ -9,7 +9,7 @@ use services::member::Member;
 use tonic::Status;
 
 use crate::api::v1::{Contract, ListContractsResponse};
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::format::duration;
 use crate::refusal::failed;
 
@@ -63,7 +63,7 @@ pub(super) fn warnings(location: &str, contracts: &[OpenContract]) -> Vec<Findin
         let what = format!("{amount} {asset} must be claimed{until}: {}", contract.next);
         let next = "keep the agent running; it claims the funds automatically. Run ordain-agent payment contracts to \
              see the progress";
-        finding::warning("contract_urgent", location, what, next)
+        finding::warning(Code::ContractUrgent, location, what, next)
     });
     warnings.collect()
 }

@@ -17,7 +17,7 @@ use super::channels::Channel;
 use super::partners::PartnersStatus;
 use super::voting::VotingStatus;
 use super::{checks, contracts, relay};
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::orderers;
 
 /// A beat is normally due for one interval. After this many intervals, the tickers are assumed to be down.
@@ -133,12 +133,12 @@ impl Snapshot {
         findings.extend(self.disk.as_ref().map(|reason| {
             let what = format!("the agent cannot write its files, so its payments are blocked: {reason}");
             let next = "free up disk space or repair the disk; the agent resumes automatically";
-            finding::problem("disk_unwritable", &location, what, next)
+            finding::problem(Code::DiskUnwritable, &location, what, next)
         }));
         findings.extend(self.hsm.as_ref().map(|fault| {
             let what = format!("the agent's messages to the channel are blocked because {fault}");
             finding::problem(
-                "hsm_failing",
+                Code::HsmFailing,
                 &location,
                 what,
                 "reconnect the token; the agent resumes automatically",
@@ -152,7 +152,7 @@ impl Snapshot {
         findings.extend(self.wrong_sums.iter().map(|sum| wrong_sum(&location, sum)));
         findings.extend(self.missing_feature.as_ref().map(|missing| {
             let next = "upgrade the agent; this version cannot process that block or any later block";
-            finding::warning("upgrade_required", &location, missing, next)
+            finding::warning(Code::UpgradeRequired, &location, missing, next)
         }));
         findings.extend(self.setup(&location));
         findings.extend(self.unknown_name.as_ref().map(|name| {
@@ -161,7 +161,7 @@ impl Snapshot {
                  and ticks are not counted, so only the other organisations decide"
             );
             let next = "if the MSP id is mistyped, have the administrators sign a setup with the correct id";
-            finding::warning("unknown_setup_organisation", &location, what, next)
+            finding::warning(Code::UnknownSetupOrganisation, &location, what, next)
         }));
         findings.extend(
             self.missing_role
@@ -177,7 +177,7 @@ impl Snapshot {
         findings.extend(self.clock(&location));
         findings.extend(self.envelope_limit.as_ref().map(|reason| {
             finding::warning(
-                "envelope_limit_low",
+                Code::EnvelopeLimitLow,
                 &location,
                 reason,
                 checks::raise_envelope_limit(),
@@ -186,7 +186,7 @@ impl Snapshot {
         findings.extend(self.refusals.iter().map(|refusal| {
             let what = format!("the orderers are rejecting a message from this agent: {refusal}");
             let next = "the agent retries automatically; check the identity in the connection file";
-            finding::warning("message_refused", &location, what, next)
+            finding::warning(Code::MessageRefused, &location, what, next)
         }));
         findings.extend(self.restored.iter().map(|partner| restored(&location, partner)));
         findings.extend(self.partners.findings(&location));
@@ -204,11 +204,11 @@ impl Snapshot {
             .filter(|_| behind > 0 || self.gate.is_some());
         if let Some(error) = error {
             let what = format!("the agent is stalled at height {height}: {error}");
-            return finding::problem("replica_stalled", location, what, orderers::advice(error));
+            return finding::problem(Code::ReplicaStalled, location, what, orderers::advice(error));
         }
         if let Some(reason) = &self.no_orderer {
             let what = format!("the agent has {height} blocks, and no orderer is responding: {reason}");
-            return finding::problem("no_orderer", location, what, orderers::advice(reason));
+            return finding::problem(Code::NoOrderer, location, what, orderers::advice(reason));
         }
         match &self.gate {
             Some(closed) => gate_closed(location, height, closed),
@@ -234,7 +234,7 @@ impl Snapshot {
     fn setup(&self, location: &str) -> Option<Finding> {
         let what = "there is no setup, so there are no assets and no payments yet";
         let next = "run ordain-agent setup make to generate a draft setup for the administrators to sign";
-        (!self.has_setup && self.behind() == 0).then(|| finding::warning("no_setup", location, what, next))
+        (!self.has_setup && self.behind() == 0).then(|| finding::warning(Code::NoSetup, location, what, next))
     }
 
     fn rules(&self, location: &str) -> Option<Finding> {
@@ -246,7 +246,7 @@ impl Snapshot {
         );
         let next = "once every member runs an agent of this version, have the administrators sign the output of \
              ordain-agent setup make --rules newest";
-        (self.has_setup && !open.is_empty()).then(|| finding::warning("old_rules", location, what, next))
+        (self.has_setup && !open.is_empty()).then(|| finding::warning(Code::OldRules, location, what, next))
     }
 
     fn clock(&self, location: &str) -> Option<Finding> {
@@ -258,14 +258,14 @@ impl Snapshot {
         let next = "more than half of the ticker organisations must run an agent with the role specified in the setup; \
              run ordain-agent setup show to list them (if none are listed, the orderer organisations are the \
              tickers)";
-        (self.owed > timeout).then(|| finding::problem("clock_stalled", location, what, next))
+        (self.owed > timeout).then(|| finding::problem(Code::ClockStalled, location, what, next))
     }
 }
 
 fn gate_closed(location: &str, height: u64, closed: &Closed) -> Finding {
     let (code, what, next) = match closed {
         Closed::FastClock => (
-            "clock_too_fast",
+            Code::ClockTooFast,
             "the channel's clock runs faster than its configured interval, so dispute windows end early; the \
              agent still refutes old states but is not accepting payments"
                 .to_owned(),
@@ -274,25 +274,25 @@ fn gate_closed(location: &str, height: u64, closed: &Closed) -> Finding {
              persists, close the payment channels",
         ),
         Closed::Behind { blocks } => (
-            "replica_behind",
+            Code::ReplicaBehind,
             format!(
                 "the agent has {height} blocks, {blocks} fewer than the orderers, and is not accepting payments"
             ),
             "wait; if the agent does not catch up, run ordain doctor to check the orderers",
         ),
         Closed::CannotSubmit(reason) => (
-            "cannot_submit",
+            Code::CannotSubmit,
             format!("the agent is not accepting payments because it cannot send messages to the channel: {reason}"),
             "check the identity in the connection file: its certificate, its HSM, and its permission to \
              write to the channel",
         ),
         Closed::Difference | Closed::Stuck => (
-            "replica_unusable",
+            Code::ReplicaUnusable,
             format!("the agent has {height} blocks and is not accepting payments: {closed}"),
             "see the other findings and the agent's log",
         ),
         _ => (
-            "replica_unconfirmed",
+            Code::ReplicaUnconfirmed,
             format!("the agent has {height} blocks and may be out of date: {closed}"),
             "wait for the next block; if none arrives, run ordain doctor to check the orderers",
         ),
@@ -306,7 +306,7 @@ fn missing_role(location: &str, name: &str) -> Finding {
     );
     let next = "use an identity with that role in the connection file, or have the administrators sign a setup without \
          the role. No action is needed if another agent of the organisation has the role";
-    finding::warning("role_missing", location, what, next)
+    finding::warning(Code::RoleMissing, location, what, next)
 }
 
 fn unknown_guarded(location: &str, name: &str) -> Finding {
@@ -314,14 +314,14 @@ fn unknown_guarded(location: &str, name: &str) -> Finding {
         "Channel.GuardFor lists {name}, but no organisation of the channel has this MSP id, so the entry has no effect"
     );
     let next = "if the MSP id is mistyped, correct it and restart the agent; if that organisation has left, remove the entry";
-    finding::warning("unknown_guarded", location, what, next)
+    finding::warning(Code::UnknownGuarded, location, what, next)
 }
 
 /// Returns the finding for a channel that failed to start.
 pub(super) fn did_not_start(channel: &str, reason: &str) -> Finding {
     let what = format!("the channel did not start: {reason}");
     finding::problem(
-        "channel_not_started",
+        Code::ChannelNotStarted,
         format!("channel {channel}"),
         what,
         "fix the cause, then restart the agent",
@@ -337,14 +337,14 @@ fn differs(location: &str, difference: &Difference) -> Finding {
     );
     let next = "compare the agents' versions, then run ordain-agent state rebuild and restart this agent. The agent \
          will not sign payments until the states match";
-    finding::problem("state_differs", location, what, next)
+    finding::problem(Code::StateDiffers, location, what, next)
 }
 
 fn wrong_sum(location: &str, sum: &WrongSum) -> Finding {
     let next = "do not accept this asset, and ask other members to run ordain-agent doctor: if their agents report no \
          problem, run ordain-agent state rebuild and restart this agent; otherwise report a bug in the rules";
     finding::problem(
-        "wrong_sum",
+        Code::WrongSum,
         location,
         format!("the balances do not add up: {sum}"),
         next,
@@ -363,7 +363,7 @@ fn restored(location: &str, partner: &str) -> Finding {
          have several payment channels with {partner}, pass the ID from ordain-agent payment list instead \
          of the name"
     );
-    finding::warning("payment_channel_restored", location, what, next)
+    finding::warning(Code::PaymentChannelRestored, location, what, next)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use client::diagnostics::Finding;
 use services::member::Payments;
 use services::payments::{GuardTrouble, OtherAgent};
 
-use crate::finding;
+use crate::finding::{self, Code};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartnersStatus {
@@ -45,13 +45,13 @@ impl PartnersStatus {
                 "run ordain-agent payment open {partner} ASSET --own AMOUNT to open a new payment channel \
                  now; the old one will be paid out when its dispute window ends"
             );
-            finding::warning("records_outdated", location, what, next)
+            finding::warning(Code::RecordsOutdated, location, what, next)
         });
         let unguarded = self.only_guards.iter().map(|partner| {
             let what = format!(
                 "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
             );
-            finding::warning("partner_is_only_guard", location, what, "add an agent of another organisation to Channel.Guards")
+            finding::warning(Code::PartnerIsOnlyGuard, location, what, "add an agent of another organisation to Channel.Guards")
         });
         let unbound = self
             .unbound_guards
@@ -75,12 +75,12 @@ fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
             "another agent with this account's key is connected to {partner} from {address}; this agent will \
              not make payments or close channels with that partner"
         );
-        return finding::problem("other_agent_connected", location, what, next);
+        return finding::problem(Code::OtherAgentConnected, location, what, next);
     }
     let what = format!(
         "another agent with this account's key tried to connect to {partner} from {address}, and was refused"
     );
-    finding::warning("other_agent_refused", location, what, next)
+    finding::warning(Code::OtherAgentRefused, location, what, next)
 }
 
 fn unbound_guard(location: &str, guard: &str) -> Finding {
@@ -88,7 +88,7 @@ fn unbound_guard(location: &str, guard: &str) -> Finding {
         "the guard {guard} runs an older version that cannot bind its account to the TLS session, so its \
          confirmations count only on connections that this agent has dialled"
     );
-    finding::warning("guard_unbound", location, what, "upgrade the guard's agent")
+    finding::warning(Code::GuardUnbound, location, what, "upgrade the guard's agent")
 }
 
 fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
@@ -97,13 +97,13 @@ fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
     let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
     if problem.holds_up {
         return finding::problem(
-            "guard_blocks_payments",
+            Code::GuardBlocksPayments,
             location,
             format!("payments are blocked because {what}"),
             next,
         );
     }
-    finding::warning("guard_rejects_states", location, what, next)
+    finding::warning(Code::GuardRejectsStates, location, what, next)
 }
 
 #[cfg(test)]

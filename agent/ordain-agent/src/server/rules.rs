@@ -7,7 +7,7 @@ use services::member::Member;
 use services::modules::{RulesVersion, clock, setup, voter_delay};
 use services::store::StoreError;
 
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::format::duration;
 
 /// A shorter voter delay leaves members no time to notice a change and redeem.
@@ -49,7 +49,7 @@ impl RulesStatus {
             );
             let next = "transfer a small amount to the account so that the agent can void the order. Check the \
                  statement before you repeat the order";
-            findings.push(finding::warning("order_replayable", location, what, next));
+            findings.push(finding::warning(Code::OrderReplayable, location, what, next));
         }
         if let Some(millis) = self.voter_change_ms {
             let what = format!(
@@ -58,13 +58,13 @@ impl RulesStatus {
             );
             let next = "review the change with ordain-agent setup show and ordain-agent events --module resolution; if \
                  you do not trust it, close your payment channels and redeem your funds before it takes effect";
-            findings.push(finding::warning("voter_change_pending", location, what, next));
+            findings.push(finding::warning(Code::VoterChangePending, location, what, next));
         }
         if self.has_short_voter_delay {
             let what = "the setup's voter_delay is less than an hour, so the escrow's voters can be replaced before \
                  members can redeem their funds";
             let next = "have the administrators sign a setup with a longer resolution.voter_delay";
-            findings.push(finding::warning("voter_delay_short", location, what, next));
+            findings.push(finding::warning(Code::VoterDelayShort, location, what, next));
         }
         if self.bookings_from > 0 {
             let what = format!(

@@ -19,7 +19,7 @@ pub(super) fn findings(channels: &Channels) -> Vec<Finding> {
         found.unwrap_or_else(|error| {
             let next = "check the disk and the agent's data directory";
             vec![finding::problem(
-                "state_unreadable",
+                finding::Code::StateUnreadable,
                 format!("channel {name}"),
                 error.to_string(),
                 next,

@@ -13,7 +13,7 @@ use super::contracts::millis;
 use super::parse::id;
 use super::receipts;
 use crate::api::v1::{self, Done, swaps_server};
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::format::short;
 use crate::refusal::failed;
 
@@ -69,7 +69,8 @@ impl swaps_server::Swaps for Service {
         if request.valid_for_ms == 0 {
             return Err(Status::invalid_argument("valid_for_ms must be greater than 0"));
         }
-        let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
+        let id = id(&request.id)?;
+        let exchange = read_exchange(request.exchange)?;
         let valid_for = Duration::from_millis(request.valid_for_ms);
         done(self.swaps()?.offer(&id, &exchange, valid_for).await)
     }
@@ -79,7 +80,8 @@ impl swaps_server::Swaps for Service {
         request: Request<v1::AcceptExchangeRequest>,
     ) -> RpcResult<v1::AcceptExchangeResponse> {
         let request = request.into_inner();
-        let (id, exchange) = (id(&request.id)?, read_exchange(request.exchange)?);
+        let id = id(&request.id)?;
+        let exchange = read_exchange(request.exchange)?;
         let version = self.swaps()?.accept(&id, &exchange).await.map_err(status)?;
         Ok(Response::new(v1::AcceptExchangeResponse { version }))
     }
@@ -125,7 +127,7 @@ pub(super) fn warnings(channels: &Channels, name: &str) -> Vec<Finding> {
         let next =
             "the swap channel resumes automatically once the cause is fixed; to close it unilaterally, run \
              ordain-agent swap close";
-        Some(finding::warning("swap_channel_blocked", format!("channel {name}"), what, next))
+        Some(finding::warning(Code::SwapChannelBlocked, format!("channel {name}"), what, next))
     });
     warnings.collect()
 }

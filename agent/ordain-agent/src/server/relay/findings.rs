@@ -7,7 +7,7 @@ use services::wire::relay::{Service, Staked};
 
 use super::Relay;
 use super::session::Session;
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::format::{duration, short};
 
 /// A snapshot of a channel's metered services.
@@ -86,7 +86,7 @@ impl Snapshot {
         let errors = self.errors.iter();
         let errors = errors.map(|error| {
             finding::problem(
-                "relay_not_started",
+                Code::RelayNotStarted,
                 location,
                 error,
                 "fix the cause, then restart the agent",
@@ -109,7 +109,7 @@ impl RefusedService {
         );
         let next =
             format!("to pay in {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT");
-        finding::warning("gateway_asset_differs", location, what, next)
+        finding::warning(Code::GatewayAssetDiffers, location, what, next)
     }
 }
 
@@ -127,7 +127,7 @@ fn late_step(location: &str, session: &Session) -> Finding {
     );
     let next = "keep the agent running, and check that the orderers are responding and the stake is sufficient; the \
          agent retries automatically";
-    finding::warning("session_step_late", location, what, next)
+    finding::warning(Code::SessionStepLate, location, what, next)
 }
 
 impl ServiceStatus {
@@ -138,7 +138,7 @@ impl ServiceStatus {
             let what = format!("Relay.Services lists {name}, but the channel has no such service");
             let next = "define the service with ordain-agent relay service set, or run ordain-agent relay service list \
                  to see the existing services";
-            return Some(finding::warning("service_unknown", location, what, next));
+            return Some(finding::warning(Code::ServiceUnknown, location, what, next));
         };
         let Service {
             asset, price, bond, ..
@@ -146,7 +146,7 @@ impl ServiceStatus {
         let free = self.staked.free();
         let (code, what, next) = if !self.is_offered {
             (
-                "service_not_offered",
+                Code::ServiceNotOffered,
                 format!(
                     "Relay.Services lists {name}, but this member does not offer it on the channel, so it \
                      receives no requests"
@@ -155,7 +155,7 @@ impl ServiceStatus {
             )
         } else if let Some(chosen) = self.price_asset.as_ref().filter(|chosen| *chosen != asset) {
             (
-                "service_asset_differs",
+                Code::ServiceAssetDiffers,
                 format!(
                     "the service {name} is priced in {asset}, but its minimum price is set in {chosen}, so \
                      requests in new sessions are refused"
@@ -164,7 +164,7 @@ impl ServiceStatus {
             )
         } else if self.price_min > *price {
             (
-                "service_price_low",
+                Code::ServicePriceLow,
                 format!(
                     "a request to {name} costs {price} units of {asset}, less than the minimum in Relay.LowestPrices, \
                      so all requests are refused"
@@ -173,7 +173,7 @@ impl ServiceStatus {
             )
         } else if free < *bond {
             (
-                "stake_low",
+                Code::StakeLow,
                 format!(
                     "the free stake is {free} {asset}, less than the {bond} required for another session of {name}"
                 ),

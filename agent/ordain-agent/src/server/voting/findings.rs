@@ -7,7 +7,7 @@ use services::listeners::{ListenerInfo, ListenerState};
 use services::modules::resolution::release::HandOver;
 
 use super::VotingStatus;
-use crate::finding;
+use crate::finding::{self, Code};
 use crate::format::duration;
 use crate::server::contracts::millis;
 
@@ -38,7 +38,7 @@ impl VotingStatus {
         let gone = self.gone.join(", ");
         let (code, what, next) = if self.is_payable {
             (
-                "voter_left",
+                Code::VoterLeft,
                 format!(
                     "{gone} left the channel but still counts as a voter for contracts on other chains: if \
                      more voters leave, these contracts will stop paying out"
@@ -48,7 +48,7 @@ impl VotingStatus {
             )
         } else {
             (
-                "escrow_unpayable",
+                Code::EscrowUnpayable,
                 format!(
                     "{gone} left the channel, and without their signatures contracts on other chains cannot pay out"
                 ),
@@ -70,14 +70,14 @@ impl VotingStatus {
             );
             let next = "review the resolutions with ordain-agent resolutions list, and vote for the events that \
                  occurred. Run ordain-agent listeners to check whether a listener missed them";
-            return finding::warning("own_votes_missing", location, what, next);
+            return finding::warning(Code::OwnVotesMissing, location, what, next);
         }
         let what = format!(
             "{organisation} has not voted for {resolutions} opened more than 10 minutes ago that this \
              organisation has voted for"
         );
         let next = "ask that organisation's operators to run ordain-agent doctor";
-        finding::warning("votes_missing", location, what, next)
+        finding::warning(Code::VotesMissing, location, what, next)
     }
 }
 
@@ -86,7 +86,7 @@ fn any_amount(location: &str, asset: &str) -> Finding {
         "any amount of {asset} can be redeemed, even an amount smaller than the fee that members incur to pay it out"
     );
     let next = "set smallest_redemption for this asset in the next setup";
-    finding::warning("no_smallest_redemption", location, what, next)
+    finding::warning(Code::NoSmallestRedemption, location, what, next)
 }
 
 fn handover_finding(location: &str, asset: &str, list: &HandOver) -> Finding {
@@ -96,7 +96,7 @@ fn handover_finding(location: &str, asset: &str, list: &HandOver) -> Finding {
         list.missing.join(", ")
     );
     let next = "keep these organisations in the channel, and keep their agents running until enough of them have signed";
-    finding::warning("voter_list_unsigned", location, what, next)
+    finding::warning(Code::VoterListUnsigned, location, what, next)
 }
 
 fn listener(location: &str, info: &ListenerInfo) -> Option<Finding> {
@@ -104,7 +104,7 @@ fn listener(location: &str, info: &ListenerInfo) -> Option<Finding> {
     if let ListenerState::Failed { reason, .. } = &info.state {
         let what = format!("the listener {name} has failed: {reason}");
         let next = "fix the cause; the agent restarts the listener automatically. Changed settings require an agent restart";
-        return Some(finding::warning("listener_failed", location, what, next));
+        return Some(finding::warning(Code::ListenerFailed, location, what, next));
     }
     let behind = info.behind.filter(|behind| *behind > BEHIND_MAX)?;
     let what = format!(
@@ -113,7 +113,7 @@ fn listener(location: &str, info: &ListenerInfo) -> Option<Finding> {
     );
     let next =
         "check the agent's log for the cause; after its first start, a listener may have a large backlog";
-    Some(finding::warning("listener_lagging", location, what, next))
+    Some(finding::warning(Code::ListenerLagging, location, what, next))
 }
 
 /// Returns the warnings that the listener itself reports.
@@ -125,7 +125,7 @@ fn warnings(location: &str, info: &ListenerInfo) -> Vec<Finding> {
             .split_once("; next: ")
             .unwrap_or((warning.as_str(), usual));
         let what = format!("the listener {} reported a warning: {warning}", info.name);
-        finding::warning("listener_warning", location, what, next)
+        finding::warning(Code::ListenerWarning, location, what, next)
     };
     info.warnings.iter().map(warning).collect()
 }
