@@ -86,7 +86,8 @@ async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(
     copy(&config.account_key, &backup.join(KEY))?;
     for channel in &config.channels {
         let name = channel.name()?;
-        let (own, folder) = (config.folder.join(&name).join(OWN), backup.join(&name));
+        let own = config.folder.join(&name).join(OWN);
+        let folder = backup.join(&name);
         create(&folder)?;
         if !own.exists() {
             continue; // the agent has not run yet

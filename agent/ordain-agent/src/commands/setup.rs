@@ -291,12 +291,13 @@ fn why_uncounted(config: &Bundle, creator: &[u8]) -> Option<String> {
     let name = identity.name();
     let counts = policy.state(&[identity]).signed().contains(&name);
     let asked = policy.state(&[]).could_sign().join(", ");
-    (!counts).then(|| {
-        format!(
-            "{} requires a signature from {asked}, not from {name}",
-            setup::POLICY
-        )
-    })
+    if counts {
+        return None;
+    }
+    Some(format!(
+        "{} requires a signature from {asked}, not from {name}",
+        setup::POLICY
+    ))
 }
 
 /// The connection file determines the channel that a signature is valid for.

@@ -71,8 +71,9 @@ impl Args {
             until,
         };
         let mut api = agent.connect().await?;
+        let includes_now = (from..until).contains(&Timestamp::now().as_second());
         // Read before the bookings, so that an order that is executed in between is listed twice instead of never.
-        let open = if request.account.is_empty() && (from..until).contains(&Timestamp::now().as_second()) {
+        let open = if request.account.is_empty() && includes_now {
             orders::open(&mut api, &agent.channel()).await?
         } else {
             Vec::new()

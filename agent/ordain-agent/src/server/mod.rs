@@ -121,7 +121,8 @@ async fn serve(config: &Config, program: Program<'_>, logging: Arc<Logging>) -> 
     let channels = Arc::new(Channels::start(config, &key, program, |name| metrics.counters(name)).await?);
     watched.serving(Arc::clone(&channels));
     expose(&operations, &metrics, &channels);
-    let (health, stop) = (HealthReporter::new(), CancellationToken::new());
+    let health = HealthReporter::new();
+    let stop = CancellationToken::new();
     let service = Service {
         channels: Arc::clone(&channels),
         stop: stop.clone(),
@@ -196,7 +197,8 @@ pub(crate) async fn start_without_listeners(
     key: &services::AccountKey,
     rules: &services::modules::Rules,
 ) -> (Arc<Channels>, tonic::service::Routes) {
-    let (metrics, arbitrator) = (Metrics::new(), &services::arbitrator::Extensions::default());
+    let metrics = Metrics::new();
+    let arbitrator = &services::arbitrator::Extensions::default();
     let channels = Channels::start(config, key, Program { rules, arbitrator }, |name| {
         metrics.counters(name)
     });

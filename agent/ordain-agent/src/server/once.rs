@@ -14,7 +14,7 @@ pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<
     let operation = request.operation.ok_or_else(|| {
         Status::invalid_argument("the operation is missing; set one of issue, transfer, redeem and pay")
     })?;
-    let (name, arguments) = split(operation.clone());
+    let (name, arguments) = channel_and_arguments(operation.clone());
     let channel = channels.get(&name)?;
     let member = &channel.member;
     // The key is looked up first, because a partner's name or a payment channel may no longer be known.
@@ -36,7 +36,7 @@ pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<
 }
 
 /// Returns the channel's name, and the arguments that a repeated call must match. These omit the optional checks.
-fn split(mut operation: Operation) -> (String, Vec<u8>) {
+fn channel_and_arguments(mut operation: Operation) -> (String, Vec<u8>) {
     let channel = match &mut operation {
         Operation::Issue(issue) => {
             issue.once = false;

@@ -15,24 +15,18 @@ use crate::api::v1::{IssueRequest, ListOpenOrdersResponse, OpenOrder, RedeemRequ
 use crate::refusal::failed;
 
 /// An order's outcome, or the reason why it was refused before anything was sent.
-type Sent = Result<Outcome, Status>;
+type OrderResult = Result<Outcome, Status>;
 
-pub(super) async fn issue(member: &Member, request: &IssueRequest, key: Option<Key>) -> Sent {
+pub(super) async fn issue(member: &Member, request: &IssueRequest, key: Option<Key>) -> OrderResult {
     let to = match request.account.as_str() {
         "" => member.account(),
         named => recipient(member, "account", named, request.known_only)?,
     };
-    send(
-        member,
-        AssetOrder::Issue { to },
-        (&request.asset, request.amount),
-        request.once,
-        key,
-    )
-    .await
+    let order = AssetOrder::Issue { to };
+    send(member, order, (&request.asset, request.amount), request.once, key).await
 }
 
-pub(super) async fn transfer(member: &Member, request: &TransferRequest, key: Option<Key>) -> Sent {
+pub(super) async fn transfer(member: &Member, request: &TransferRequest, key: Option<Key>) -> OrderResult {
     let order = AssetOrder::Transfer {
         to: recipient(member, "to", &request.to, request.known_only)?,
         note: &request.note,
@@ -40,7 +34,7 @@ pub(super) async fn transfer(member: &Member, request: &TransferRequest, key: Op
     send(member, order, (&request.asset, request.amount), request.once, key).await
 }
 
-pub(super) async fn redeem(member: &Member, request: &RedeemRequest, key: Option<Key>) -> Sent {
+pub(super) async fn redeem(member: &Member, request: &RedeemRequest, key: Option<Key>) -> OrderResult {
     let next = member.replica().position().borrow().height;
     let setup = member.replica().read(|state| setup::for_block(state, next));
     checks::redemption(&setup.map_err(failed)?, request).map_err(Status::invalid_argument)?;
@@ -54,7 +48,7 @@ async fn send(
     (asset, amount): (&str, u64),
     once: bool,
     key: Option<Key>,
-) -> Sent {
+) -> OrderResult {
     let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
         if once { check_once(new, open) } else { Ok(()) }
     };
@@ -62,10 +56,11 @@ async fn send(
     let explain = |code| {
         let reason = member
             .replica()
-            .read(|state| reason(state, member.account(), order, asset, code));
+            .read(|state| rejection_reason(state, member.account(), order, asset, code));
         reason.ok().flatten()
     };
-    Ok(outcomes::of_order(receipt::of_submission(sending).await, explain))
+    let result = receipt::of_submission(sending).await;
+    Ok(outcomes::order_outcome(result, explain))
 }
 
 pub(super) fn list(member: &Member) -> ListOpenOrdersResponse {
@@ -109,47 +104,30 @@ pub(super) fn recipient(
     Ok(account)
 }
 
-/// Returns the pending order that a new one would duplicate. Orders are compared by note, and also by amount if the
-/// note is empty.
-fn repeated(
-    open: Vec<member::OpenOrder>,
-    kind: &str,
-    asset: &str,
-    (to, amount, note): (&str, u64, &str),
-) -> Option<member::OpenOrder> {
-    let is_same = |open: &member::OpenOrder| {
-        let is_same_order = open.kind == kind && open.asset == asset && open.to == to;
-        is_same_order && open.note == note && (!note.is_empty() || open.amount == amount)
-    };
-    open.into_iter().find(is_same)
+/// Orders are compared by note, and also by amount if the note is empty.
+fn is_duplicate(new: &member::OpenOrder, open: &member::OpenOrder) -> bool {
+    let is_same_order = open.kind == new.kind && open.asset == new.asset && open.to == new.to;
+    is_same_order && open.note == new.note && (!new.note.is_empty() || open.amount == new.amount)
 }
 
 /// Rejects an order while an identical one is pending.
 fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(), Status> {
-    let member::OpenOrder {
-        kind,
-        asset,
-        to,
-        note,
-        ..
-    } = new;
-    let Some(open) = repeated(open, kind, asset, (to, new.amount, note)) else {
+    let Some(open) = open.into_iter().find(|open| is_duplicate(new, open)) else {
         return Ok(());
     };
-    let (amount, waits_for) = (open.amount, open.waits_for);
-    let note = if note.is_empty() {
-        String::new()
-    } else {
-        format!(" with the note '{note}'")
+    let note = match open.note.as_str() {
+        "" => String::new(),
+        note => format!(" with the note '{note}'"),
     };
     Err(failed(format!(
-        "the {kind} of {amount} {asset} to {to}{note} is pending and will still be executed: {waits_for}. \
-         Next: wait for it, or pass --again to submit a second one"
+        "the {} of {} {} to {}{note} is pending and will still be executed: {}. \
+         Next: wait for it, or pass --again to submit a second one",
+        open.kind, open.amount, open.asset, open.to, open.waits_for
     )))
 }
 
 /// Explains a rejection with the balance, the issuer or the unknown asset.
-fn reason(
+fn rejection_reason(
     state: &StateTx<'_>,
     own: Account,
     order: AssetOrder<'_>,
@@ -167,8 +145,11 @@ fn reason(
         return None;
     }
     if !matches!(order, AssetOrder::Issue { .. }) {
+        if code != Code::Poor {
+            return None;
+        }
         let balance = asset::balance(state, own, name);
-        return (code == Code::Poor).then(|| format!("the account has {balance} {name}"));
+        return Some(format!("the account has {balance} {name}"));
     }
     let Some(Source::Issuer(issuer)) = found.source else {
         return None;
@@ -177,7 +158,8 @@ fn reason(
         return Some(format!("only {} issues {name}", issuer.organisation));
     }
     let total: Option<Total> = state.read_of(asset::NAME, format!("asset/{name}").as_bytes());
-    let (total, limit) = (total.unwrap_or_default().amount, issuer.limit);
+    let total = total.unwrap_or_default().amount;
+    let limit = issuer.limit;
     Some(format!(
         "{total} {name} are in circulation, and the limit in the setup is {limit}"
     ))
@@ -205,8 +187,10 @@ mod tests {
     fn duplicate_of_a_pending_order_is_detected() {
         let transfer = open("transfer", "south", 5, "rent");
         let redemption = open("redeem", "DE02", 5, "");
-        let is_repeated =
-            |kind, order| repeated(vec![transfer.clone(), redemption.clone()], kind, "eur", order).is_some();
+        let is_repeated = |kind, (to, amount, note)| {
+            let pending = vec![transfer.clone(), redemption.clone()];
+            check_once(&open(kind, to, amount, note), pending).is_err()
+        };
         assert!(is_repeated("redeem", ("DE02", 5, "")));
         assert!(!is_repeated("redeem", ("DE02", 6, "")));
         assert!(!is_repeated("redeem", ("DE03", 5, "")));

@@ -17,7 +17,7 @@ use crate::api::v1::Done;
 use crate::refusal::{FAILED, UNDECIDED, failed, refuse_because};
 
 /// Returns the outcome of an order. `reason` explains a rejection.
-pub(super) fn of_order(
+pub(super) fn order_outcome(
     (result, receipt): (Result<Code, MemberError>, Option<Receipt>),
     reason: impl FnOnce(Code) -> Option<String>,
 ) -> Outcome {

@@ -75,7 +75,7 @@ pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -
 }
 
 /// An undecided payment gets no result, and ends the call.
-fn result(paid: Result<(), PaymentError>) -> Result<PayResult, Status> {
+fn pay_result(paid: Result<(), PaymentError>) -> Result<PayResult, Status> {
     let error = match paid.map_err(|error| error.outcome()) {
         Ok(()) | Err(Outcome::Done(_)) => String::new(),
         Err(Outcome::Failed { reason, .. }) => reason,
@@ -110,7 +110,7 @@ impl PayCall {
         let channels = Arc::clone(&self.channels);
         async move {
             let paid = prepared.pay(channels.get(&request.channel)?, None).await;
-            let results = paid.into_iter().map(result).collect::<Result<_, _>>()?;
+            let results = paid.into_iter().map(pay_result).collect::<Result<_, _>>()?;
             Ok::<_, Status>(PayResponse { results })
         }
         .boxed()

@@ -39,7 +39,8 @@ pub(super) async fn pay_invoice(
     let invoice = invoice.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let receipt = payments.send_over(&request.via, &invoice).await;
     let receipt = receipt.map_err(|error| {
-        if payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_)) {
+        let may_succeed = payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_));
+        if may_succeed {
             undecided(format!(
                 "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"
             ))
@@ -57,7 +58,8 @@ pub(super) async fn open_sub(
     channels: &Channels,
     request: &OpenSubChannelRequest,
 ) -> Result<OpenSubChannelResponse, Status> {
-    let (channel, id) = (channels.get(&request.channel)?, id(&request.id)?);
+    let channel = channels.get(&request.channel)?;
+    let id = id(&request.id)?;
     let payments = channel.member.payments();
     let opened = payments.open_sub(&id, &request.asset, request.own, request.theirs);
     let sub = opened.await.map_err(payment_error)?;

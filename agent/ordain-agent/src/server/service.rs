@@ -146,27 +146,20 @@ impl Agent for Service {
 
     async fn issue(&self, request: Request<IssueRequest>) -> RpcResult<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
-        outcomes::finish(member, None, orders::issue(member, request.get_ref(), None).await).await
+        let result = orders::issue(member, request.get_ref(), None).await;
+        outcomes::finish(member, None, result).await
     }
 
     async fn transfer(&self, request: Request<TransferRequest>) -> RpcResult<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
-        outcomes::finish(
-            member,
-            None,
-            orders::transfer(member, request.get_ref(), None).await,
-        )
-        .await
+        let result = orders::transfer(member, request.get_ref(), None).await;
+        outcomes::finish(member, None, result).await
     }
 
     async fn redeem(&self, request: Request<RedeemRequest>) -> RpcResult<Done> {
         let member = &self.channels.get(&request.get_ref().channel)?.member;
-        outcomes::finish(
-            member,
-            None,
-            orders::redeem(member, request.get_ref(), None).await,
-        )
-        .await
+        let result = orders::redeem(member, request.get_ref(), None).await;
+        outcomes::finish(member, None, result).await
     }
 
     async fn run_once(&self, request: Request<RunOnceRequest>) -> RpcResult<Done> {
@@ -237,12 +230,8 @@ impl Agent for Service {
                 millis => Duration::from_millis(millis),
             },
         };
-        let id = channel
-            .member
-            .payments()
-            .open(opening)
-            .await
-            .map_err(payment_error)?;
+        let payments = channel.member.payments();
+        let id = payments.open(opening).await.map_err(payment_error)?;
         let response = Response::new(OpenPaymentChannelResponse { id: hex::encode(&id) });
         Ok(receipts::attach_change(response, &channel.member, &id))
     }
@@ -257,13 +246,10 @@ impl Agent for Service {
 
     async fn finish_payment_channel(&self, request: Request<PaymentChannelRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
-        let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
-        channel
-            .member
-            .payments()
-            .finish(&id)
-            .await
-            .map_err(payment_error)?;
+        let channel = self.channels.get(&request.channel)?;
+        let id = id(&request.id)?;
+        let payments = channel.member.payments();
+        payments.finish(&id).await.map_err(payment_error)?;
         Ok(receipts::attach_change(
             Response::new(Done {}),
             &channel.member,
@@ -273,7 +259,8 @@ impl Agent for Service {
 
     async fn close_payment_channel(&self, request: Request<PaymentChannelRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
-        let (channel, id) = (self.channels.get(&request.channel)?, id(&request.id)?);
+        let channel = self.channels.get(&request.channel)?;
+        let id = id(&request.id)?;
         let payments = channel.member.payments();
         let closed = if request.from_backup {
             payments.close_from_backup(&id).await

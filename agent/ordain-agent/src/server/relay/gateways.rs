@@ -317,7 +317,8 @@ impl Buyer {
                 service.asset
             )));
         }
-        let (asset, bonds) = (&service.asset, self.bonds(&service.asset)?);
+        let asset = &service.asset;
+        let bonds = self.bonds(&service.asset)?;
         if self.channel.rules() == RulesVersion::V1 {
             return self.open_with_all(opening, asset, bonds).await;
         }

@@ -60,7 +60,7 @@ impl Service {
             kind: Some(kind(order)),
         };
         let result = receipt::of_submission(member.order(purpose, body, message)).await;
-        outcomes::respond(member, &outcomes::of_order(result, |_| None))
+        outcomes::respond(member, &outcomes::order_outcome(result, |_| None))
     }
 }
 
