@@ -79,7 +79,10 @@ impl Callers {
             return;
         };
         let is_next = number - first == caller.decided as u64;
-        let Some(index) = caller.taken.get(caller.decided).filter(|_| is_next) else {
+        if !is_next {
+            return;
+        }
+        let Some(index) = caller.taken.get(caller.decided) else {
             return;
         };
         caller.results[*index] = response;

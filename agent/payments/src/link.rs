@@ -70,15 +70,8 @@ pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
     channel: &ChannelTag,
     asks_for_guard: bool,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(
-        &Introduction::default(),
-        None,
-        stream,
-        key,
-        channel,
-        asks_for_guard,
-    )
-    .await
+    let introduction = Introduction::default();
+    meet_as(&introduction, None, stream, key, channel, asks_for_guard).await
 }
 
 /// Like `meet`, in a simulated TLS session.
@@ -91,15 +84,8 @@ pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
     asks_for_guard: bool,
     session: Session,
 ) -> io::Result<PeerConnection<S>> {
-    meet_as(
-        &Introduction::default(),
-        Some(session),
-        stream,
-        key,
-        channel,
-        asks_for_guard,
-    )
-    .await
+    let introduction = Introduction::default();
+    meet_as(&introduction, Some(session), stream, key, channel, asks_for_guard).await
 }
 
 /// A [`Frame`] with a [`Proof`]. Outside code constructs those types, so they cannot gain a field.

@@ -295,7 +295,9 @@ impl Links {
         let Some(host) = sdk::connection::simulation::host() else {
             return false;
         };
-        let (links, guarded, mut incoming) = (self.clone(), Arc::clone(guarded), host.listen());
+        let links = self.clone();
+        let guarded = Arc::clone(guarded);
+        let mut incoming = host.listen();
         self.0.task_group.spawn(async move {
             while let Some(peer) = incoming.recv().await {
                 let (accepting, guarded) = (links.clone(), Arc::clone(&guarded));
@@ -412,7 +414,8 @@ impl Links {
         let (mut outgoing, mut incoming) = peer.split();
         let (messages, mut waiting) = mpsc::channel(WAITING_MAX);
         let (is_alive, alive) = watch::channel(());
-        let (number, requests) = (rand::random(), messages.downgrade());
+        let number = rand::random();
+        let requests = messages.downgrade();
         let outbox = Outbox {
             number,
             messages,

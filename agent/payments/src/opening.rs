@@ -52,7 +52,8 @@ impl Payments {
     /// Opens a payment channel and returns its ID once it is in a block. The opening continues even if the caller stops
     /// waiting.
     pub async fn open(&self, opening: Opening) -> Result<Id, PaymentError> {
-        let (payments, (response, opened)) = (self.clone(), oneshot::channel());
+        let payments = self.clone();
+        let (response, opened) = oneshot::channel();
         self.0.task_group.spawn(async move {
             let _ = response.send(payments.offer(opening).await);
         });

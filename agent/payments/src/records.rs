@@ -57,7 +57,8 @@ impl Payments {
         subs: Vec<Record>,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let params = record.params.as_ref()?;
-        let (id, partner) = (channel_id(params), params.account(other(record.part()))?);
+        let id = channel_id(params);
+        let partner = params.account(other(record.part()))?;
         self.0.guards.own.set_reserved(&id, true);
         let window = params.window;
         let (commands, inbox) = mpsc::channel(COMMANDS_MAX);

@@ -104,7 +104,7 @@ impl UndecidedPayments {
             let mut at_start = lists.at_start.iter();
             at_start.any(|(id, last)| id.as_ref() == sub && request.number <= *last)
         };
-        let records = pair.records().filter(|_| !pair.has_failed_open_requests());
+        let records = pair.records();
         let open = records.flat_map(|(sub, record)| record.open.iter().map(move |request| (sub, request)));
         let requests = open.filter_map(|(sub, request)| {
             Some(Listed {
@@ -118,7 +118,11 @@ impl UndecidedPayments {
             .iter()
             .filter(|lock| lock.from == pair.record().part);
         let locks = outgoing.filter_map(|lock| Listed::from_lock(lock.asset, lock.amount, &lock.hash));
-        let taken = locks.chain(requests).take(LISTED_MAX).collect();
+        let taken = if pair.has_failed_open_requests() {
+            locks.take(LISTED_MAX).collect()
+        } else {
+            locks.chain(requests).take(LISTED_MAX).collect()
+        };
         lists.taken = taken;
     }
 

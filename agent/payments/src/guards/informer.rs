@@ -39,7 +39,10 @@ pub(super) struct Sent {
 
 impl<M: GuardedMember> Informer for PaymentInformer<M> {
     async fn update(&mut self, must_compare: bool) -> Progress {
-        let sent = self.sent.take().filter(|_| !must_compare);
+        if must_compare {
+            self.sent = None;
+        }
+        let sent = self.sent.take();
         let mut result = self.attempt(sent).await;
         // Both errors mean that the guard has a different state, so read the guard's state immediately.
         if matches!(result, Err(PublishError::Stale | PublishError::Conflict)) {
@@ -161,29 +164,32 @@ impl<M: GuardedMember> PaymentInformer<M> {
         let wanted = self.wanted.borrow_and_update().clone();
         // A guard stores and uses updates even if it refuses to confirm them, so send the remaining updates too.
         let mut confirmed = Ok(());
-        let mut note = |result| match result {
+        let mut defer_refusal = |result| match result {
             Err(PublishError::Failed(_)) => {
                 confirmed = result;
                 Ok(())
             }
             _ => result,
         };
-        let is_new = wanted.ledger != sent.states.ledger;
-        if let Some(state) = wanted.ledger.clone().filter(|_| is_new) {
-            note(sent.ledger.publish(Ct::new(), state).await)?;
+        if wanted.ledger != sent.states.ledger
+            && let Some(state) = wanted.ledger.clone()
+        {
+            defer_refusal(sent.ledger.publish(Ct::new(), state).await)?;
         }
         for preimage in wanted.preimages.difference(&sent.states.preimages) {
-            note(sent.ledger.preimage(Ct::new(), *preimage).await)?;
+            defer_refusal(sent.ledger.preimage(Ct::new(), *preimage).await)?;
         }
         for (id, shown) in &wanted.subs {
-            let is_new = sent.states.subs.get(id) != Some(shown);
-            let Some(state) = shown.state.clone().filter(|_| is_new) else {
+            if sent.states.subs.get(id) == Some(shown) {
+                continue;
+            }
+            let Some(state) = shown.state.clone() else {
                 continue; // version 0 does not need to be published
             };
             if !sent.subs.contains_key(id) {
                 sent.subs.insert(id.clone(), self.start(shown.sub.clone()).await?);
             }
-            note(sent.subs[id].publish(Ct::new(), state).await)?;
+            defer_refusal(sent.subs[id].publish(Ct::new(), state).await)?;
         }
         confirmed?;
         let settled = sent.subs.keys().filter(|id| !wanted.subs.contains_key(*id));

@@ -328,7 +328,8 @@ impl GuardedChannel {
             ))
         });
         let reasons: Vec<_> = reasons.collect();
-        (all.len() - reasons.len() < self.required).then(|| reasons.join("; "))
+        let lacks_guards = all.len() - reasons.len() < self.required;
+        lacks_guards.then(|| reasons.join("; "))
     }
 
     fn state_of(&self, sub: Option<Sub>, state: Option<Signed>) -> SignedState {
@@ -388,7 +389,9 @@ impl WantedStates {
 
 /// Starts or resumes watching a payment channel or sub-channel on a guard.
 async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, PublishError> {
-    let (parent, id, state) = (channel_id(&first.params), first.id(), first.state.clone());
+    let parent = channel_id(&first.params);
+    let id = first.id();
+    let state = first.state.clone();
     let started = if first.sub.is_none() {
         guard.start_watching_ledger_channel(Ct::new(), first).await
     } else {

@@ -88,7 +88,7 @@ pub struct Steps {
 
 impl Steps {
     /// Returns the effects in the payment channel or a sub-channel.
-    pub(crate) fn of(&mut self, sub: Option<&Id>) -> &mut Step {
+    pub(crate) fn step_mut(&mut self, sub: Option<&Id>) -> &mut Step {
         match sub {
             None => &mut self.ledger,
             Some(id) => self.subs.entry(id.clone()).or_default(),
@@ -318,7 +318,10 @@ impl Pair {
                 let complete = &ledger.complete;
                 let mut locked = complete.subs.iter();
                 let sub = locked.find(|sub| sub_id(&complete.id, sub) == *id)?;
-                is_usable(sub).then(|| new.insert(ledger.sub(sub.clone())))
+                if !is_usable(sub) {
+                    return None;
+                }
+                Some(new.insert(ledger.sub(sub.clone())))
             }
         }
     }

@@ -70,7 +70,9 @@ impl Swaps {
     /// Accepts the partner's offer if it matches `exchange`. Returns the new version once both members have signed it
     /// and a guard has stored it.
     pub async fn accept(&self, id: &Id, exchange: &Exchange) -> Result<u64, SwapError> {
-        let (swaps, exchange, entry) = (self.clone(), exchange.clone(), self.follow(id)?);
+        let swaps = self.clone();
+        let exchange = exchange.clone();
+        let entry = self.follow(id)?;
         let wanted = self.request(id, move |entry| {
             let offer = swaps.to_offer(entry, &exchange)?;
             if entry.partners_offer() != Some(offer) {
@@ -165,7 +167,10 @@ impl Swaps {
             follower_pays: follower.1,
         };
         let is_possible = give.0 != get.0 && channel.after(&offer).is_some();
-        is_possible.then_some(offer).ok_or(SwapError::Impossible)
+        if !is_possible {
+            return Err(SwapError::Impossible);
+        }
+        Ok(offer)
     }
 
     async fn request<T: Send + 'static>(

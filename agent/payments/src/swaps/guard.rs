@@ -61,7 +61,8 @@ fn version(agreement: &Agreement, watched: &Watched) -> u64 {
 impl Swaps {
     /// Responds to requests on the guard connections of the ledger at `index`.
     pub(super) async fn serve_guarded(self, index: usize) {
-        let (ledger, (sender, mut requests)) = (&self.0.ledgers[index], mpsc::channel(1));
+        let ledger = &self.0.ledgers[index];
+        let (sender, mut requests) = mpsc::channel(1);
         ledger.guarded().requests.get_or_init(|| sender);
         while let Some((organisation, from, message, respond)) = requests.recv().await {
             // Decoding a slice copies the fields, so that the record does not keep the frame in memory.
@@ -158,12 +159,8 @@ impl Swaps {
     ) -> Result<Watched, Refusal> {
         let is_full = |ledger: &SwapLedger| ledger.guarded().count(&organisation) >= GUARDED_MAX;
         let is_quota_full = |ledger: &SwapLedger| ledger.guarded().is_quota_full(&organisation);
-        let exceeds_quota = account.is_some()
-            && self
-                .ledgers_of(agreement)
-                .into_iter()
-                .flatten()
-                .any(is_quota_full);
+        let ledgers = || self.ledgers_of(agreement).into_iter().flatten();
+        let exceeds_quota = account.is_some() && ledgers().any(is_quota_full);
         let id = (agreement.id().clone(), account);
         let watched = match self.watched(&id) {
             Some((_, kept)) if version(agreement, &kept) >= version(agreement, &watched) => kept,
@@ -172,7 +169,7 @@ impl Swaps {
             _ => watched,
         };
         let has_it = |ledger: &SwapLedger| ledger.guarded().get(&id).is_some_and(|(_, kept)| kept == watched);
-        if self.ledgers_of(agreement).into_iter().flatten().all(has_it) {
+        if ledgers().all(has_it) {
             return Ok(watched);
         }
         let guarded = Guarded {
@@ -191,7 +188,8 @@ impl Swaps {
         account: Option<Account>,
         guarded: Option<Guarded>,
     ) -> Result<(), StoreError> {
-        let (id, mut writing) = ((agreement.id().clone(), account), Vec::new());
+        let id = (agreement.id().clone(), account);
+        let mut writing = Vec::new();
         let record = guarded.map(|guarded| (agreement.clone(), guarded));
         for ledger in self.ledgers_of(agreement).into_iter().flatten() {
             writing.push(ledger.guarded().set(&id, record.clone()));

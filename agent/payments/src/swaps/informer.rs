@@ -23,7 +23,9 @@ pub(super) struct RemoteGuard<'a> {
 impl RemoteGuard<'_> {
     /// Sends the newest state. Returns the guard's record, or the reason why the guard does not confirm the state.
     async fn publish(&self, channel: &Channel) -> Result<Watched, String> {
-        let (member, name, id) = (&self.ledger.payments, self.watcher.name(), channel.agreement.id());
+        let member = &self.ledger.payments;
+        let name = self.watcher.name();
+        let id = channel.agreement.id();
         if member.guard_account(self.watcher).is_none() {
             drop(self.watcher.kept(Ct::new(), id.clone()).await); // connects, which reveals the account
         }

@@ -56,10 +56,12 @@ impl ChannelTask {
         if !self.pair.is_over() && effects.removal.is_none() {
             return Ok(());
         }
-        let (payout, cursor) = (self.payout(&self.id)?, cursor_key(&self.id));
+        let payout = self.payout(&self.id)?;
+        let cursor = cursor_key(&self.id);
         self.report_paid_early(&payout, effects).await?;
         let mut next: u64 = self.payments.0.store.read(&cursor)?.unwrap_or(0);
-        let (locks, mut payments) = (self.pair.locks(), Vec::new());
+        let locks = self.pair.locks();
+        let mut payments = Vec::new();
         for (number, kind) in &payout.events {
             match kind {
                 _ if *number < next => continue,
@@ -150,10 +152,8 @@ impl ChannelTask {
                     .and_then(|record| payout.paid_half(record)),
             );
         }
-        let (locks, changes) = (
-            self.pair.locks(),
-            halves.into_iter().flat_map(|half| &half.changes),
-        );
+        let locks = self.pair.locks();
+        let changes = halves.into_iter().flat_map(|half| &half.changes);
         Ok(changes
             .filter_map(|request| self.received(request, &locks))
             .collect())
@@ -169,7 +169,8 @@ impl ChannelTask {
         if self.pair.record().is_restored {
             return Ok(None);
         }
-        let (payout, newest) = (self.payout(sub.unwrap_or(&self.id))?, self.pair.version(sub));
+        let payout = self.payout(sub.unwrap_or(&self.id))?;
+        let newest = self.pair.version(sub);
         if let Some(half) = payout.paid_half(record) {
             let changes = half
                 .changes
@@ -201,7 +202,8 @@ impl ChannelTask {
     }
 
     fn payout(&self, id: &Id) -> Result<Payout, StoreError> {
-        let (mut payout, mut next) = (Payout::default(), 0);
+        let mut payout = Payout::default();
+        let mut next = 0;
         loop {
             let page = self.payments.0.replica.events_about(id, next, PAGE)?;
             let Some((last, _)) = page.last() else {

@@ -389,7 +389,7 @@ impl ChannelTask {
                 let slot = slot(&self.id, sub.as_ref(), number);
                 key.bind(&slot, &mut effects.key_writes);
                 self.keys.insert(slot, key);
-                effects.steps.of(sub.as_ref()).is_changed = true;
+                effects.steps.step_mut(sub.as_ref()).is_changed = true;
             }
             caller.add(number);
         }
@@ -465,7 +465,8 @@ impl ChannelTask {
         }
         // A full disk may delay the write beyond the dispute window, so the states are published to the local watcher
         // without waiting for the write.
-        let (guarded, written) = (&self.handle.guarded, self.payments.0.store.write(writes));
+        let guarded = &self.handle.guarded;
+        let written = self.payments.0.store.write(writes);
         let (written, published) = tokio::join!(written, guarded.publish_locally(ledger, &subs));
         written?;
         if let Err(error) = published {
@@ -570,7 +571,8 @@ impl ChannelTask {
         } else {
             RequestError::NoSub.into()
         };
-        let (mut writes, mut keys) = (Writes::new(), Vec::new());
+        let mut writes = Writes::new();
+        let mut keys = Vec::new();
         for sub in &settled {
             writes.insert(sub_key(&self.id, sub), None);
             keys.extend(self.end_keys(&key(&[&slot_prefix(&self.id), sub]), &why, &mut writes));

@@ -47,8 +47,10 @@ impl Confirmer {
         let id = channel_id(params);
         let left = self.replica.read(|state| {
             match payment_channel(state, &id).and_then(|channel| channel.dispute) {
-                Some(dispute) => beats_left(state, params.window, dispute.end).filter(|_| !dispute.paid),
-                None => Some(params.window).filter(|_| !has_ended(state, &id, params)),
+                Some(dispute) if dispute.paid => None,
+                Some(dispute) => beats_left(state, params.window, dispute.end),
+                None if has_ended(state, &id, params) => None,
+                None => Some(params.window),
             }
         });
         self.gate.check_within(left?.ok_or(Undefended::Ended)?)?;

@@ -45,7 +45,10 @@ pub(crate) struct Family {
 impl Watched {
     /// Returns the IDs of the sub-channels that are still watched.
     pub(crate) fn watched_subs(&self) -> Vec<PaymentChannelId> {
-        let Some(params) = self.params.as_ref().filter(|_| !self.subs.is_empty()) else {
+        if self.subs.is_empty() {
+            return Vec::new();
+        }
+        let Some(params) = &self.params else {
             return Vec::new();
         };
         let parent = channel_id(params);
@@ -237,7 +240,10 @@ impl Family {
     pub(crate) fn refutation(&mut self, event: &AdjudicatorEvent) -> Option<Vec<SignedState>> {
         self.is_disputed = true;
         let is_older = is_outdated(&self.record, event);
-        (is_older && self.last_submitted.as_ref() != Some(&self.states())).then(|| self.show())
+        if !is_older || self.last_submitted.as_ref() == Some(&self.states()) {
+            return None;
+        }
+        Some(self.show())
     }
 
     /// Stores a sub-channel's state whose signatures the caller has checked, if it is newer.

@@ -243,10 +243,8 @@ impl Watcher {
     }
 
     fn late_check(&self, id: &PaymentChannelId) -> LateCheck {
-        let (shared, at) = (
-            Arc::clone(&self.shared),
-            self.shared.slots.family_of(id, &self.owner),
-        );
+        let shared = Arc::clone(&self.shared);
+        let at = self.shared.slots.family_of(id, &self.owner);
         LateCheck {
             events: Arc::clone(&shared.events),
             id: id.clone(),
@@ -408,7 +406,7 @@ impl Watcher {
         let entry = entered.as_mut().ok_or(WatchError::Unknown)?;
         let mut family = entry.family.lock().clone();
         let is_over = family.stop(&id)?;
-        let left = (!is_over).then_some(&family);
+        let left = if is_over { None } else { Some(&family) };
         shared.persist(&at, left, Some(&id)).await?;
         if let Some(running) = entry.running.remove(&id) {
             running.stopped.cancel();
@@ -444,7 +442,8 @@ impl Watcher {
         cursor: Cursor,
         events: BoxStream<'static, AdjudicatorEvent>,
     ) -> Handles {
-        let (store, record) = (self.shared.store.clone(), self.shared.cursor_key(id, &self.owner));
+        let store = self.shared.store.clone();
+        let record = self.shared.cursor_key(id, &self.owner);
         let publishing = PublishHandle {
             watcher: self.clone(),
             id: id.clone(),

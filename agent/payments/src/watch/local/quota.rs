@@ -164,7 +164,9 @@ impl Watcher {
             return Ok(());
         }
         let confirmer = self.confirmer.as_ref();
-        if stored_bytes.is_some() && confirmer.is_none_or(|confirmer| confirmer.may_be_open(&at.channel)) {
+        let may_protect_funds =
+            stored_bytes.is_some() && confirmer.is_none_or(|confirmer| confirmer.may_be_open(&at.channel));
+        if may_protect_funds {
             return Ok(());
         }
         Err(WriteError::Full)

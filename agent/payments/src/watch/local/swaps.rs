@@ -54,7 +54,8 @@ impl SwapStore {
     }
 
     pub(crate) fn load(&self) -> Result<(), StoreError> {
-        let (store, mut records) = (&self.store, self.records.lock());
+        let store = &self.store;
+        let mut records = self.records.lock();
         for (key, stored) in read_swap_records(store)? {
             let bytes = key.len() + stored.encoded_len();
             let Some(guarded) = stored.guarded else {

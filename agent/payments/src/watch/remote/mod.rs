@@ -179,7 +179,8 @@ impl Watcher {
     }
 
     fn late_check(&self, of: &SignedState) -> LateCheck {
-        let (guard, family) = (self.clone(), channel_id(&of.params));
+        let guard = self.clone();
+        let family = channel_id(&of.params);
         LateCheck {
             events: Arc::clone(&self.0.events),
             id: of.id(),
@@ -204,7 +205,8 @@ impl Watcher {
         cursor: Cursor,
         events: BoxStream<'static, AdjudicatorEvent>,
     ) -> Handles {
-        let (id, over) = (target.id(), Ct::new());
+        let id = target.id();
+        let over = Ct::new();
         let old = self.0.open.lock().insert(id.clone(), over.clone());
         if let Some(old) = old {
             old.cancel();
@@ -273,10 +275,11 @@ fn find(kept: Watched, id: &PaymentChannelId) -> Option<SignedState> {
     let channel = channel_id(&params);
     let sub = if channel == *id {
         None
+    } else if kept.archived.contains(id) {
+        return None;
     } else {
-        let subs = kept.subs.into_iter().filter_map(|shown| shown.sub);
-        let mut subs = subs.filter(|sub| sub_id(&channel, sub) == *id);
-        Some(subs.next().filter(|_| !kept.archived.contains(id))?)
+        let mut subs = kept.subs.into_iter().filter_map(|shown| shown.sub);
+        Some(subs.find(|sub| sub_id(&channel, sub) == *id)?)
     };
     Some(SignedState {
         params,

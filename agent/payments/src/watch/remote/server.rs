@@ -62,7 +62,8 @@ impl Client {
 
     /// Returns `None` unless this agent watches swap channels.
     async fn watch_swap(&self, message: Bytes) -> Option<Bytes> {
-        let (client, (respond, response)) = (self.account.as_ref()?, oneshot::channel());
+        let client = self.account.as_ref()?;
+        let (respond, response) = oneshot::channel();
         let request = (client.organisation.clone(), client.account, message, respond);
         self.guard.swaps().requests.get()?.send(request).await.ok()?;
         let swap = response.await.ok()?;
@@ -198,7 +199,8 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
 
 async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(), Refusal> {
     let _starting = client.starting.read().await;
-    let (guard, max) = (&client.guard, client.guarded_max);
+    let guard = &client.guard;
+    let max = client.guarded_max;
     let (sub, state) = match watched.subs.pop() {
         Some(shown) => (shown.sub, shown.state),
         None => (None, watched.ledger),
