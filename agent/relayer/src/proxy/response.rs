@@ -27,7 +27,9 @@ pub(super) struct RequestContext {
 /// that disconnects after the first chunk must pay, because it could otherwise get nearly all of each response for
 /// free.
 fn charged_from_first_piece(body: Body, has_started: Arc<AtomicBool>, out: FlushCallback) -> Body {
-    let (failed, after_failure, mut is_first) = (Arc::clone(&has_started), out.clone(), true);
+    let failed = Arc::clone(&has_started);
+    let after_failure = out.clone();
+    let mut is_first = true;
     let body = body.map_frame(move |piece| {
         if piece.is_data() && std::mem::take(&mut is_first) {
             let has_started = Arc::clone(&has_started);
@@ -108,7 +110,8 @@ impl RequestContext {
     /// Signs the response and counts it once it is fully written.
     fn end(self, payload_hash: &Hash) -> HeaderValue {
         let response = self.admitted.sign(payload_hash);
-        let (header, admitted) = (response.header(), self.admitted);
+        let header = response.header();
+        let admitted = self.admitted;
         self.out.then(move || admitted.count(&response));
         header
     }

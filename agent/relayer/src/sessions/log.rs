@@ -128,30 +128,30 @@ impl Log {
     pub(super) fn read_at(&self, file_offset: u64) -> io::Result<Vec<u8>> {
         let mut record = vec![0; HEAD_BYTES];
         self.file.read_exact_at(&mut record, file_offset)?;
-        let (length, _) = length(&record).ok_or_else(damaged)?;
+        let (length, _) = parse_length(&record).ok_or_else(corrupt)?;
         record.resize(HEAD_BYTES + length, 0);
         let (_, content) = record.split_at_mut(HEAD_BYTES);
         self.file
             .read_exact_at(content, file_offset + HEAD_BYTES as u64)?;
-        let (content, _) = whole(&record).ok_or_else(damaged)?;
+        let (content, _) = parse_record(&record).ok_or_else(corrupt)?;
         Ok(content.into_owned())
     }
 }
 
-fn damaged() -> io::Error {
+fn corrupt() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a record is corrupt")
 }
 
 /// Returns the stored length of the content and whether it is escaped, if the header is valid.
-fn length(head: &[u8]) -> Option<(usize, bool)> {
+fn parse_length(head: &[u8]) -> Option<(usize, bool)> {
     let field = u32::from_be_bytes(*head.strip_prefix(&MARK)?.first_chunk()?);
     let length = usize::try_from(field & !ESCAPED).ok()?;
     (length <= STORED_BYTES_MAX).then_some((length, field & ESCAPED != 0))
 }
 
 /// Returns the content and total size of the record at the start of `bytes`, if it is complete and valid.
-fn whole(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, usize)> {
-    let (length, is_escaped) = length(bytes)?;
+fn parse_record(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, usize)> {
+    let (length, is_escaped) = parse_length(bytes)?;
     let checksum = bytes.get(8..HEAD_BYTES)?;
     let stored = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
     if crc32c::crc32c_append(crc32c::crc32c(&bytes[4..8]), stored).to_be_bytes() != checksum {
@@ -184,14 +184,17 @@ fn unescape(stored: &[u8]) -> Vec<u8> {
 /// Reads a file from the start. Returns the end of its last valid record.
 fn read(file: &mut File, path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
     // `buffer[at..]` starts at file offset `file_offset`.
-    let (mut buffer, mut at, mut file_offset, mut end) = (Vec::new(), 0, 0u64, 0u64);
+    let mut buffer = Vec::new();
+    let mut at = 0;
+    let mut file_offset = 0u64;
+    let mut end = 0u64;
     loop {
         fill(file, &mut buffer, &mut at)?;
         let rest = &buffer[at..];
         if rest.is_empty() {
             return Ok(end);
         }
-        let step = if let Some((content, size)) = whole(rest) {
+        let step = if let Some((content, size)) = parse_record(rest) {
             if file_offset > end {
                 let lost = file_offset - end;
                 tracing::error!(

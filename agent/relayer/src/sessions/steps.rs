@@ -28,7 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl Shared {
     /// Starts the next steps of all sessions at each block, concurrently.
     pub(super) async fn run(self: &Arc<Self>) {
-        let (mut busy, mut steps) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut busy = BTreeSet::new();
+        let mut steps = FuturesUnordered::new();
         loop {
             let now = self.channel.now();
             self.meter.count_overdue(now.beat);
@@ -197,7 +198,8 @@ impl Shared {
         &self,
         record: &TreeRecord,
     ) -> impl FnOnce() -> Result<Box<dyn SessionTree>, TreeError> + Send + use<> {
-        let (trees, header) = (Arc::clone(&self.trees), record.header.clone().unwrap_or_default());
+        let trees = Arc::clone(&self.trees);
+        let header = record.header.clone().unwrap_or_default();
         let root = Root::from_bytes(&record.root).unwrap_or(Root::EMPTY);
         move || trees.claimed(&header, root)
     }
@@ -211,7 +213,9 @@ impl Shared {
         record: &TreeRecord,
         asked: Vec<Challenged>,
     ) -> Result<Vec<(Proof, Bytes)>, StepError> {
-        let (open, terms, tag) = (self.opener(record), record.terms(), *self.channel.tag());
+        let open = self.opener(record);
+        let terms = record.terms();
+        let tag = *self.channel.tag();
         let claimed = self.channel.claimed(&id, self.account)?.unwrap_or_default();
         let sample = self.channel.sample(&id, self.account)?.unwrap_or_default();
         let showing = self.blocking(move || {
@@ -274,7 +278,8 @@ impl Shared {
     }
 
     fn report(&self, id: &SessionId, record: &TreeRecord, outcome: Option<Settled>) {
-        let (id, counts) = (hex::encode(id), &self.settings.counts);
+        let id = hex::encode(id);
+        let counts = &self.settings.counts;
         let asset = record.header.as_ref().map_or("", |header| header.asset.as_str());
         let Some(outcome) = outcome else {
             tracing::info!(

@@ -49,7 +49,9 @@ impl Shared {
                 () = sleep_until(retry_at), if !unwritten.is_empty() => {
                     unwritten = self.write(unwritten).await;
                     retry_at = Instant::now() + RETRY_DELAY;
-                    pause.take_if(|_| unwritten.is_empty());
+                    if unwritten.is_empty() {
+                        drop(pause.take());
+                    }
                     continue;
                 }
                 next = mined.next() => next,
@@ -218,5 +220,6 @@ impl Shared {
 fn identify(mined: &MinedRelay) -> Option<(SessionId, u64)> {
     let request = Request::decode(mined.relay.request.clone()).ok()?;
     let id = request.session[..].try_into().ok()?;
-    (mined.bytes.len() <= LEAF_BYTES_MAX).then_some((id, request.number))
+    let fits_leaf = mined.bytes.len() <= LEAF_BYTES_MAX;
+    fits_leaf.then_some((id, request.number))
 }
