@@ -200,7 +200,8 @@ impl Member {
         let folder = &settings.folder;
         std::fs::create_dir_all(folder).map_err(|error| wrong(folder, &error))?;
         let state = open(&folder.join(STATE)).await?;
-        let (types, retention) = (rules.types().clone(), options.retention);
+        let types = rules.types().clone();
+        let retention = options.retention;
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
         let account = Some(settings.key.account());
         let replica = Replica::start_for(
@@ -365,7 +366,8 @@ async fn start_payments(
         current_config,
     );
     let events = Events::new(replica.clone());
-    let (channel, events_here) = (*replica.channel(), events.clone());
+    let channel = *replica.channel();
+    let events_here = events.clone();
     let guard = Watcher::open(
         store.clone(),
         channel,
@@ -493,7 +495,8 @@ async fn follow_config(replica: Replica, config: watch::Sender<Arc<configtx::Bun
 /// Prevents older binaries from opening the files once the channel uses rules that those binaries do not support. An
 /// older binary would stop following the channel but keep making payments.
 async fn raise_formats(replica: Replica, files: [Store; 2]) {
-    let (mut position, mut rules) = (replica.position(), RulesVersion::V1);
+    let mut position = replica.position();
+    let mut rules = RulesVersion::V1;
     loop {
         let raised = position.wait_for(|position| position.rules > rules).await;
         let Ok(raised) = raised.map(|position| position.rules) else {

@@ -143,10 +143,8 @@ impl Member {
             return Ok(code);
         }
         let key = format!("{prefix}{number}");
-        match self
-            .wait_for_order(&key, ticket.submit(&key, asset::NAME, &message)?)
-            .await?
-        {
+        let submitted = ticket.submit(&key, asset::NAME, &message)?;
+        match self.wait_for_order(&key, submitted).await? {
             code @ (Code::Ok | Code::OldNumber) => Ok(code),
             code if self.rejections_are_final(asset::NAME) => Ok(code),
             // Only a successful issuance consumes a number.
@@ -162,7 +160,8 @@ impl Member {
         message: impl FnOnce(Order) -> M,
     ) -> Result<Code, MemberError> {
         let _turn = ticket.turn(ORDER).await?;
-        let (number, module) = (self.next_order()?, purpose.module);
+        let number = self.next_order()?;
+        let module = purpose.module;
         let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
         if let Some(code) = self.reject_unsent(module, message.encode_to_vec()).await? {
@@ -172,10 +171,8 @@ impl Member {
             self.set_exposed(Some(number)).await?;
         }
         let key = format!("{ORDER}{number}");
-        match self
-            .wait_for_order(&key, ticket.submit(&key, module, &message)?)
-            .await?
-        {
+        let submitted = ticket.submit(&key, module, &message)?;
+        match self.wait_for_order(&key, submitted).await? {
             code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
             code => Ok(code),
         }

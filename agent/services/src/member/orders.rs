@@ -86,7 +86,7 @@ impl OpenOrder {
                 kind: "issue".to_owned(),
                 asset,
                 amount,
-                to: written(&account),
+                to: account_text(&account),
                 ..other
             },
             Some(Kind::Transfer(order)) => {
@@ -101,7 +101,7 @@ impl OpenOrder {
                     kind: "transfer".to_owned(),
                     asset,
                     amount,
-                    to: written(&to),
+                    to: account_text(&to),
                     note,
                     ..other
                 }
@@ -127,7 +127,7 @@ fn is_order(id: &str) -> bool {
     id.starts_with(ORDER) || id.starts_with(ISSUE)
 }
 
-fn written(account: &[u8]) -> String {
+fn account_text(account: &[u8]) -> String {
     Account::from_bytes(account).map_or_else(|_| String::new(), |account| account.to_string())
 }
 
@@ -153,7 +153,8 @@ impl Member {
     /// Cancels an order that has never left the agent. Returns false if it is in a block or may still be ordered, even
     /// by an orderer that has rejected it.
     pub async fn take_back(&self, id: &str) -> bool {
-        let (name, keys) = (id.strip_prefix(KEY_ID), self.0.submitter.keys());
+        let name = id.strip_prefix(KEY_ID);
+        let keys = self.0.submitter.keys();
         let queued = self.0.queue.lock().withdraw(id, name);
         let submission = match (queued, name) {
             (Some(Withdrawal::Removed(entry)), _) => {

@@ -112,10 +112,8 @@ impl<'a> Ticket<'a> {
         let mut queue = member.0.queue.lock();
         let entry = queue.entries.get_mut(&self.number).ok_or_else(cancelled)?;
         entry.submission = Some(submission.to_owned());
-        Ok(member
-            .0
-            .submitter
-            .submit_order(submission, module, message, entry.key.clone()))
+        let submitter = &member.0.submitter;
+        Ok(submitter.submit_order(submission, module, message, entry.key.clone()))
     }
 }
 

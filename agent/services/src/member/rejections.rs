@@ -86,7 +86,8 @@ impl Member {
             return Ok(None);
         };
         let is_open = self.open_orders().iter().any(|open| open.id.starts_with(ORDER));
-        Ok((!is_open && number == self.next_order()?).then_some(number))
+        let is_replayable = !is_open && number == self.next_order()?;
+        Ok(is_replayable.then_some(number))
     }
 
     /// Returns a rejected order's result code once the order can no longer be replayed.
@@ -118,7 +119,8 @@ impl Member {
     /// Builds a transfer to the account itself or, if it has no funds, the withdrawal of an offer that was never made.
     /// From version 3, the transfer has amount zero and its rejection consumes the number.
     fn void_order(&self, number: u64) -> Result<Option<Void>, StoreError> {
-        let (account, is_final) = (self.account(), self.rejections_are_final(asset::NAME));
+        let account = self.account();
+        let is_final = self.rejections_are_final(asset::NAME);
         let (owned, unoffered) = self.0.replica.read(|state| {
             let mut assets = setup::current(state).assets.into_iter().map(|asset| asset.name);
             let mut services = relay::services(state, 100).into_iter().map(|(name, _)| name);

@@ -293,11 +293,8 @@ impl Keys {
         if running.len() >= RUNNING_MAX {
             return Err(KeyError::TooMany);
         }
-        Ok(Ok(Claim::New(self.reserve(
-            &mut running,
-            name,
-            arguments.clone(),
-        ))))
+        let key = self.reserve(&mut running, name, arguments.clone());
+        Ok(Ok(Claim::New(key)))
     }
 
     fn reserve(&self, all: &mut BTreeMap<String, Running>, name: &str, arguments: Bytes) -> Key {
@@ -321,7 +318,7 @@ impl Keys {
     }
 
     /// Adds a key to the ended ones, and deletes the oldest.
-    fn age(&self, name: &str, writes: &mut Writes) {
+    fn retire(&self, name: &str, writes: &mut Writes) {
         let age = self.0.next_age.fetch_add(1, Ordering::Relaxed);
         let first_kept = key(&[AGES, &(age + 1).saturating_sub(self.0.kept).to_be_bytes()]);
         // After a read error, the next decision deletes these keys.
@@ -356,7 +353,7 @@ impl Key {
         if let Some(slot) = self.0.running.slot.get() {
             writes.insert(key(&[SLOTS, slot]), None);
         }
-        self.0.keys.age(self.name(), writes);
+        self.0.keys.retire(self.name(), writes);
         self.record(outcome, writes);
     }
 
@@ -369,11 +366,12 @@ impl Key {
         }
         let mut writes = Writes::new();
         if stored.is_none() {
-            self.0.keys.age(self.name(), &mut writes);
+            self.0.keys.retire(self.name(), &mut writes);
         }
         self.record(outcome, &mut writes);
         // The key stays reserved until the write ends, even if the caller stops waiting.
-        let (key, store) = (self.clone(), self.0.keys.0.store.clone());
+        let key = self.clone();
+        let store = self.0.keys.0.store.clone();
         let writing = tokio::spawn(async move { key.0.keys.0.store.write(writes).await });
         writing.await.map_err(|error| store.error(error.to_string()))?
     }

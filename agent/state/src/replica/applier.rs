@@ -185,7 +185,11 @@ impl DecodedBlock {
         let number = block.number().0;
         let decoded = block.decode().map_err(|error| unreadable(number, &error))?;
         let is_config = number == 0 || block::is_config_block(&decoded);
-        let config = is_config.then(|| read_config(block)).transpose()?;
+        let config = if is_config {
+            Some(read_config(block)?)
+        } else {
+            None
+        };
         let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
         Ok(Self {
             content: Fold::read(number, entries),
@@ -355,7 +359,8 @@ impl BlockApplier {
         at: &mut FoldPosition,
     ) -> Result<(), ReplicaError> {
         let DecodedBlock { content, config } = read;
-        let (number, tip) = (content.number, &at.tip);
+        let number = content.number;
+        let tip = &at.tip;
         let follows = tip.height == 0 || *block.previous_hash() == tip.hash[..];
         if number != tip.height || !follows {
             return Err(ReplicaError::OtherChain { number });
@@ -419,7 +424,10 @@ impl BlockApplier {
     ) {
         let payments = events.iter().filter_map(|(tx_index, event)| {
             let is_change = event.module == settlement::NAME && event.kind == "AdjudicatorEvent";
-            let message = message_at(block, tx_index.filter(|_| is_change)?)?;
+            if !is_change {
+                return None;
+            }
+            let message = message_at(block, (*tx_index)?)?;
             Some((EventPrefix::decode(event.data.clone()).ok()?.id, message))
         });
         let swaps = codes
@@ -451,7 +459,9 @@ impl BlockApplier {
     ) {
         for (tx_index, code) in codes {
             let message = message_at(block, tx_index);
-            if let Some((key, signed)) = message.filter(|_| code == Code::Ok).and_then(signed_setup) {
+            if code == Code::Ok
+                && let Some((key, signed)) = message.and_then(signed_setup)
+            {
                 batch.writes.insert(key, Some(signed));
             }
             let own = message.filter(|message| message.signature_header().creator == self.own);
@@ -508,7 +518,8 @@ fn store_events(
             kind: event.kind,
             data: event.data,
         };
-        let (number, encoded) = (at.tip.next_event, event.encode_to_vec());
+        let number = at.tip.next_event;
+        let encoded = event.encode_to_vec();
         if let Some(id) = subject(&event) {
             let about = about_key(&id, number);
             if let Some(sum) = &mut at.sum {
@@ -560,16 +571,19 @@ fn signed_setup(message: &Message) -> Option<Record> {
     }
     let setup_message::Kind::Setup(signed) = SetupMessage::decode(message.data.clone()).ok()?.kind?;
     let setup = Setup::decode(signed.body.clone()).ok()?;
-    (RulesVersion::of(&setup) >= RulesVersion::V3)
-        .then(|| (signed_setup_key(setup.sequence), signed.encode_to_vec()))
+    if RulesVersion::of(&setup) < RulesVersion::V3 {
+        return None;
+    }
+    Some((signed_setup_key(setup.sequence), signed.encode_to_vec()))
 }
 
 impl FoldPosition {
     /// Determines the rules of the next blocks from the setups in `state`.
     fn read_setup(&mut self, rules: &Fold, state: &dyn Source) {
         // A disk error is ignored here, because the fold will encounter and report it too.
-        let (none, fault) = (Writes::new(), RefCell::default());
-        let state = StateTx::new(state, &none, &fault, "");
+        let no_writes = Writes::new();
+        let fault = RefCell::default();
+        let state = StateTx::new(state, &no_writes, &fault, "");
         self.missing_rules = setup::next(&state).and_then(|next| rules.missing(&next));
         self.rules = RulesVersion::of(&setup::for_block(&state, self.tip.height));
     }
