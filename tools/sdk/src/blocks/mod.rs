@@ -159,12 +159,12 @@ async fn begin(
         }
     };
     let trust = channel.trust().await?;
-    if matches!(first, FirstBlock::Unverified(_)) && !trust.is_bft() {
+    if matches!(first, FirstBlock::Unverified(_)) && !trust.has_signature_quorum() {
         return Ok((connection, number, trust, None));
     }
     // Apply a timeout, because a Byzantine orderer can claim any height and a config in every block. A correct orderer
     // has only a few config blocks after the latest known config.
-    let is_claimed = *first == FirstBlock::Next && trust.is_bft();
+    let is_claimed = *first == FirstBlock::Next && trust.has_signature_quorum();
     let time_limit = if is_claimed {
         channel.options.silence
     } else {
@@ -182,7 +182,7 @@ async fn begin(
 
 /// Returns when to check again for a migration to BFT, or `None` if the channel is already BFT.
 fn trust_expiry(trust: &Trust) -> Option<Instant> {
-    (!trust.is_bft()).then(|| Instant::now() + CONFIG_TTL)
+    (!trust.has_signature_quorum()).then(|| Instant::now() + CONFIG_TTL)
 }
 
 /// Finds another orderer that has the next block, if that block is overdue after a quorum has acknowledged an envelope.
@@ -352,9 +352,9 @@ impl Reader {
             .previous
             .is_some_and(|previous| block.previous_hash() != previous);
         // A single BFT member must not be able to stop a client.
-        let is_bft = self.trust_expires.is_none();
+        let has_signature_quorum = self.trust_expires.is_none();
         (diverges || self.contradicts_cursor(block))
-            && !is_bft
+            && !has_signature_quorum
             && !self.caller_verifies
             && self.check.as_ref().is_none_or(|check| check.proves_fork(block))
     }
@@ -386,7 +386,7 @@ impl Reader {
             return Ok(());
         }
         let trust = self.channel.trust().await?;
-        if trust.is_bft() {
+        if trust.has_signature_quorum() {
             self.check = BlockVerifier::before(self.next, &trust, &self.channel, connection).await?;
         }
         self.trust_expires = trust_expiry(&trust);

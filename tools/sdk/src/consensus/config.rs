@@ -30,7 +30,7 @@ impl Trust {
     }
 
     /// Whether no single orderer can forge a block.
-    pub(crate) fn is_bft(&self) -> bool {
+    pub(crate) fn has_signature_quorum(&self) -> bool {
         self.root.as_ref().is_some_and(ChainVerifier::is_bft)
     }
 
@@ -50,13 +50,13 @@ pub(crate) struct VerifiedConfig {
 }
 
 impl VerifiedConfig {
-    pub(crate) fn is_bft(&self) -> bool {
+    pub(crate) fn has_signature_quorum(&self) -> bool {
         self.bundle.orderer().has_signature_quorum()
     }
 
     /// Ranks newer configs higher. One member can sign Raft configs up to any sequence, to hide a migration.
     pub(crate) fn rank(&self) -> (bool, ConfigSeq) {
-        (self.is_bft(), self.bundle.sequence())
+        (self.has_signature_quorum(), self.bundle.sequence())
     }
 }
 

@@ -98,8 +98,12 @@ impl Channel {
         let surveyed = self.survey(known.as_ref().map(|known| &known.config)).await;
         let mut cached = self.cached();
         let bft = cached.as_ref().map(|cached| cached.config.clone());
-        let config = match (surveyed, bft.filter(|known| known.trust.is_bft())) {
-            (Ok(config), Some(known)) if !config.trust.is_bft() || config.rank() < known.rank() => known,
+        let config = match (surveyed, bft.filter(|known| known.trust.has_signature_quorum())) {
+            (Ok(config), Some(known))
+                if !config.trust.has_signature_quorum() || config.rank() < known.rank() =>
+            {
+                known
+            }
             (Ok(config), _) => config,
             (Err(error), known) => return known.or_else(|| self.bft_genesis_config()).ok_or(error),
         };

@@ -42,9 +42,14 @@ impl Survey {
 
     /// Returns the latest config that can be trusted.
     fn choice(&self) -> Option<&(usize, ChannelConfig)> {
-        let has_bft = self.configs.iter().any(|(_, config)| config.trust.is_bft());
+        let has_quorum_config = self
+            .configs
+            .iter()
+            .any(|(_, config)| config.trust.has_signature_quorum());
         let is_trusted = |config: &ChannelConfig| match config.consensus {
-            Consensus::CrashTolerant => !has_bft && self.configs.len() > bft::faulty_max(self.members()),
+            Consensus::CrashTolerant => {
+                !has_quorum_config && self.configs.len() > bft::faulty_max(self.members())
+            }
             Consensus::Bft { .. } if config.unlinked_migration.is_none() => true,
             Consensus::Bft { consenters } => {
                 let equal = self
@@ -96,7 +101,7 @@ impl Channel {
             if let Some(choice) = choice {
                 // A majority may be down. A long wait is justified only before trusting a Raft config for the first
                 // time.
-                let is_sound = known.is_some() || choice.trust.is_bft();
+                let is_sound = known.is_some() || choice.trust.has_signature_quorum();
                 let wait = if is_sound {
                     HEDGE_DELAY
                 } else {

@@ -88,7 +88,7 @@ fn target(listed: &[Target], endpoint: &Endpoint) -> Target {
     let tls = entry.unwrap_or(&listed[0]).tls.clone().map(|tls| match entry {
         Some(_) => tls.also_trusting(&endpoint.cas),
         // The file's CAs may belong to another member.
-        None if endpoint.is_bft_member => tls.without_server_name().only_trusting(&endpoint.cas),
+        None if endpoint.is_quorum_member => tls.without_server_name().only_trusting(&endpoint.cas),
         None => tls.without_server_name().also_trusting(&endpoint.cas),
     });
     Target {

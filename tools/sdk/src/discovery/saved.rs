@@ -90,7 +90,7 @@ impl ConfigFile {
         temporary.file().sync_all()?;
         // This check comes last, because another process may have saved a config during the sync.
         let is_outdated = self.read().is_some_and(|saved| match rollback {
-            Rollback::Allowed => saved.config.is_bft() && !config.is_bft(),
+            Rollback::Allowed => saved.config.has_signature_quorum() && !config.has_signature_quorum(),
             Rollback::Refused => saved.config.rank() > config.rank(),
         });
         if !is_outdated {

@@ -23,7 +23,7 @@ use super::{ProofError, invalid};
 #[derive(Clone)]
 pub(super) struct Witnesses {
     pub(super) orderers: Vec<Arc<Identity>>,
-    pub(super) is_bft: bool,
+    pub(super) has_signature_quorum: bool,
 }
 
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub(super) struct VerifiedConfig {
 impl Witnesses {
     pub(super) fn lack_orderer_role(&self) -> bool {
         let has_role = |orderer: &Arc<Identity>| orderer.has_orderer_ou() == Some(true);
-        !self.is_bft && !self.orderers.is_empty() && !self.orderers.iter().any(has_role)
+        !self.has_signature_quorum && !self.orderers.is_empty() && !self.orderers.iter().any(has_role)
     }
 }
 
@@ -52,7 +52,7 @@ impl VerifiedConfig {
             hash: record.hash(),
             witnesses: Witnesses {
                 orderers: Vec::new(),
-                is_bft: bundle.orderer().has_signature_quorum(),
+                has_signature_quorum: bundle.orderer().has_signature_quorum(),
             },
             bundle: Arc::new(bundle),
             may_end_proof: true,
@@ -69,7 +69,7 @@ impl VerifiedConfig {
         let bundle = validator::validate(&self.bundle, &record.block())
             .map_err(|error| invalid(format!("config block {number}: {error}")))?;
         // An update that writes only orphans needs no signature. A faulty BFT leader can get one committed.
-        let may_end_proof = self.is_bft() || !versions(&bundle).eq(versions(&self.bundle));
+        let may_end_proof = self.has_signature_quorum() || !versions(&bundle).eq(versions(&self.bundle));
         Ok(Self {
             number,
             may_end_proof,
@@ -79,13 +79,13 @@ impl VerifiedConfig {
         })
     }
 
-    pub(super) fn is_bft(&self) -> bool {
+    pub(super) fn has_signature_quorum(&self) -> bool {
         self.bundle.orderer().has_signature_quorum()
     }
 
     pub(super) fn statements_needed(&self) -> usize {
         let consenters = self.bundle.orderer().consenters.len();
-        if self.is_bft() {
+        if self.has_signature_quorum() {
             bft::faulty_max(consenters) + 1
         } else {
             1
@@ -138,7 +138,7 @@ impl VerifiedConfig {
     }
 
     fn is_canonical(&self, header: &[u8]) -> bool {
-        let encoded = if self.is_bft() {
+        let encoded = if self.has_signature_quorum() {
             IdentifierHeader::decode(header).map(|header| header.encode_to_vec())
         } else {
             SignatureHeader::decode(header).map(|header| header.encode_to_vec())
@@ -156,8 +156,8 @@ impl VerifiedConfig {
             }
         };
         MetadataSignature {
-            signature_header: signer_if(!self.is_bft()),
-            identifier_header: signer_if(self.is_bft()),
+            signature_header: signer_if(!self.has_signature_quorum()),
+            identifier_header: signer_if(self.has_signature_quorum()),
             signature: signature.value.clone(),
         }
     }
@@ -178,8 +178,10 @@ impl VerifiedConfig {
                 self.number
             ))
         })?;
-        let is_bft = self.is_bft();
-        Ok(Witnesses { orderers, is_bft })
+        Ok(Witnesses {
+            orderers,
+            has_signature_quorum: self.has_signature_quorum(),
+        })
     }
 
     /// Returns the orderer that made a valid signature of the statement.
@@ -188,7 +190,7 @@ impl VerifiedConfig {
         statement: &Statement,
         signature: &Signature,
     ) -> Option<Arc<Identity>> {
-        let orderer = if self.is_bft() {
+        let orderer = if self.has_signature_quorum() {
             self.consenter_with_key(&signature.signer)?
         } else {
             let orderer = self.node(&signature.signer)?;
@@ -207,7 +209,7 @@ impl VerifiedConfig {
         value: &[u8],
         signature: &Signature,
     ) -> Option<Arc<Identity>> {
-        let orderer = if self.is_bft() {
+        let orderer = if self.has_signature_quorum() {
             let id = IdentifierHeader::decode(signature.signer.clone())
                 .ok()?
                 .identifier;

@@ -50,7 +50,7 @@ pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
             .and_then(|time| time.try_into().ok()),
         data: opened.data,
         orderers: orderers.map(|orderer| Signer::new(&orderer.into())).collect(),
-        is_bft: witnesses.is_bft,
+        is_bft: witnesses.has_signature_quorum,
         config_block: last.number,
         config_hash: last.hash,
         discloses_block: file.whole_block.is_some(),

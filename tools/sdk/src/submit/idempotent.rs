@@ -53,8 +53,8 @@ fn refused(response: IdempotentResponse) -> Error {
     }
 }
 
-fn header_type(is_bft: bool) -> HeaderType {
-    if is_bft {
+fn header_type(needs_endorser: bool) -> HeaderType {
+    if needs_endorser {
         HeaderType::EndorserTransaction
     } else {
         HeaderType::Message
@@ -85,7 +85,8 @@ struct OrdererStreams {
 struct Cluster {
     /// See [`Attempt::new`].
     consenters: usize,
-    is_bft: bool,
+    /// Whether envelopes need the header type `ENDORSER_TRANSACTION`.
+    needs_endorser: bool,
     expires: Instant,
 }
 
@@ -97,7 +98,7 @@ struct Recent {
     orderer: Option<usize>,
     unsupported_at: Option<Instant>,
     /// Whether the orderers have rejected a header type, as only BFT members do.
-    is_bft: bool,
+    needs_endorser: bool,
     error: Option<String>,
 }
 
@@ -235,8 +236,8 @@ impl IdempotentSubmissions {
                         .await?
                 }
             };
-            let is_bft = cluster.is_bft || lock(&self.recent).is_bft;
-            Ok((height, header_type(is_bft)))
+            let needs_endorser = cluster.needs_endorser || lock(&self.recent).needs_endorser;
+            Ok((height, header_type(needs_endorser)))
         };
         let learned = timeout(self.channel.options.patience, work).await;
         learned.unwrap_or_else(|_| {
@@ -333,13 +334,13 @@ impl IdempotentSubmissions {
             });
             attempt.restart(cluster.consenters);
             let querying = query.filter(|_| attempt.height() == QUERY);
-            let envelope = sign(header_type(cluster.is_bft))?;
+            let envelope = sign(header_type(cluster.needs_endorser))?;
             match self.run(attempt, &envelope, querying).await {
                 Conclusion::Rejected { response, .. }
-                    if !cluster.is_bft
+                    if !cluster.needs_endorser
                         && Condition::from_info(&response.info) == Condition::OnlyTransactions =>
                 {
-                    lock(&self.recent).is_bft = true;
+                    lock(&self.recent).needs_endorser = true;
                     self.channel.expire_config();
                 }
                 conclusion => return Ok(conclusion),
@@ -367,20 +368,20 @@ impl IdempotentSubmissions {
     }
 
     async fn find_cluster(&self) -> Option<Cluster> {
-        let is_bft = lock(&self.recent).is_bft;
+        let needs_endorser = lock(&self.recent).needs_endorser;
         let (listed, mut backoff) = (self.orderers.len(), TICKS);
-        let (consenters, is_bft, lifetime) = loop {
+        let (consenters, needs_endorser, lifetime) = loop {
             match self.channel.try_consensus().await {
                 Ok(Consensus::Bft { consenters }) => break (consenters, true, CONFIG_TTL),
-                Ok(Consensus::CrashTolerant) if !is_bft => break (1, false, CONFIG_TTL),
+                Ok(Consensus::CrashTolerant) if !needs_endorser => break (1, false, CONFIG_TTL),
                 // Without the current config, the listed orderers may be a BFT cluster.
                 Ok(Consensus::CrashTolerant) | Err(NodeError::Refused { .. }) => {
-                    let consenters = if is_bft {
+                    let consenters = if needs_endorser {
                         listed.max(BFT_CONSENTERS_MIN)
                     } else {
                         listed
                     };
-                    break (consenters, is_bft, RECHECK_INTERVAL);
+                    break (consenters, needs_endorser, RECHECK_INTERVAL);
                 }
                 Err(NodeError::Untrusted(_)) => return None,
                 Err(error) => lock(&self.recent).error = Some(error.to_string()),
@@ -389,7 +390,7 @@ impl IdempotentSubmissions {
         };
         Some(Cluster {
             consenters,
-            is_bft,
+            needs_endorser,
             expires: Instant::now() + lifetime,
         })
     }
@@ -477,7 +478,7 @@ fn poll_copies(
 impl Recent {
     fn fresh_cluster(&self) -> Option<Cluster> {
         self.cluster
-            .filter(|known| Instant::now() < known.expires && (known.is_bft || !self.is_bft))
+            .filter(|known| Instant::now() < known.expires && (known.needs_endorser || !self.needs_endorser))
     }
 
     fn fresh_height(&self) -> Option<Height> {

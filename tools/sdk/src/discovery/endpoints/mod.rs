@@ -12,7 +12,7 @@ use crate::connection::Address;
 pub(super) struct Endpoint {
     pub(super) address: Address,
     pub(super) cas: Vec<Bytes>,
-    pub(super) is_bft_member: bool,
+    pub(super) is_quorum_member: bool,
 }
 
 /// The orderer endpoints of a config.
@@ -22,7 +22,7 @@ pub(super) struct Endpoints {
     /// The CAs for any other address. Empty on BFT, where no organisation may vouch for another's node.
     shared_cas: Vec<Bytes>,
     consenters: usize,
-    is_bft: bool,
+    has_signature_quorum: bool,
     is_genesis: bool,
 }
 
@@ -32,18 +32,18 @@ impl Endpoints {
         let roster = config.roster();
         let mut found = Self {
             consenters: roster.entries().len(),
-            is_bft: config.orderer().has_signature_quorum(),
+            has_signature_quorum: config.orderer().has_signature_quorum(),
             is_genesis: config.sequence().0 == 0,
             ..Self::default()
         };
-        if !found.is_bft {
+        if !found.has_signature_quorum {
             let orgs = config.orderer().organizations.values();
             let msps = orgs.filter_map(|org| config.msps().msp(&org.msp_id));
             found.shared_cas = msps.flat_map(|msp| msp.tls_authorities().cloned()).collect();
         }
         let known: Vec<_> = listed.iter().map(|address| address.0.clone()).collect();
         for endpoint in roster.endpoints(&known) {
-            let cas = if found.is_bft {
+            let cas = if found.has_signature_quorum {
                 endpoint.tls_authorities(config)
             } else {
                 found.shared_cas.clone()
@@ -57,7 +57,7 @@ impl Endpoints {
         self.members.push(Endpoint {
             address,
             cas,
-            is_bft_member: self.is_bft,
+            is_quorum_member: self.has_signature_quorum,
         });
     }
 
@@ -72,7 +72,7 @@ impl Endpoints {
 
     pub(super) fn has_majority(&self, addresses: &[Address]) -> bool {
         // Raft nodes may share the address of a load balancer.
-        let nodes = if self.is_bft {
+        let nodes = if self.has_signature_quorum {
             self.consenters
         } else {
             self.consenters.min(self.members.len())
@@ -87,7 +87,7 @@ impl Endpoints {
     /// Whether these responses of the config's nodes confirm another config. On BFT, objections that may all come from
     /// faulty members do not count, because the correct members may have moved or replaced their CAs.
     pub(super) fn confirms(&self, agreeing: usize, disagreeing: usize) -> bool {
-        let may_be_faulty = self.is_bft && disagreeing <= bft::faulty_max(self.consenters);
+        let may_be_faulty = self.has_signature_quorum && disagreeing <= bft::faulty_max(self.consenters);
         agreeing > if may_be_faulty { 0 } else { disagreeing }
     }
 
@@ -101,7 +101,7 @@ impl Endpoints {
         Endpoint {
             address: address.clone(),
             cas: member.map_or(&self.shared_cas, |member| &member.cas).clone(),
-            is_bft_member: member.is_some() && self.is_bft,
+            is_quorum_member: member.is_some() && self.has_signature_quorum,
         }
     }
 }
@@ -166,7 +166,7 @@ impl Selection {
         let mut candidates = config.addresses();
         candidates.retain(|address| self.follows(config) && !includes(&self.used, address));
         // A file with an address for every BFT consenter stays in use while its proxies respond.
-        if config.is_bft && !candidates.is_empty() && remaining.len() == config.consenters {
+        if config.has_signature_quorum && !candidates.is_empty() && remaining.len() == config.consenters {
             candidates.extend_from_slice(&self.private);
         }
         // Former nodes may be the reason why too few orderers report a config. Dropping them needs a majority too.
@@ -188,7 +188,7 @@ impl Selection {
         added.retain(|address| !is_member(address) || !next.contains(address));
         if !added.is_empty() && added.iter().all(is_member) {
             // A private address may lead to a BFT member, which would then have two votes.
-            next.retain(|address| !config.is_bft || is_member(address));
+            next.retain(|address| !config.has_signature_quorum || is_member(address));
             next.extend(added);
         }
         // Otherwise a former member in the genesis block could be the only orderer that responds.

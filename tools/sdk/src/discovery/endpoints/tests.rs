@@ -8,10 +8,10 @@ fn at(ports: &str) -> Vec<Address> {
         .collect()
 }
 
-fn learn(selection: &mut Selection, members: &str, is_bft: bool, reachable: &str) {
+fn learn(selection: &mut Selection, members: &str, has_signature_quorum: bool, reachable: &str) {
     let mut config = Endpoints {
         consenters: members.len(),
-        is_bft,
+        has_signature_quorum,
         ..Endpoints::default()
     };
     for address in at(members) {
@@ -45,7 +45,7 @@ fn new_own_node_does_not_prevent_failover_to_the_founders() {
 
 #[test]
 fn selection_follows_reachable_endpoints_without_double_votes() {
-    for (listed, rounds, is_bft, expected) in [
+    for (listed, rounds, has_signature_quorum, expected) in [
         ("2", &[("123", "123")][..], false, "213"),
         ("1", &[("123", "23")], false, "123"),
         ("1", &[("12345", "12")], false, "1"),
@@ -62,7 +62,7 @@ fn selection_follows_reachable_endpoints_without_double_votes() {
         let mut selection = Selection::new(at(listed));
         selection.is_confirmed = true;
         for (members, reachable) in rounds {
-            learn(&mut selection, members, is_bft, reachable);
+            learn(&mut selection, members, has_signature_quorum, reachable);
         }
         assert_eq!(selection.used, at(expected), "{listed} with {rounds:?}");
     }
@@ -85,7 +85,7 @@ fn unconfirmed_config_needs_a_responding_majority() {
 
 #[test]
 fn faulty_bft_members_cannot_block_a_confirmation() {
-    for (is_bft, agreeing, disagreeing, expected) in [
+    for (has_signature_quorum, agreeing, disagreeing, expected) in [
         (true, 1, 1, true),
         (true, 0, 0, false),
         (true, 2, 2, false),
@@ -94,11 +94,14 @@ fn faulty_bft_members_cannot_block_a_confirmation() {
     ] {
         let config = Endpoints {
             consenters: 4,
-            is_bft,
+            has_signature_quorum,
             ..Endpoints::default()
         };
         let confirms = config.confirms(agreeing, disagreeing);
-        assert_eq!(confirms, expected, "{is_bft} {agreeing} {disagreeing}");
+        assert_eq!(
+            confirms, expected,
+            "{has_signature_quorum} {agreeing} {disagreeing}"
+        );
     }
 }
 

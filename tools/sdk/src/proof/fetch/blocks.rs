@@ -130,7 +130,7 @@ pub(in crate::proof) fn valid_signatures(
     configtx::block_verify::verify_signatures(&block, &config.bundle).map_err(invalid)?;
     let slot = block::metadata(&block, SLOT_SIGNATURES).map_err(invalid)?;
     let signatures = slot.signatures.into_iter().map(|one| Signature {
-        signer: if config.is_bft() {
+        signer: if config.has_signature_quorum() {
             one.identifier_header
         } else {
             one.signature_header

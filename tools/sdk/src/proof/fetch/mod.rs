@@ -71,7 +71,7 @@ impl Channel {
             let reason = "block 0 has no proof, because verifiers must trust it".to_owned();
             return Err(refused(Status::BadRequest, reason));
         }
-        let is_bft = self.certain_consensus().await? != Consensus::CrashTolerant;
+        let has_signature_quorum = self.certain_consensus().await? != Consensus::CrashTolerant;
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.targets.len());
         let (mut failure, mut unreachable) = (None, NodeError::Temporary(String::new()));
         for node in (0..count).map(|step| (first + step) % count) {
@@ -83,7 +83,7 @@ impl Channel {
                 }
             };
             match self.proof_from(&source, start, block, index).await {
-                Ok(proof) if proof.proven.is_bft || !is_bft => return Ok(proof),
+                Ok(proof) if proof.proven.is_bft || !has_signature_quorum => return Ok(proof),
                 Ok(_) => {
                     unreachable =
                         NodeError::Temporary("no block follows the migration to BFT yet".to_owned());
