@@ -64,10 +64,11 @@ impl SingleShotLoad {
         };
         tally.sent(index, due.unwrap_or_else(|| tally.now()));
         if let Some(client) = &self.client {
-            let is_ordered = client.submit_signed(tally.envelope(index)).await?.is_some();
-            return is_ordered
-                .then(|| tally.acknowledged(index))
-                .ok_or(LegError::NotIdempotent);
+            if client.submit_signed(tally.envelope(index)).await?.is_none() {
+                return Err(LegError::NotIdempotent);
+            }
+            tally.acknowledged(index);
+            return Ok(());
         }
         let (sender, mut responses) = open(self.group.as_ref(), connection, options);
         // Fails only if the stream has ended, in which case the response contains the reason.

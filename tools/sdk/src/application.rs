@@ -159,7 +159,8 @@ impl Client {
     /// Concurrent calls share a stream, and are ordered in any order. Dropping the future stops the sending, but a copy
     /// that was sent may still be committed. Use [`prepare`](Self::prepare) to retry after that, or after a crash.
     pub async fn submit(&self, data: impl Into<Bytes>) -> Result<Receipt, Error> {
-        let (data, submissions) = (data.into(), self.discovered().await);
+        let data = data.into();
+        let submissions = self.discovered().await;
         match submissions.submit(data.clone()).await {
             Err(Error::Refused { .. }) if Box::pin(submissions.channel.await_renewal()).await => {
                 Box::pin(self.current().submit(data)).await

@@ -78,7 +78,7 @@ pub struct Transactions {
     block: Option<SealedBlock>,
     entries: IntoIter<(usize, Bytes)>,
     /// Number of entries in that block that an earlier run has processed.
-    done: usize,
+    processed: usize,
     /// Index of the last delivered transaction in that block.
     last: Option<usize>,
     repeats: Option<Repeats>,
@@ -108,7 +108,7 @@ impl Transactions {
             signers: blocks.signers(),
             blocks,
             received: None,
-            done: 0,
+            processed: 0,
             channel: channel.signer.channel().clone(),
             cursor,
             block: None,
@@ -132,10 +132,8 @@ impl Transactions {
     /// Waits for the next transaction. Cancel safe, and can be called again after an error. Returns `None` only when
     /// the runtime is shutting down.
     pub async fn next(&mut self) -> Result<Option<Transaction>, Error> {
-        Ok(self
-            .next_with_details()
-            .await?
-            .map(|(transaction, _)| transaction))
+        let next = self.next_with_details().await?;
+        Ok(next.map(|(transaction, _)| transaction))
     }
 
     /// Like [`next`](Self::next), but also returns the transaction's signer and time.
@@ -188,7 +186,7 @@ impl Transactions {
         let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
         let position = self.cursor.as_ref().and_then(Cursor::position);
         let done = position.filter(|position| position.block == block.number().0);
-        self.done = done.map_or(0, |position| position.index + 1);
+        self.processed = done.map_or(0, |position| position.index + 1);
         self.entries = entries.into_iter().enumerate().collect::<Vec<_>>().into_iter();
         (self.block, self.last) = (Some(block), None);
         Ok(())
@@ -200,7 +198,8 @@ impl Transactions {
         let header = opened.signature_header().ok()?;
         let signer = self.signers.signer(&opened).as_ref().map(Signer::new);
         let repeats = self.repeats.as_mut();
-        if repeats.is_some_and(|repeats| repeats.is_repeat(&opened, signer.is_some())) || index < self.done {
+        let is_repeat = repeats.is_some_and(|repeats| repeats.is_repeat(&opened, signer.is_some()));
+        if is_repeat || index < self.processed {
             return None;
         }
         let transaction = Transaction {

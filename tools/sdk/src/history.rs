@@ -72,7 +72,8 @@ pub struct Milestones {
 impl Milestones {
     /// Verifies `block`, which may follow a gap.
     fn pass(&mut self, chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
-        let (needs_quorum, is_linked) = (chain.is_bft(), block.number() == chain.next());
+        let needs_quorum = chain.is_bft();
+        let is_linked = block.number() == chain.next();
         jump(chain, block)?;
         if chain.check(block)?.is_some() {
             self.last_config = Some(chain.clone());
@@ -95,7 +96,11 @@ impl Milestones {
 /// as [`Client`](crate::Client) does.
 pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
     let number = block.number();
-    if let Some(config) = chain.bundle().filter(|_| chain.is_bft() && number > chain.next()) {
+    let follows_gap = number > chain.next();
+    if follows_gap
+        && chain.is_bft()
+        && let Some(config) = chain.bundle()
+    {
         if channel_of(block).as_deref() != Some(config.channel_id().as_str()) {
             return Err(HistoryError::OtherChannel { number });
         }
@@ -130,7 +135,8 @@ pub async fn advance(
     reader: &BlockReader,
     timeout: Duration,
 ) -> Result<Milestones, HistoryError> {
-    let (mut steps, mut at) = (Vec::new(), last);
+    let mut steps = Vec::new();
+    let mut at = last;
     while at >= chain.next() && at != BlockNumber::GENESIS {
         steps.push(at);
         let named = last_config(&reader.one(header(at), timeout).await?)?;
@@ -240,7 +246,8 @@ impl Ancestry {
             ..header(first)
         };
         let mut headers = reader.stream(seek, Resume::NEVER);
-        let (mut traced, mut previous) = (Vec::new(), None::<Hash>);
+        let mut traced = Vec::new();
+        let mut previous: Option<Hash> = None;
         for number in first.0..=last.0 {
             let header = headers.next_within(timeout).await?;
             if previous.is_some_and(|previous| header.previous_hash() != previous) {

@@ -80,7 +80,8 @@ impl ChainVerifier {
             number,
             source: Box::new(source.into()),
         })?;
-        let (config, previous) = (Arc::new(config), (previous.number(), *previous.hash()));
+        let config = Arc::new(config);
+        let previous = (previous.number(), *previous.hash());
         Ok(Self {
             chain: chain_verify::ChainVerifier::after(previous, number, Arc::clone(&config)),
             config,

@@ -45,10 +45,10 @@ impl BlockVerifier {
 
     /// Returns the config before block `number`, if the verifier is directly before that block.
     pub(super) fn config_before(&self, number: BlockNumber) -> Option<Arc<Bundle>> {
-        self.chain
-            .bundle()
-            .filter(|_| self.chain.next() == number)
-            .cloned()
+        if self.chain.next() != number {
+            return None;
+        }
+        self.chain.bundle().cloned()
     }
 
     pub(super) fn proves_fork(&self, block: &SealedBlock) -> bool {

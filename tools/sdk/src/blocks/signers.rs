@@ -85,13 +85,8 @@ impl Channel {
         // The client always knows the genesis block of a BFT channel, where no single member is trusted.
         if let Some(genesis) = self.known_genesis() {
             let mut chain = self.verifier_after(genesis)?;
-            history::advance(
-                &mut chain,
-                number,
-                &self.reader(&connection),
-                self.options.silence,
-            )
-            .await?;
+            let reader = self.reader(&connection);
+            history::advance(&mut chain, number, &reader, self.options.silence).await?;
             return Ok(chain.bundle().cloned());
         }
         let config = self.block(&connection, whole(number)).await?.decode().ok();

@@ -160,7 +160,8 @@ impl Channel {
         };
         let first_block = genesis;
         let genesis = self.verifier_after(first_block)?;
-        let (mut chain, reader) = (genesis.clone(), self.reader(&connection));
+        let mut chain = genesis.clone();
+        let reader = self.reader(&connection);
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
         let first_quorum = passed.first_quorum.as_ref().filter(|_| !genesis.is_bft());
         // The survey confirms a migration that no BFT block follows yet.

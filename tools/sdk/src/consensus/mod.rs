@@ -213,7 +213,8 @@ impl Channel {
             let (channel, trust) = (Arc::clone(self), trust.cloned());
             requests.spawn(async move { channel.height(node, false, trust.as_ref()).await });
         }
-        let (mut heights, faulty) = (Vec::new(), self.faulty_max());
+        let mut heights = Vec::new();
+        let faulty = self.faulty_max();
         while heights.len() < self.targets.len() - faulty {
             if let Ok(Ok(height)) = requests.join_next().await? {
                 heights.push(height);
@@ -250,7 +251,8 @@ where
     T: PartialEq + Send + 'static,
     F: Future<Output = Option<T>> + Send + 'static,
 {
-    let (mut requests, mut responses) = (JoinSet::new(), Vec::new());
+    let mut requests = JoinSet::new();
+    let mut responses = Vec::new();
     loop {
         let next = nodes.next();
         match next {

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::endpoints::{Endpoints, includes};
 use super::saved::{Rollback, SavedConfig};
-use super::target;
+use super::{addresses_of, target};
 use crate::channel::Channel;
 use crate::connection::{Address, Target};
 use crate::consensus::VerifiedConfig;
@@ -27,8 +27,7 @@ impl Channel {
             return None;
         }
         let rollback = self.confirmation(config, saved, listed).await?;
-        let addresses: Vec<_> = listed.iter().map(|target| target.address.clone()).collect();
-        let endpoints = Endpoints::from_config(&config.bundle, &addresses).addresses();
+        let endpoints = Endpoints::from_config(&config.bundle, &addresses_of(listed)).addresses();
         file.write(config, endpoints, rollback).ok().map(drop)
     }
 
@@ -39,7 +38,7 @@ impl Channel {
         saved: &SavedConfig,
         listed: &[Target],
     ) -> Option<Rollback> {
-        let addresses: Vec<_> = listed.iter().map(|target| target.address.clone()).collect();
+        let addresses = addresses_of(listed);
         let old = Endpoints::from_config(&saved.config.bundle, &addresses);
         let new = Endpoints::from_config(&config.bundle, &addresses);
         let targets = |config: &Endpoints, addresses: &[Address]| {
@@ -74,7 +73,8 @@ impl Channel {
                 (target.address, hash.ok().flatten())
             });
         }
-        let (mut agreeing, mut disagreeing) = (Vec::new(), 0);
+        let mut agreeing = Vec::new();
+        let mut disagreeing = 0;
         while agreeing.len() < majority
             && let Some((address, hash)) = requests.next().await
         {

@@ -83,6 +83,10 @@ fn listed_addresses(file: &ConnectionFile) -> Vec<Address> {
         .collect()
 }
 
+fn addresses_of(targets: &[Target]) -> Vec<Address> {
+    targets.iter().map(|target| target.address.clone()).collect()
+}
+
 fn target(listed: &[Target], endpoint: &Endpoint) -> Target {
     let entry = listed.iter().find(|target| target.address == endpoint.address);
     let tls = entry.unwrap_or(&listed[0]).tls.clone().map(|tls| match entry {

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 
 use super::endpoints::{Endpoints, Selection, includes};
 use super::saved::Rollback;
-use super::target;
 use super::task::select;
+use super::{addresses_of, target};
 use crate::channel::Channel;
 use crate::connection::{Address, Target};
 use crate::connection_file::{OrdererAddresses, io_error};
@@ -34,7 +34,7 @@ impl Client {
     pub async fn can_fail_over(&self) -> Result<bool, Error> {
         let channel = self.channel().await;
         let listed = channel.discovery.file.targets()?;
-        let mut selection = Selection::new(listed.iter().map(|target| target.address.clone()).collect());
+        let mut selection = Selection::new(addresses_of(&listed));
         let mut config = Endpoints::default();
         if let Some(start) = channel.starting_config() {
             config = Endpoints::from_config(&start.config.bundle, &selection.listed);

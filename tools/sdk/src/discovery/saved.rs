@@ -60,7 +60,10 @@ impl ConfigFile {
     /// Returns `None` if the file is missing or corrupt, or belongs to another genesis block or version.
     pub(super) fn read(&self) -> Option<SavedConfig> {
         // Reading a pipe would block.
-        let content = self.path.is_file().then(|| fs::read(&self.path))?.ok()?;
+        if !self.path.is_file() {
+            return None;
+        }
+        let content = fs::read(&self.path).ok()?;
         let (first_line, body) = split_line(&content)?;
         if first_line != self.first_line(body) {
             return None;

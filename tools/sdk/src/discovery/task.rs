@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoints::{Endpoint, Endpoints, Selection};
 use super::saved::SavedConfig;
-use super::{read_certificates, target};
+use super::{addresses_of, read_certificates, target};
 use crate::broadcast::BroadcastGroup;
 use crate::channel::{Channel, NodeError};
 use crate::connection::{Address, Target};
@@ -29,11 +29,7 @@ const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs the task until the newest successor of `channel` is dropped. The result becomes true after the first round.
 pub(super) fn start(channel: &Arc<Channel>) -> watch::Receiver<bool> {
     let (ready, is_ready) = watch::channel(channel.genesis.is_none());
-    let addresses: Vec<_> = channel
-        .targets
-        .iter()
-        .map(|target| target.address.clone())
-        .collect();
+    let addresses = addresses_of(&channel.targets);
     let mut task = Task {
         newest: Arc::downgrade(channel),
         listed: channel.targets.clone(),
@@ -102,18 +98,14 @@ impl Task {
         let saved = channel.saved_config_or(genesis);
         self.selection.observe(&saved.endpoints);
         let fetched = channel.refresh_config().await.ok().flatten();
-        let is_current = fetched
-            .as_ref()
-            .is_some_and(|fetched| fetched.rank() >= saved.config.rank());
+        let is_up_to_date = |config: &VerifiedConfig| config.rank() >= saved.config.rank();
+        let is_current = fetched.as_ref().is_some_and(is_up_to_date);
         self.config_block = channel.known_config_block();
         self.selection.is_confirmed |= is_current;
         // Among configs of equal rank, the last one wins.
         let candidates = [self.verified.take(), fetched].into_iter().flatten();
         self.verified = candidates.max_by_key(VerifiedConfig::rank);
-        let newest = self
-            .verified
-            .as_ref()
-            .filter(|config| config.rank() >= saved.config.rank());
+        let newest = self.verified.as_ref().filter(|config| is_up_to_date(config));
         let config = Endpoints::from_config(&newest.unwrap_or(&saved.config).bundle, &self.selection.listed);
         if !channel.discovery.is_pinned.load(Ordering::Relaxed) {
             let time_limit = if is_current {
@@ -158,11 +150,12 @@ impl Task {
         time_limit: Duration,
     ) -> Vec<String> {
         self.selection.observe(&config.addresses());
-        let verified = self
-            .verified
-            .as_ref()
-            .filter(|_| self.selection.lists_an_endpoint());
-        let saving = async { Box::pin(channel.save_if_confirmed(verified?, saved, &self.listed)).await };
+        let lists_an_endpoint = self.selection.lists_an_endpoint();
+        let saving = async {
+            if lists_an_endpoint && let Some(verified) = &self.verified {
+                Box::pin(channel.save_if_confirmed(verified, saved, &self.listed)).await;
+            }
+        };
         let selecting = select(
             &mut self.selection,
             config,
@@ -185,15 +178,14 @@ impl Task {
     /// Switches to changed files once more than f orderers accept them. The files may be incomplete, or come from a CA
     /// that the channel does not have yet.
     async fn reload(&mut self, channel: &Channel) -> Option<()> {
-        let (file, contents) = (
-            &channel.discovery.file,
-            read_certificates(&channel.discovery.file),
-        );
+        let file = &channel.discovery.file;
+        let contents = read_certificates(file);
         if contents == channel.certificate_files {
             return None;
         }
         let (listed, signer) = (file.targets().ok()?, file.signer().ok()?);
-        let (mut probes, mut accepted) = (FuturesUnordered::new(), 0);
+        let mut probes = FuturesUnordered::new();
+        let mut accepted = 0;
         for endpoint in &self.endpoints {
             probes.push(probe(
                 target(&listed, endpoint),
@@ -246,13 +238,11 @@ pub(super) async fn select(
 ) -> Vec<String> {
     let mut probes = Vec::new();
     for address in selection.candidates(config) {
-        probes.push(probe(
-            target(listed, &config.at(&address)),
-            signer.clone(),
-            time_limit,
-        ));
+        let candidate = target(listed, &config.at(&address));
+        probes.push(probe(candidate, signer.clone(), time_limit));
     }
-    let (mut responding, mut errors) = (Vec::new(), Vec::new());
+    let mut responding = Vec::new();
+    let mut errors = Vec::new();
     for result in join_all(probes).await {
         match result {
             Ok(address) => responding.push(address),

@@ -210,10 +210,8 @@ impl VerifiedConfig {
         signature: &Signature,
     ) -> Option<Arc<Identity>> {
         let orderer = if self.has_signature_quorum() {
-            let id = IdentifierHeader::decode(signature.signer.clone())
-                .ok()?
-                .identifier;
-            let consenter = bft::serialized_identity(self.bundle.orderer().consenter(id)?);
+            let named = IdentifierHeader::decode(signature.signer.clone()).ok()?;
+            let consenter = bft::serialized_identity(self.bundle.orderer().consenter(named.identifier)?);
             Arc::clone(self.bundle.roster().signer(&consenter)?)
         } else {
             self.node(&SignatureHeader::decode(signature.signer.clone()).ok()?.creator)?
@@ -238,8 +236,10 @@ impl VerifiedConfig {
         let identity = self.bundle.identify(serialized).ok()?;
         let mut organizations = self.bundle.orderer().organizations.values();
         let is_listed = organizations.any(|organization| organization.msp_id == identity.msp_id());
-        (is_listed && identity.validate().is_ok() && identity.has_orderer_ou() != Some(false))
-            .then_some(identity)
+        if !is_listed || identity.validate().is_err() || identity.has_orderer_ou() == Some(false) {
+            return None;
+        }
+        Some(identity)
     }
 }
 

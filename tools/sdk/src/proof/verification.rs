@@ -138,12 +138,13 @@ fn link_headers(
         has_block |= number == file.block && data_hash == block_data_hash;
     }
     let unlinked = configs.next().map(|config| config.number);
-    match unlinked.or((!has_block).then_some(file.block)) {
-        Some(number) => Err(invalid(format!(
-            "block {number} does not link to the trusted block"
-        ))),
-        None => Ok(header),
+    if unlinked.is_none() && has_block {
+        return Ok(header);
     }
+    let number = unlinked.unwrap_or(file.block);
+    Err(invalid(format!(
+        "block {number} does not link to the trusted block"
+    )))
 }
 
 fn header_witnesses(

@@ -229,12 +229,10 @@ impl IdempotentSubmissions {
         let work = async {
             let cluster = self.usable_cluster().await.ok_or_else(no_guarantee)?;
             let known = lock(&self.recent).fresh_height();
+            let faulty = bft::faulty_max(cluster.consenters);
             let height = match known {
                 Some(height) => height,
-                None => {
-                    self.learn_height(bft::faulty_max(cluster.consenters), probe)
-                        .await?
-                }
+                None => self.learn_height(faulty, probe).await?,
             };
             let needs_endorser = cluster.needs_endorser || lock(&self.recent).needs_endorser;
             Ok((height, header_type(needs_endorser)))
@@ -369,7 +367,8 @@ impl IdempotentSubmissions {
 
     async fn find_cluster(&self) -> Option<Cluster> {
         let needs_endorser = lock(&self.recent).needs_endorser;
-        let (listed, mut backoff) = (self.orderers.len(), TICKS);
+        let listed = self.orderers.len();
+        let mut backoff = TICKS;
         let (consenters, needs_endorser, lifetime) = loop {
             match self.channel.try_consensus().await {
                 Ok(Consensus::Bft { consenters }) => break (consenters, true, CONFIG_TTL),
@@ -401,10 +400,13 @@ impl IdempotentSubmissions {
         envelope: &Bytes,
         mut querying: Option<MutexGuard<'_, ()>>,
     ) -> Conclusion {
-        let (mut copies, mut ticks, mut responder) = (Vec::new(), TICKS, None);
+        let mut copies = Vec::new();
+        let mut ticks = TICKS;
+        let mut responder = None;
         let mut tick = pin!(sleep(ticks.next_pause()));
         loop {
-            let (height, mut request) = (attempt.height(), None);
+            let height = attempt.height();
+            let mut request = None;
             while let Some(to) = attempt.next_recipient() {
                 let stated = attempt.height_for(to);
                 let wrap = || IdempotentRequest::wrap(envelope.clone(), stated);

@@ -271,7 +271,8 @@ impl Reader {
     }
 
     async fn next_outcome(&mut self) -> Result<SendOutcome, BroadcastError> {
-        let (index, is_group) = (self.responses.acknowledged(), self.node.is_none());
+        let index = self.responses.acknowledged();
+        let is_group = self.node.is_none();
         let response = BroadcastResponse::decode(self.responses.next_message().await?);
         let BroadcastResponse { status, info } =
             response.map_err(|source| BroadcastError::Malformed { index, source })?;

@@ -49,10 +49,8 @@ async fn heights(channel: &Arc<Channel>, needed: usize) -> Result<Vec<u64>, Node
         }
         let is_refusal = |error: &NodeError| matches!(error, NodeError::Refused { .. });
         if errors.iter().filter(|error| is_refusal(error)).count() > listed / 2 {
-            return Err(errors
-                .into_iter()
-                .find(is_refusal)
-                .unwrap_or_else(|| too_few(None)));
+            let refusal = errors.into_iter().find(is_refusal);
+            return Err(refusal.unwrap_or_else(|| too_few(None)));
         }
     }
     let deadline = Instant::now() + GRACE;

@@ -43,7 +43,8 @@ impl Watch {
 
     /// Looks for an envelope in all blocks from now on.
     pub fn expect(&self, envelope: &Bytes) -> WatchGuard {
-        let ((sender, found), payload) = (oneshot::channel(), payload(envelope));
+        let (sender, found) = oneshot::channel();
+        let payload = payload(envelope);
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.entry(payload.clone()).or_default().push(sender);
         WatchGuard {

@@ -59,7 +59,8 @@ pub(super) struct Member {
 impl Member {
     /// Sends until the group ends.
     pub(super) async fn run(mut self) {
-        let (mut backoff, mut lost) = (DIAL_BACKOFF, None);
+        let mut backoff = DIAL_BACKOFF;
+        let mut lost = None;
         while self.has_more().await {
             let started_at = Instant::now();
             match self.orderer.connection().await {

@@ -219,8 +219,10 @@ async fn run(
         };
         members.spawn(member.run());
     }
-    let (mut counting, mut has_ended) = (Vec::new(), false);
-    let (mut failing, mut deadline) = (None, Instant::now());
+    let mut counting = Vec::new();
+    let mut has_ended = false;
+    let mut failing = None;
+    let mut deadline = Instant::now();
     while !(has_ended && tally.is_empty()) {
         let has_capacity = backlog.borrow().end() - tally.first() < OPEN_MAX;
         if failing != tally.failing() {

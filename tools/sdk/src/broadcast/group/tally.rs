@@ -242,7 +242,8 @@ impl Tally {
             }
             (None, _) => "too few orderers are listed",
         };
-        let (Self { orderers, needed, .. }, accepted) = (self, votes.accepted);
+        let Self { orderers, needed, .. } = self;
+        let accepted = votes.accepted;
         let is_rejected_by_quorum = votes.refusals().count() >= bft::quorum(self.consenters);
         let info = if accepted == 0 && refusal.is_some() && (is_rejected_by_quorum || !votes.may_be_ordered())
         {

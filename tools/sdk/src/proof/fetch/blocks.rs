@@ -45,7 +45,8 @@ impl Source {
         start: &SealedBlock,
         newest: &SealedBlock,
     ) -> Result<(Vec<ConfigRecord>, VerifiedConfig), NodeError> {
-        let (mut numbers, mut at) = (Vec::new(), last_config(newest)?);
+        let mut numbers = Vec::new();
+        let mut at = last_config(newest)?;
         while at > start.number() {
             let before = BlockNumber(at.0 - 1);
             numbers.push(at.0);
@@ -81,7 +82,8 @@ impl Source {
             ..header(BlockNumber(first))
         };
         let mut headers = self.reader.stream(seek, Resume::NEVER);
-        let (mut data_hashes, mut signed) = (Vec::new(), Default::default());
+        let mut data_hashes = Vec::new();
+        let mut signed = Default::default();
         for number in first..=end {
             let block = headers.next_within(self.timeout).await?;
             data_hashes.extend(block.header().data_hash.iter().take(size_of::<Hash>()));

@@ -47,16 +47,12 @@ pub(crate) async fn config_block(client: &Client, number: u64) -> Result<SealedB
     if number >= client.height().await? {
         return Err(refused(Status::NotFound, format!("config block {number} does not exist")).into());
     }
+    let is_config = |block: &SealedBlock| block.decode().is_ok_and(|block| is_config_block(&block));
     let block = client.blocks(number).await?.next().await?;
+    let reason = format!("block {number} is not a config block");
     block
-        .filter(|block| block.decode().is_ok_and(|block| is_config_block(&block)))
-        .ok_or_else(|| {
-            refused(
-                Status::BadRequest,
-                format!("block {number} is not a config block"),
-            )
-            .into()
-        })
+        .filter(is_config)
+        .ok_or_else(|| refused(Status::BadRequest, reason).into())
 }
 
 impl Channel {
@@ -73,7 +69,8 @@ impl Channel {
         }
         let has_signature_quorum = self.certain_consensus().await? != Consensus::CrashTolerant;
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.targets.len());
-        let (mut failure, mut unreachable) = (None, NodeError::Temporary(String::new()));
+        let mut failure = None;
+        let mut unreachable = NodeError::Temporary(String::new());
         for node in (0..count).map(|step| (first + step) % count) {
             let source = match self.connect(node).await {
                 Ok(connection) => Source::new(self.reader(&connection), self.options.silence),
@@ -145,15 +142,10 @@ impl Channel {
             }
         } else {
             // A block after the last config has the signatures of the current orderers.
-            let end = newest
-                .number()
-                .0
-                .min(last.number.saturating_add(1))
-                .max(last.number)
-                .max(block);
-            let mut whole = source
-                .whole_block(entries, (file.first_header(), end), &last)
-                .await?;
+            let after_config = newest.number().0.min(last.number.saturating_add(1));
+            let end = after_config.max(last.number).max(block);
+            let headers = (file.first_header(), end);
+            let mut whole = source.whole_block(entries, headers, &last).await?;
             if block <= file.start() {
                 whole.previous_hash = sealed.header().previous_hash.clone();
             }
