@@ -175,7 +175,7 @@ fn compare_values(path: String, old: Option<&ConfigValue>, new: Option<&ConfigVa
     let mut details = side_by_side(&facts(old), &facts(new));
     let bytes = |value: Option<&ConfigValue>| value.map(|value| value.value.clone());
     let has_same_content = details.iter().all(|detail| detail.name == facts::UNKNOWN_FIELDS);
-    if let (true, Some(old), Some(new)) = (has_same_content, bytes(old), bytes(new)) {
+    if has_same_content && let Some((old, new)) = bytes(old).zip(bytes(new)) {
         details.splice(..0, encoding(&old, &new));
     }
     details.extend(mod_policy(
@@ -202,7 +202,9 @@ fn compare_policies(path: String, old: Option<&ConfigPolicy>, new: Option<&Confi
     let rule = |policy: Option<&ConfigPolicy>| policy.map_or_else(Vec::new, facts::policy);
     let mut details = side_by_side(&rule(old), &rule(new));
     let message = |policy: Option<&ConfigPolicy>| policy.and_then(|policy| policy.policy.clone());
-    if let (true, Some(old), Some(new)) = (details.is_empty(), message(old), message(new)) {
+    if details.is_empty()
+        && let Some((old, new)) = message(old).zip(message(new))
+    {
         details.extend(encoding(&old.value, &new.value));
     }
     details.extend(mod_policy(

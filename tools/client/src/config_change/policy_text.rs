@@ -97,16 +97,15 @@ fn nested_principal(principal: &MspPrincipal, depth: usize) -> String {
         Ok(Classification::OrganizationUnit) => {
             decode::<OrganizationUnit>(content.clone()).ok().map(|unit| {
                 let certifiers = hex::encode(&unit.certifiers_identifier);
-                let (msp_id, unit) = (
-                    within_principal(&unit.msp_identifier),
-                    within_principal(&unit.organizational_unit_identifier),
-                );
+                let msp_id = escape_delimiters(&unit.msp_identifier);
+                let unit = escape_delimiters(&unit.organizational_unit_identifier);
                 format!("<unit {unit} of {msp_id}, certifiers {certifiers}>")
             })
         }
-        Ok(Classification::Identity) => {
-            Some(format!("<{}>", within_principal(&certificate::identity(content))))
-        }
+        Ok(Classification::Identity) => Some(format!(
+            "<{}>",
+            escape_delimiters(&certificate::identity(content))
+        )),
         Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
             decode::<CombinedPrincipal>(content.clone()).ok().map(|combined| {
                 let inner: Vec<_> = combined
@@ -136,11 +135,11 @@ fn role_text(role: &MspRole) -> String {
         Ok(role) => role.as_str_name().to_lowercase(),
         Err(_) => format!("role{}", role.role),
     };
-    format!("'{}.{name}'", within_principal(&role.msp_identifier))
+    format!("'{}.{name}'", escape_delimiters(&role.msp_identifier))
 }
 
 /// Escapes the characters that delimit a principal, with which a name could imitate further principals.
-fn within_principal(name: &str) -> String {
+fn escape_delimiters(name: &str) -> String {
     ['\'', '<', '>'].into_iter().fold(plain(name), |text, delimiter| {
         text.replace(delimiter, &delimiter.escape_unicode().to_string())
     })

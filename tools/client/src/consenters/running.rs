@@ -199,7 +199,8 @@ impl RunningNodes {
     /// node. The update is rejected if the key belongs to another node, or if the mismatched entries would leave the
     /// channel without a quorum.
     pub fn check_update(&self, old: &Bundle, new: &Bundle) -> Result<Vec<String>, UpdateError> {
-        let (before, mismatches) = (entries(old), self.mismatches(new));
+        let before = entries(old);
+        let mismatches = self.mismatches(new);
         let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
         let has_no_quorum = mismatches.len() > 1 && entries(new).len() - mismatches.len() < quorum(new);
         let mut warnings = Vec::new();
@@ -326,17 +327,18 @@ impl RunningNodes {
         let node = self.of(&entry)?;
         let mut nodes = self.0.iter();
         let (certificate, owner) = if is_bft {
-            node.lacks_enrolment_key(&entry.identity).then_some(())?;
-            (
-                "enrolment",
-                nodes.find(|node| node.has_enrolment_key(&entry.identity)),
-            )
+            if !node.lacks_enrolment_key(&entry.identity) {
+                return None;
+            }
+            let owner = nodes.find(|node| node.has_enrolment_key(&entry.identity));
+            ("enrolment", owner)
         } else if !node.has_server_key(&entry.server_tls_cert) {
             let owner = nodes.find(|node| node.has_server_key(&entry.server_tls_cert));
             ("TLS server", owner)
-        } else {
-            node.lacks_client_key(&entry.client_tls_cert).then_some(())?;
+        } else if node.lacks_client_key(&entry.client_tls_cert) {
             ("TLS client", None)
+        } else {
+            return None;
         };
         Some(Mismatch {
             owner: owner.map(|owner| owner.addresses[0].clone()),

@@ -82,7 +82,8 @@ impl Authority {
     /// The CA's name and identifier are read from its certificate; `subject` applies to the certificates that the CA
     /// issues.
     pub(super) fn open(folder: &Path, subject: &SubjectSpec, now: SystemTime) -> Result<Self, CryptoError> {
-        let (key_paths, certificate_path) = (find(folder, KEY_ENDING)?, find(folder, ".pem")?.remove(0));
+        let key_paths = find(folder, KEY_ENDING)?;
+        let certificate_path = find(folder, ".pem")?.remove(0);
         let certificate = read(&certificate_path)?;
         let unfit = |path: &Path, reason| CryptoError::Authority {
             path: path.to_owned(),

@@ -370,7 +370,8 @@ pub type Extended = ExtendedOrg;
 /// unchanged (`docs/spec/tools.md` §1.4), and no new files remain after an error.
 pub fn extend(root: &Path, orgs: &[OrgSpec], now: SystemTime) -> Result<Vec<ExtendedOrg>, CryptoError> {
     check_distinct(orgs)?;
-    let (mut tree, mut outcome) = (FileTree::default(), Vec::new());
+    let mut tree = FileTree::default();
+    let mut outcome = Vec::new();
     for (org, paths) in orgs.iter().zip(paths(root, orgs)) {
         let is_new = !paths.root().exists();
         tree.extend(if is_new {

@@ -28,7 +28,7 @@ pub struct Profile {
     pub domain: String,
     /// The common name.
     pub name: String,
-    /// What the certificate is used for.
+    /// The purpose of the certificate.
     pub usage: Usage,
 }
 
@@ -100,11 +100,8 @@ impl Profile {
             Usage::Enrolment(role) => (Some(role.as_str()), &[][..]),
             Usage::Tls(hosts) => (None, &hosts[..]),
         };
-        for unit in parsed
-            .certification_request_info
-            .subject
-            .iter_organizational_unit()
-        {
+        let subject = &parsed.certification_request_info.subject;
+        for unit in subject.iter_organizational_unit() {
             match unit.as_str() {
                 Ok(unit) if ROLES.contains(&unit) && role.is_some_and(|own| own != unit) => {
                     return Some(format!("the role OU={unit}"));

@@ -45,13 +45,8 @@ pub fn assemble(
     if orderers.is_empty() {
         return Err(MemberError::new("no member has a node"));
     }
-    reviewed_block(
-        channel.as_str(),
-        consensus(kind, &members)?,
-        batch,
-        orderers,
-        &members,
-    )
+    let consensus = consensus(kind, &members)?;
+    reviewed_block(channel.as_str(), consensus, batch, orderers, &members)
 }
 
 /// Returns the config of a channel that has only `member`.
@@ -63,13 +58,8 @@ pub(super) fn config_of(member: &Member) -> Result<Bundle, MemberError> {
     } else {
         consensus(ConsensusKind::Etcdraft, &[member])?
     };
-    let block = reviewed_block(
-        "member",
-        consensus,
-        BatchSpec::default(),
-        vec![orderer],
-        &[member],
-    )?;
+    let batch = BatchSpec::default();
+    let block = reviewed_block("member", consensus, batch, vec![orderer], &[member])?;
     Bundle::from_block(&block).map_err(MemberError::new)
 }
 

@@ -108,10 +108,8 @@ fn loss(
     if new.uses_ed25519() && before.msp.level() >= MspLevel::V3_0 && after.msp.level() < MspLevel::V3_0 {
         return Some("identities with Ed25519 keys need channel capability V3_0".to_owned());
     }
-    let (kept, requires_unit) = (
-        after.units_of(new),
-        !after.settings.organizational_unit_identifiers.is_empty(),
-    );
+    let kept = after.units_of(new);
+    let requires_unit = !after.settings.organizational_unit_identifiers.is_empty();
     let mut lost = before.units_of(old);
     lost.retain(|unit| !kept.contains(unit) && (unit.0 != Role::Member || requires_unit));
     let lost: Vec<_> = lost.into_iter().map(|(_, unit)| unit).collect();

@@ -56,7 +56,9 @@ pub fn steps(config: &Bundle, msp_id: &str, earlier: Option<&Bundle>) -> Result<
     }
     let consenters = removal.consenters();
     if config.orderer().is_bft() || consenters.is_empty() {
-        let rest = consenters.iter().try_fold(config.config().clone(), without)?;
+        let rest = consenters
+            .iter()
+            .try_fold(config.config().clone(), without_consenter)?;
         return Ok(vec![removal.without_groups(rest)?]);
     }
     if removal.is_resumed() || needs_cooperation(config, consenters.len()) {
@@ -183,12 +185,8 @@ impl<'a> Removal<'a> {
             .collect();
         let group = placeholder::group(self.config, &self.placeholder, later, &chains)?;
         for step in &mut steps[..later.len()] {
-            *step = add_organisation(
-                std::mem::take(step),
-                Part::Orderer,
-                &self.placeholder,
-                group.clone(),
-            )?;
+            let config = std::mem::take(step);
+            *step = add_organisation(config, Part::Orderer, &self.placeholder, group.clone())?;
         }
         Ok(steps)
     }
@@ -220,7 +218,8 @@ fn needs_cooperation(config: &Bundle, leaving: usize) -> bool {
         requirement,
         Some(Requirement::SubPolicies { needed, sub_groups, .. }) if needed == Some(sub_groups)
     );
-    is_unanimous || entries(config).len() - leaving < quorum(config)
+    let lacks_quorum = entries(config).len() - leaving < quorum(config);
+    is_unanimous || lacks_quorum
 }
 
 fn tls_certificates(entry: &Consenter) -> impl Iterator<Item = Certificate> {
@@ -233,13 +232,13 @@ fn tls_certificates(entry: &Consenter) -> impl Iterator<Item = Certificate> {
 fn one_by_one(mut config: Config, consenters: &[Consenter]) -> Result<Vec<Config>, RemovalError> {
     let mut steps = Vec::new();
     for entry in consenters {
-        config = without(config, entry)?;
+        config = without_consenter(config, entry)?;
         steps.push(config.clone());
     }
     Ok(steps)
 }
 
-fn without(config: Config, entry: &Consenter) -> Result<Config, RemovalError> {
+fn without_consenter(config: Config, entry: &Consenter) -> Result<Config, RemovalError> {
     let node = address(entry).parse::<Address>();
     let node = node.map_err(|_| RemovalError::Address(address(entry)))?;
     Ok(remove_consenter(config, &node)?)

@@ -100,8 +100,8 @@ impl EnvelopeLine {
             .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::from_opened);
         let agent = opened.as_ref().and_then(AgentMessage::read);
         let data = opened.as_ref().map_or(entry, |opened| &opened.data);
-        let fabric = Some(data)
-            .filter(|_| agent.is_none() && has_type(opened.as_ref(), HeaderType::EndorserTransaction));
+        let is_fabric = agent.is_none() && has_type(opened.as_ref(), HeaderType::EndorserTransaction);
+        let fabric = is_fabric.then_some(data);
         let is_config = has_type(opened.as_ref(), HeaderType::Config);
         let update_signers = match (&opened, config) {
             (Some(opened), Some(before)) if is_config => last_signers(opened, before),
@@ -157,12 +157,8 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
     let data = opened
         .as_ref()
         .filter(|opened| agent.is_none() && has_type(Some(opened), HeaderType::EndorserTransaction));
-    let line = EnvelopeLine::from_entry(
-        index,
-        &entry,
-        &Verdicts::from_block(&block, app.source.service),
-        config,
-    );
+    let verdicts = Verdicts::from_block(&block, app.source.service);
+    let line = EnvelopeLine::from_entry(index, &entry, &verdicts, config);
     let header_tx_id = opened.as_ref().map(|opened| name(&opened.channel_header.tx_id));
     Ok(EnvelopeView {
         header_tx_id: header_tx_id.filter(|id| !id.is_empty() && Some(id) != line.tx_id.as_ref()),
@@ -201,7 +197,8 @@ fn check_signature(opened: &Opened, config: &Bundle) -> Option<Check> {
     }
     Some(match envelope_signer(opened, config) {
         Ok(signer) => {
-            let (msp_id, subject) = (name(signer.msp_id()), name(&signer.name().subject));
+            let msp_id = name(signer.msp_id());
+            let subject = name(&signer.name().subject);
             Check::passes(format!("Signed by {subject} of {msp_id}."))
         }
         Err(reason) => Check::fails(super::block::sentence(reason)),

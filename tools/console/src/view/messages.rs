@@ -38,8 +38,10 @@ struct Message {
 
 pub(crate) async fn messages(app: &App, start: Start) -> Result<MessagePage, Refusal> {
     let newest = app.live().await?.height.saturating_sub(1);
-    let (mut items, mut last) = (Vec::new(), start.envelope);
-    let (started_at, mut bytes) = (Instant::now(), 0);
+    let mut items = Vec::new();
+    let mut last = start.envelope;
+    let started_at = Instant::now();
+    let mut bytes = 0;
     for block in (0..=start.block.unwrap_or(newest)).rev() {
         let next = |envelope| {
             Some(Start {

@@ -158,7 +158,8 @@ fn name_from_bytes(bytes: &[u8]) -> String {
 
 /// Escapes control and direction characters, and truncates with an ellipsis.
 pub(crate) fn visible(text: &str, chars_max: usize) -> String {
-    let (mut shown, mut chars) = (String::new(), text.chars());
+    let mut shown = String::new();
+    let mut chars = text.chars();
     for char in chars.by_ref().take(chars_max) {
         if is_invisible(char) {
             shown.extend(char.escape_default());

@@ -85,7 +85,8 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         to,
         missing: 0,
     };
-    let (started_at, service) = (Instant::now(), app.source.service);
+    let started_at = Instant::now();
+    let service = app.source.service;
     let mut blocks = app.source.range(to).await;
     let mut first = query.envelope;
     let mut config = None;
@@ -110,11 +111,13 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         if key != config_key {
             // The range holds one of the few permits that fetching the config needs.
             drop(blocks);
-            (config, config_key) = (app.signing_config(&block).await, key);
+            config = app.signing_config(&block).await;
+            config_key = key;
             blocks = app.source.range(to).await;
         }
         let config = config.clone();
-        let (needle, limit) = (Arc::clone(&needle), HITS_MAX - page.hits.len());
+        let needle = Arc::clone(&needle);
+        let limit = HITS_MAX - page.hits.len();
         let hits =
             spawn_blocking(move || needle.hits(&block, first, limit, service, config.as_deref())).await;
         let failed = |error| {
