@@ -23,25 +23,9 @@ use crate::{Failure, admin_tls};
 /// Time without a response after which the next node is tried.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The result of a round in which no node has accepted the update.
-pub(super) struct Refusal {
-    pub(super) failure: Failure,
-    /// The node's reason, if a retry may succeed.
-    pub(super) temporary: Option<String>,
-}
-
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Self {
-        Self {
-            failure,
-            temporary: None,
-        }
-    }
-}
-
 /// Why a node has not accepted the update, from the most to the least informative.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Cause {
+pub(super) enum Cause {
     Temporary,
     Invalid,
     Unknown,
@@ -49,14 +33,21 @@ enum Cause {
     Unreachable,
 }
 
-struct NodeRefusal {
-    cause: Cause,
-    reason: String,
-    failure: Failure,
+/// Any outcome other than acceptance, from one node or as the result of a round.
+pub(super) struct Refusal {
+    pub(super) cause: Cause,
+    pub(super) reason: String,
+    pub(super) failure: Failure,
 }
 
-impl NodeRefusal {
-    fn new(cause: Cause, error: impl Into<Failure>) -> Self {
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        Self::new(Cause::Unknown, failure)
+    }
+}
+
+impl Refusal {
+    pub(super) fn new(cause: Cause, error: impl Into<Failure>) -> Self {
         let failure: Failure = error.into();
         Self {
             cause,
@@ -92,10 +83,8 @@ impl<'a> Offer<'a> {
         current: &Bundle,
     ) -> Result<Self, Failure> {
         let nodes = nodes(session, admin).await?;
-        let mut consenters = current
-            .orderer()
-            .is_bft()
-            .then(|| current.orderer().consenters.len());
+        let orderer = current.orderer();
+        let mut consenters = orderer.is_bft().then_some(orderer.consenters.len());
         if bft::faulty_max(nodes.len()) > 0 {
             // `current` comes from a single node, which could hide the consensus type.
             consenters = consenters.max(lenient_client(&session.file)?.bft_consenters().await);
@@ -146,8 +135,9 @@ impl<'a> Offer<'a> {
                 return Ok(());
             };
             self.is_pending |= refusal.cause == Cause::Unknown;
-            self.invalid_at
-                .extend((refusal.cause == Cause::Invalid).then_some(node));
+            if refusal.cause == Cause::Invalid {
+                self.invalid_at.push(node);
+            }
             refusals.push(refusal);
             if self.invalid_at.len() == self.refusals_needed {
                 refusals.retain(|refusal| refusal.cause == Cause::Invalid);
@@ -155,15 +145,10 @@ impl<'a> Offer<'a> {
             }
         }
         let refusal = refusals.into_iter().min_by_key(|refusal| refusal.cause);
-        let NodeRefusal {
-            cause,
-            reason,
-            failure,
-        } = refusal.ok_or_else(|| Failure::usage("no node specified"))?;
-        self.reason.clone_from(&reason);
-        self.cause = cause;
-        let temporary = (cause == Cause::Temporary).then_some(reason);
-        Err(Refusal { failure, temporary })
+        let refusal = refusal.ok_or_else(|| Failure::usage("no node specified"))?;
+        self.reason.clone_from(&refusal.reason);
+        self.cause = refusal.cause;
+        Err(refusal)
     }
 
     /// Makes the next round start with another node, in case the first one loses what it accepts.
@@ -181,45 +166,43 @@ impl<'a> Offer<'a> {
         matches!(self.cause, Cause::Invalid | Cause::NoChannel) && !self.is_pending
     }
 
-    async fn send(&self, node: usize, sealed: Bytes) -> Result<(), NodeRefusal> {
+    async fn send(&self, node: usize, sealed: Bytes) -> Result<(), Refusal> {
         let (target, admin) = &self.nodes[node];
+        let channel = self.signer.channel();
         let response = match admin {
-            Some(admin) => {
-                timeout(
-                    self.response_timeout,
-                    by_rest(admin, self.signer.channel(), sealed),
-                )
-                .await
-            }
+            Some(admin) => timeout(self.response_timeout, by_rest(admin, channel, sealed)).await,
             None => timeout(self.response_timeout, by_broadcast(target, sealed)).await,
         };
         let silent = || Failure::new(format!("no response from {}", target.address));
-        response.map_err(|_| NodeRefusal::new(Cause::Unknown, silent()))?
+        response.map_err(|_| Refusal::new(Cause::Unknown, silent()))?
     }
 
     /// Returns the last refusal, unless the refusals prove that the update for config `sequence` is in no block.
-    pub(super) async fn doubt(self, sequence: ConfigSeq) -> Option<String> {
-        if self.reason.is_empty() || !(self.is_pending || self.may_be_faulty) {
+    pub(super) async fn unproven_refusal(self, sequence: ConfigSeq) -> Option<String> {
+        let may_be_ordered = self.is_pending || self.may_be_faulty;
+        if self.reason.is_empty() || !may_be_ordered || self.is_refusal_proven(sequence).await {
             return None;
         }
-        let mut is_proven = !self.is_pending && self.invalid_at.len() == self.refusals_needed;
+        Some(self.reason)
+    }
+
+    async fn is_refusal_proven(&self, sequence: ConfigSeq) -> bool {
+        if self.is_pending || self.invalid_at.len() != self.refusals_needed {
+            return false;
+        }
         // If a faulty member has ordered the update, correct ones refuse it as outdated.
         for &node in &self.invalid_at {
-            is_proven =
-                is_proven && timeout(RESPONSE_TIMEOUT, self.sequence(node)).await == Ok(Some(sequence));
+            if timeout(RESPONSE_TIMEOUT, self.sequence(node)).await != Ok(Some(sequence)) {
+                return false;
+            }
         }
-        (!is_proven).then_some(self.reason)
+        true
     }
 
     async fn sequence(&self, node: usize) -> Option<ConfigSeq> {
         let connection = self.nodes[node].0.connect().await.ok()?;
-        Some(
-            newest_config(&connection, self.signer)
-                .await
-                .ok()?
-                .bundle
-                .sequence(),
-        )
+        let config = newest_config(&connection, self.signer).await.ok()?;
+        Some(config.bundle.sequence())
     }
 }
 
@@ -228,7 +211,8 @@ async fn nodes(
     session: &Session,
     admin: Option<&str>,
 ) -> Result<Vec<(Target, Option<AdminClient>)>, Failure> {
-    let (mut file, mut seen) = (session.file.clone(), std::collections::BTreeSet::new());
+    let mut file = session.file.clone();
+    let mut seen = std::collections::BTreeSet::new();
     file.orderers.retain(|node| seen.insert(node.address.clone()));
     match admin {
         None => {
@@ -255,45 +239,45 @@ async fn nodes(
     Ok(file.targets()?.into_iter().zip(admins).collect())
 }
 
-async fn by_broadcast(target: &Target, sealed: Bytes) -> Result<(), NodeRefusal> {
+async fn by_broadcast(target: &Target, sealed: Bytes) -> Result<(), Refusal> {
     let connection = target
         .connect()
         .await
-        .map_err(|error| NodeRefusal::new(Cause::Unreachable, error))?;
+        .map_err(|error| Refusal::new(Cause::Unreachable, error))?;
     let Err(error) = broadcast::submit_all(&connection, BroadcastOptions::default(), [sealed]).await else {
         return Ok(());
     };
     let (status, info) = match &error {
         BroadcastError::Refused { status, info, .. } => (*status, info),
         BroadcastError::Broken { source, .. } if source.message().contains(MESSAGE_TOO_LARGE) => {
-            return Err(NodeRefusal::new(Cause::Invalid, error));
+            return Err(Refusal::new(Cause::Invalid, error));
         }
-        _ => return Err(NodeRefusal::new(Cause::Unknown, error)),
+        _ => return Err(Refusal::new(Cause::Unknown, error)),
     };
     let reason = format!("{} {info}", broadcast::status_name(status));
-    Err(NodeRefusal {
+    Err(Refusal {
         cause: cause(info, error.is_passing()),
         failure: Failure::new(format!("the node refused the update: {reason}")).hint(advice(status, info)),
         reason,
     })
 }
 
-async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Result<(), NodeRefusal> {
+async fn by_rest(admin: &AdminClient, channel: &ChannelId, sealed: Bytes) -> Result<(), Refusal> {
     admin
         .info(channel)
         .await
-        .map_err(|error| NodeRefusal::new(Cause::Unreachable, error))?;
+        .map_err(|error| Refusal::new(Cause::Unreachable, error))?;
     admin
         .update(sealed)
         .await
         .map(drop)
         .map_err(|error| match &error {
-            AdminError::Refused { status, reason } => NodeRefusal {
+            AdminError::Refused { status, reason } => Refusal {
                 cause: cause(update_cause(reason, channel), *status == 503),
                 reason: reason.clone(),
                 failure: error.into(),
             },
-            _ => NodeRefusal::new(Cause::Unknown, error),
+            _ => Refusal::new(Cause::Unknown, error),
         })
 }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::super::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
 use super::super::{Failure, membership, prompt};
-use super::offer::{Offer, Refusal};
+use super::offer::{Cause, Offer, Refusal};
 use super::review;
 use super::session::Session;
 
@@ -83,13 +83,13 @@ impl SendArgs {
             }
             return Ok(Some(find(self.wait_max).await??));
         };
-        let Some(doubt) = Box::pin(offer.doubt(sequence)).await else {
+        let Some(reason) = Box::pin(offer.unproven_refusal(sequence)).await else {
             return Err(explain_conflict(refusal, session, sequence).await);
         };
         match find(SEARCH_TIMEOUT.min(self.wait_max)).await {
             Ok(Ok(ordered)) => Ok(Some(ordered)),
             Ok(Err(overtaken @ WaitError::Overtaken { .. })) => Err(overtaken.into()),
-            _ => Err(Failure::new(format!("the update is not confirmed: {doubt}")).hint(
+            _ => Err(Failure::new(format!("the update is not confirmed: {reason}")).hint(
                 "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
                  It cannot be applied twice",
             )),
@@ -126,7 +126,8 @@ async fn find_block(
     };
     let targets = &session.targets;
     let search = in_turn(targets.iter().map(on_node), |found| matches!(found, Ok(Ok(_))));
-    let (mut errors, mut failures) = (Vec::new(), Vec::new());
+    let mut errors = Vec::new();
+    let mut failures = Vec::new();
     for (node, found) in Wait::default()
         .until("the block containing the update", search)
         .await?
@@ -159,9 +160,10 @@ async fn submit_with_retries(
     let mut is_reported = false;
     while let Err(refusal) = submit().await {
         let has_time = started_at.elapsed() + RETRY_DELAY <= timeout;
-        let Some(reason) = refusal.temporary.filter(|_| has_time) else {
+        if refusal.cause != Cause::Temporary || !has_time {
             return Err(refusal.failure);
-        };
+        }
+        let reason = refusal.reason;
         if !std::mem::replace(&mut is_reported, true) {
             eprintln!("the node cannot accept the update yet (retrying for up to {timeout:?}): {reason}");
         }
@@ -179,7 +181,7 @@ async fn explain_conflict(refusal: Failure, session: &Session, sequence: ConfigS
             now.block.number(),
             now.bundle.sequence()
         )),
-        // The rejection is more informative than an error here.
+        // The refusal is more informative than an error here.
         _ => refusal,
     }
 }
@@ -198,10 +200,8 @@ mod tests {
             if count.get() > refusals {
                 return Ok(());
             }
-            Err(Refusal {
-                failure: Failure::new("refused"),
-                temporary: passes.then(|| "not yet".to_owned()),
-            })
+            let cause = if passes { Cause::Temporary } else { Cause::Invalid };
+            Err(Refusal::new(cause, Failure::new("refused")))
         };
         let is_taken = submit_with_retries(timeout, submit).await.is_ok();
         (count.get(), is_taken)
