@@ -80,9 +80,8 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Arc<Certificate>>, Failure> {
     let mut found = Vec::new();
     for der in der_blocks(path, &["CERTIFICATE", "X509 CERTIFICATE", "PKCS7"])? {
         for one in unbundle(&der).unwrap_or_else(|| vec![&der[..]]) {
-            found.push(Arc::new(
-                Certificate::from_der(one).map_err(|error| refusal(&error))?,
-            ));
+            let certificate = Certificate::from_der(one).map_err(|error| refusal(&error))?;
+            found.push(Arc::new(certificate));
         }
     }
     if found.is_empty() {
@@ -99,7 +98,7 @@ pub(crate) fn read_all(paths: Vec<PathBuf>) -> Result<Vec<Arc<Certificate>>, Fai
         let is_small = path.metadata().is_ok_and(|file| file.len() <= GUESSED_BYTES_MAX);
         if named.contains(&path) || (has_extension(&path, &EXTENSIONS) && !is_other_pem(&path)) {
             found.extend(read(&path)?);
-        } else if let Some(Ok(certificates)) = is_small.then(|| read(&path)) {
+        } else if is_small && let Ok(certificates) = read(&path) {
             found.extend(certificates);
         } else {
             output::warn(&[format!(
@@ -152,7 +151,8 @@ pub(crate) fn issuers(
     cas: &[Arc<Certificate>],
     leaf: &Certificate,
 ) -> Result<Vec<Arc<Certificate>>, Failure> {
-    let (mut chain, mut last) = (Vec::new(), leaf);
+    let mut chain = Vec::new();
+    let mut last = leaf;
     while chain.len() < CHAIN_MAX
         && let Some(ca) = cas.iter().find(|ca| last.is_signed_by(ca))
     {

@@ -107,7 +107,9 @@ async fn check_channels(
     );
     let reachable: Vec<_> = reachable.map(|(access, _)| access.clone()).collect();
     let (running, activity) = tokio::join!(RunningNodes::ask(&reachable), activity);
-    let (expiring, mut solo, mut findings) = (nodes::expiring(status), Vec::new(), Vec::new());
+    let expiring = nodes::expiring(status);
+    let mut solo = Vec::new();
+    let mut findings = Vec::new();
     let mut relied_on = nodes.certificates();
     let mut channels = by_channel(&nodes.access, status);
     if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == EXTERNAL)) {
@@ -141,13 +143,12 @@ async fn check_channels(
 fn check_own_ca(all: &[ExpiringCertificate], now: SystemTime) -> Option<Finding> {
     let mut expired = all.iter().filter(|one| one.remaining(now).is_none());
     let ca = expired.clone().find(|one| one.role == Role::Authority)?;
-    expired.any(|one| one.role.is_own()).then(|| {
-        let what = format!(
-            "the CA in {} has expired, so renew it before its certificates",
-            ca.location
-        );
-        Finding::problem(Code::CertificateValidity, "certificates", what).with_next(ca.role.advice())
-    })
+    if !expired.any(|one| one.role.is_own()) {
+        return None;
+    }
+    let location = &ca.location;
+    let what = format!("the CA in {location} has expired, so renew it before its certificates");
+    Some(Finding::problem(Code::CertificateValidity, "certificates", what).with_next(ca.role.advice()))
 }
 
 /// Reports nodes that lack the system channel, and therefore learn of no new channel.
@@ -157,11 +158,12 @@ fn check_system_channel(config: &Bundle, status: &ClusterStatus) -> Option<Findi
         !node.channels.is_empty() && node.channels.iter().all(|channel| channel.said.info.name != name)
     });
     let lacking: Vec<_> = lacking.map(|node| node.node.as_str()).collect();
-    (config.has_consortiums() && !lacking.is_empty()).then(|| {
-        let what = format!("the system channel is missing on {}", lacking.join(", "));
-        Finding::warning(Code::ChannelMissing, format!("channel {name}"), what)
-            .with_next("give it to all nodes, or remove it from all; see docs/operating/system-channel.md")
-    })
+    if !config.has_consortiums() || lacking.is_empty() {
+        return None;
+    }
+    let what = format!("the system channel is missing on {}", lacking.join(", "));
+    let next = "give it to all nodes, or remove it from all; see docs/operating/system-channel.md";
+    Some(Finding::warning(Code::ChannelMissing, format!("channel {name}"), what).with_next(next))
 }
 
 /// Reports a problem if a solo channel exists on several `nodes`.

@@ -39,7 +39,8 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let type_name = self.type_name.or(self.type_flag).unwrap_or_default();
-        let (content, lenient) = (self.input.read()?, self.lenient);
+        let content = self.input.read()?;
+        let lenient = self.lenient;
         let bytes = json::encode(&type_name, &files::text(&content)?, Options { lenient })?;
         self.output.write_binary(&bytes)
     }

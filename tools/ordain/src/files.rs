@@ -77,7 +77,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
-    let (mut input, mut content) = (input.take(INPUT_BYTES_MAX), Vec::new());
+    let mut input = input.take(INPUT_BYTES_MAX);
+    let mut content = Vec::new();
     input.read_to_end(&mut content)?;
     if input.limit() == 0 && input.into_inner().read(&mut [0])? > 0 {
         let message = format!("input exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);

@@ -137,10 +137,8 @@ impl NodesArgs {
         let (operations_tls, admin_tls) = file
             .map(|file| (file.operations_tls, file.admin_tls))
             .unwrap_or_default();
-        let (operations_tls, tls) = (
-            load(self.tls.clone(), operations_tls)?,
-            load(self.tls, admin_tls)?,
-        );
+        let operations_tls = load(self.tls.clone(), operations_tls)?;
+        let tls = load(self.tls, admin_tls)?;
         Ok(Nodes {
             access: listed(
                 (&self.operations, operations_tls.as_ref()),

@@ -65,7 +65,8 @@ impl Args {
             )
             .await?
             .map_err(explain)?;
-        let (proven, position) = (&proof.proven, format!("block {block}, envelope {index}"));
+        let proven = &proof.proven;
+        let position = format!("block {block}, envelope {index}");
         if let Some(id) = self.id.filter(|id| !id.matches(proven.tx_id.as_bytes())) {
             return Err(
                 Failure::new(format!("{position} is transaction {}, not {id}", proven.tx_id))

@@ -67,7 +67,8 @@ pub(crate) fn warnings(config: &Bundle) -> Vec<String> {
 
 /// Returns the [`warnings`] that a change causes, and names the consenters that outlast an organisation which claims them.
 pub(crate) fn new_warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
-    let (known, mut warnings) = (warnings(before), warnings(after));
+    let known = warnings(before);
+    let mut warnings = warnings(after);
     warnings.retain(|warning| !known.contains(warning));
     if before.msps().msp_ids().all(|id| after.msps().contains(id)) {
         return warnings;

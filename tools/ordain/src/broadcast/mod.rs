@@ -105,13 +105,8 @@ impl Args {
         };
         let report = Report::new(self.json, self.position);
         let (inputs, queue) = mpsc::channel(1);
-        let mut sending = Box::pin(send(
-            self.connection.resolve()?,
-            options,
-            self.timeout,
-            report,
-            queue,
-        ));
+        let file = self.connection.resolve()?;
+        let mut sending = Box::pin(send(file, options, self.timeout, report, queue));
         // A rejection stops the command even while standard input stays open.
         tokio::select! {
             read = read_inputs(self.files, self.raw, inputs) => read.and(sending.await),

@@ -74,10 +74,8 @@ fn failure(error: sdk::Error, input: Input, index: u64) -> Failure {
             .into()
         }
         sdk::Error::Unknown { tx_id, reason } => {
-            eprintln!(
-                "unanswered: {}",
-                input.raw_file.unwrap_or_else(|| tx_id.to_string())
-            );
+            let name = input.raw_file.unwrap_or_else(|| tx_id.to_string());
+            eprintln!("unanswered: {name}");
             Failure::new(format!("envelope {index} is not confirmed: {reason}")).hint(super::MAY_BE_ORDERED)
         }
         sdk::Error::Unavailable { reason } => {

@@ -77,7 +77,7 @@ impl Report {
         position: Option<Position>,
     ) -> Result<(), Failure> {
         let index = self.acknowledged;
-        let position = position.filter(|_| self.has_positions);
+        let position = if self.has_positions { position } else { None };
         self.acknowledged += 1;
         if self.json {
             return output::json(&AckLine {

@@ -131,7 +131,10 @@ impl Route {
     /// Returns another stream if `error` shows that no pending envelope was accepted, and a retry may succeed.
     pub(super) async fn after(&mut self, error: &BroadcastError) -> Option<Link> {
         // A BFT member may order an envelope that it has rejected.
-        let (BroadcastError::Refused { info, .. }, true) = (error, self.is_crash_tolerant) else {
+        if !self.is_crash_tolerant {
+            return None;
+        }
+        let BroadcastError::Refused { info, .. } = error else {
             return None;
         };
         match Condition::from_info(info) {

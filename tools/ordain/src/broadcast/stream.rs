@@ -70,7 +70,8 @@ impl Stream {
         if let Some(input) = first {
             self.submit(input).await?;
         }
-        let (mut checks, mut end) = (tokio::time::interval(POLL_INTERVAL), None);
+        let mut checks = tokio::time::interval(POLL_INTERVAL);
+        let mut end = None;
         while end.is_none() || !self.pending.is_empty() {
             let has_capacity = self.pending.len() < self.route.options.in_flight_max;
             tokio::select! {
@@ -127,10 +128,9 @@ impl Stream {
             _ if self.pending.is_empty() => self.has_link_ended = true,
             Ok(Some(_)) => self.print_acknowledged().await?,
             Ok(None) => {
-                let (acknowledged, unanswered) = (self.report.acknowledged(), self.pending.len() as u64);
                 return Err(self.failure(BroadcastError::Ended {
-                    acknowledged,
-                    unanswered,
+                    acknowledged: self.report.acknowledged(),
+                    unanswered: self.pending.len() as u64,
                 }));
             }
             Err(error) => {
@@ -183,7 +183,9 @@ impl Stream {
 
     /// Reports an overdue response, or fails after the timeout.
     fn check_delay(&mut self) -> Result<(), Failure> {
-        let (from, count, late) = (&self.link.name, self.pending.len(), self.active_at.elapsed());
+        let from = &self.link.name;
+        let count = self.pending.len();
+        let late = self.active_at.elapsed();
         if count == 0 {
             return Ok(());
         }

@@ -47,7 +47,8 @@ impl Args {
         if self.rebuild {
             return self.run_rebuild().await;
         }
-        let (channel, json) = (self.channel.id()?, self.admin.json);
+        let channel = self.channel.id()?;
+        let json = self.admin.json;
         let (address, tls) = self.admin.first_listener().await?;
         let client = PruneClient::new(&address, tls.as_ref())?;
         let request = async |dry_run| {

@@ -159,7 +159,8 @@ impl Args {
                 preflight,
                 admin,
             } => {
-                let (channel, json) = (channel.id_or_default(&admin)?, admin.json);
+                let channel = channel.id_or_default(&admin)?;
+                let json = admin.json;
                 let update = update::check(read(&envelope)?, &channel, &envelope)?;
                 let file = admin.file()?;
                 let (client, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;

@@ -166,7 +166,9 @@ async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionF
         return false;
     };
     let checks = addresses.iter().map(|address| {
-        let (address, tls, cas) = (address.parse::<Address>(), tls.clone(), authorities(config));
+        let address = address.parse::<Address>();
+        let tls = tls.clone();
+        let cas = authorities(config);
         async move { Some(dial(&address.ok()?, &tls, &cas).await.ok()?.verdict.is_ok()) }
     });
     let verdicts = in_turn(checks, |verdict| *verdict == Some(true)).await;

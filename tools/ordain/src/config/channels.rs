@@ -90,7 +90,7 @@ pub(crate) async fn on_node(admin: &AdminClient) -> Result<Vec<ChannelId>, Failu
     names.collect()
 }
 
-/// Returns the connection file's channel and those of its nodes. Fails if a node does not respond.
+/// Returns the connection file's channel and its nodes' channels. Fails if a node does not respond.
 pub(super) async fn on_nodes(file: &ConnectionFile) -> Result<BTreeSet<ChannelId>, Failure> {
     let mut channels = BTreeSet::from([file.channel_id()?]);
     for (_, admin) in listeners(file).await? {
@@ -187,12 +187,10 @@ pub(super) async fn in_time<T>(
 async fn add_known(file: &ConnectionFile, channels: &mut BTreeSet<ChannelId>) -> Result<(), Failure> {
     channels.insert(file.channel_id()?);
     let admins = listeners(file).await?;
-    let responses = join_all(
-        admins
-            .iter()
-            .map(|(address, admin)| in_time(address, on_node(admin))),
-    )
-    .await;
+    let requests = admins
+        .iter()
+        .map(|(address, admin)| in_time(address, on_node(admin)));
+    let responses = join_all(requests).await;
     channels.extend(responses.iter().flatten().flatten().cloned());
     if responses.iter().all(Result::is_err) {
         for saved in saved_channels(file)? {
@@ -240,20 +238,19 @@ pub(super) async fn unchanged_channels(
         found
     };
     let admins = listeners(file).await.ok()?;
-    let found = join_all(
-        admins
-            .iter()
-            .map(|(_, admin)| timeout(WARNING_TIMEOUT, search(admin))),
-    )
-    .await;
+    let searches = admins
+        .iter()
+        .map(|(_, admin)| timeout(WARNING_TIMEOUT, search(admin)));
+    let found = join_all(searches).await;
     let channels: BTreeSet<_> = found.iter().flatten().flatten().map(ChannelId::as_str).collect();
-    (!channels.is_empty()).then(|| {
-        format!(
-            "this changes only {}, but {fact} {}; select each channel with --channel",
-            file.channel,
-            Vec::from_iter(channels).join(", ")
-        )
-    })
+    if channels.is_empty() {
+        return None;
+    }
+    let others = Vec::from_iter(channels).join(", ");
+    Some(format!(
+        "this changes only {}, but {fact} {others}; select each channel with --channel",
+        file.channel
+    ))
 }
 
 /// Returns the path of each group with the X.509 MSP `msp_id`: as an application, consortium or orderer organisation.

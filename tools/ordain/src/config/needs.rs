@@ -43,7 +43,8 @@ fn unsatisfiable(element: &ChangedElement) -> Option<String> {
 
 /// Adds a policy and its sub-policies.
 fn describe(policy: &PolicyState, depth: usize, lines: &mut Vec<String>) {
-    let (indent, path) = (STEP.repeat(depth), &policy.path);
+    let indent = STEP.repeat(depth);
+    let path = &policy.path;
     let state = if policy.satisfied {
         "satisfied"
     } else {

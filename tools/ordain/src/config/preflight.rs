@@ -174,16 +174,20 @@ impl<'a> Access<'a> {
 
     /// Checks the consenters against the running nodes. Nodes that cannot be reached are not checked.
     async fn check_nodes(self, current: &Bundle, new: &Bundle, impact: &mut Impact) -> Result<(), Failure> {
-        let Some(file) = self.file().filter(|_| are_affected(current, new)) else {
+        let Some(file) = self.file() else {
             return Ok(());
         };
+        if !are_affected(current, new) {
+            return Ok(());
+        }
         let mut nodes = survey(file, current, new).await?;
         if let Self::Session(session) = self
             && !new.orderer().is_bft()
             && entries(current) == entries(new)
         {
             // Without access to a node's admin listener, its newest block shows its enrolment certificate.
-            let (tls, newest) = (tls_for(file, current)?, session.config().await?.newest);
+            let tls = tls_for(file, current)?;
+            let newest = session.config().await?.newest;
             nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
         }
         match nodes.check_update(current, new) {

@@ -13,7 +13,8 @@ pub(super) async fn run(arguments: ConnectionArgs) -> Result<(), Failure> {
     let mut stored = ConnectionFile::read(&path)?;
     let file = arguments.resolve()?;
     if file.genesis.is_none() || ConnectionProfile::behind(&stored).is_some() {
-        let (path, channel) = (path.display(), &file.channel);
+        let path = path.display();
+        let channel = &file.channel;
         return Err(Failure::new(format!(
             "cannot refresh {path}: it has no genesis block of channel {channel}"
         ))
@@ -27,7 +28,7 @@ pub(super) async fn run(arguments: ConnectionArgs) -> Result<(), Failure> {
         Failure::new("the saved config is newer than the config that the nodes report, so nothing was changed")
             .hint("wait until the nodes have caught up; after a forced recovery, name a recovered node with --orderer")
     })?;
-    // The file's orderers are those of its own channel.
+    // The file lists only the orderers of its own channel.
     if file.channel == stored.channel && orderers != stored.orderers && !orderers.is_empty() {
         forget_dropped_nodes(&path, &orderers)?;
         stored.orderers = orderers;

@@ -41,7 +41,7 @@ impl Renewal {
         if let Some(keys) = &self.node {
             let write = async { rotate::write_renewal(login()?, keys, Path::new(FOLDER)).await };
             let command = format!("ordain config rotate {} --output {FOLDER}", keys.address);
-            attempt(Box::pin(write), &command).await;
+            warn_on_failure(Box::pin(write), &command).await;
         }
         if let Some((msp_id, msp)) = &self.msp {
             let write = async { write_ca_plan(&login()?, msp_id, msp).await };
@@ -49,12 +49,12 @@ impl Renewal {
                 "ordain config set-org-msp {msp_id} --org-msp {} --channel NAME for each channel",
                 msp.display()
             );
-            attempt(Box::pin(write), &command).await;
+            warn_on_failure(Box::pin(write), &command).await;
         }
     }
 }
 
-async fn attempt(write: impl Future<Output = Result<(), Failure>>, command: &str) {
+async fn warn_on_failure(write: impl Future<Output = Result<(), Failure>>, command: &str) {
     if let Err(cause) = channels::in_time("the nodes", write).await {
         output::warn(&[format!(
             "cannot write all config updates: {cause}; when the channels are ordering, run {command}"

@@ -41,11 +41,9 @@ enum Role {
 
 impl Role {
     fn from_info(info: &ChannelInfo) -> Self {
-        let trouble = info
-            .consensus
-            .as_ref()
-            .and_then(|consensus| consensus.trouble.clone());
-        let reason = trouble.or_else(|| info.reason.clone());
+        let cluster = info.consensus.as_ref();
+        let cluster_error = cluster.and_then(|cluster| cluster.trouble.clone());
+        let reason = cluster_error.or_else(|| info.reason.clone());
         let reason =
             reason.unwrap_or_else(|| format!("it is a {} ({})", info.consensus_relation, info.status));
         match info.consensus_relation.as_str() {
@@ -117,10 +115,11 @@ impl Replacement {
             || (is_moved && matches!(role, Role::Stalled(_)));
         if current.orderer().is_bft() {
             let is_awaited = !send.no_wait && (is_idle || (is_moved && old.identity != new.identity));
-            if is_awaited {
-                node.wait_until_ready(session, send.wait_max).await?;
+            if !is_awaited {
+                return Ok(None);
             }
-            return Ok(is_awaited.then_some(node));
+            node.wait_until_ready(session, send.wait_max).await?;
+            return Ok(Some(node));
         }
         if matches!(role, Role::NotJoined) || (is_idle && is_moved && votes(session, current, &old).await?) {
             return Err(lacks_log(&old, &new));
@@ -179,11 +178,11 @@ impl Replacement {
     pub(super) async fn check_vote(&self) -> Result<(), String> {
         let reports = self.reports().await;
         self.role(&reports).await.require_voter()?;
-        let mut clusters = reports.iter().filter_map(NodeReport::cluster);
-        if clusters.any(|cluster| {
+        let is_missing = |cluster: &Consensus| {
             self.id_in(cluster)
                 .is_some_and(|id| cluster.missing().contains(&id))
-        }) {
+        };
+        if reports.iter().filter_map(NodeReport::cluster).any(is_missing) {
             return Err("the other consenters do not hear from it".to_owned());
         }
         Ok(())
@@ -268,11 +267,8 @@ async fn votes(session: &Session, config: &Bundle, entry: &Consenter) -> Result<
     let Ok(address) = address(entry).parse() else {
         return Ok(false);
     };
-    Ok(Replacement::new(session, config, address)
-        .await?
-        .check_vote()
-        .await
-        .is_ok())
+    let node = Replacement::new(session, config, address).await?;
+    Ok(node.check_vote().await.is_ok())
 }
 
 fn lacks_log(old: &Consenter, new: &Consenter) -> Failure {
@@ -293,12 +289,15 @@ pub(super) fn is_consenter(config: &Bundle, node: &Address) -> bool {
 /// Returns the old and the new entry if they are the only difference between the consenters.
 fn changed_entry(old: &Bundle, new: &Bundle) -> Option<(Consenter, Consenter)> {
     let only_in = |config: &Bundle, other: &Bundle| {
-        let (mut own, others) = (entries(config), entries(other));
+        let mut own = entries(config);
+        let others = entries(other);
         own.retain(|entry| !others.contains(entry));
-        own.pop().filter(|_| own.is_empty())
+        if own.len() == 1 { own.pop() } else { None }
     };
-    let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
-    only_in(old, new).zip(only_in(new, old)).filter(|_| is_same_type)
+    if old.orderer().consensus_type.kind != new.orderer().consensus_type.kind {
+        return None;
+    }
+    only_in(old, new).zip(only_in(new, old))
 }
 
 /// Returns the address that takes the place of one consenter's address in `new`.

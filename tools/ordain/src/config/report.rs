@@ -52,8 +52,10 @@ impl Report {
 
     /// Returns the signers that could complete the update, or `None` if it has enough signatures.
     pub(super) fn missing_signers(&self) -> Option<String> {
-        let is_allowed = self.update.explanation.is_allowed();
-        (!is_allowed).then(|| needs::excerpt(&self.update.missing().join(", ")))
+        if self.update.explanation.is_allowed() {
+            return None;
+        }
+        Some(needs::excerpt(&self.update.missing().join(", ")))
     }
 
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.

@@ -85,7 +85,7 @@ impl Signing {
     }
 
     /// Fails without a connection file, unless the arguments name all that signing needs.
-    fn optional(&self, login: Result<Login, Failure>) -> Result<Result<Login, Failure>, Failure> {
+    fn optional_login(&self, login: Result<Login, Failure>) -> Result<Result<Login, Failure>, Failure> {
         let needs_config = self.channel_config.is_none() && self.sign_as.iter().any(SignAs::needs_config);
         if self.sign_as.is_empty() || needs_config || self.history.is_some() {
             return login.map(Ok);
@@ -102,19 +102,14 @@ impl Signing {
     }
 
     async fn sign_plan(&self, plan: Plan, login: Result<Login, Failure>) -> Result<(), Failure> {
-        let login = self.optional(login)?;
+        let login = self.optional_login(login)?;
         let signers = match &login {
             Ok(login) => Signers::new(&self.sign_as, login),
             Err(_) => Signers::Named(&self.sign_as),
         };
-        plan.sign(
-            &self.file,
-            &self.source(&login),
-            &signers,
-            self.preflight,
-            self.yes,
-        )
-        .await
+        let source = self.source(&login);
+        plan.sign(&self.file, &source, &signers, self.preflight, self.yes)
+            .await
     }
 
     async fn sign_file(
@@ -122,13 +117,16 @@ impl Signing {
         mut update: UpdateEnvelope,
         login: Result<Login, Failure>,
     ) -> Result<(), Failure> {
-        let sender = match creation::Summary::new(&update).filter(|_| !self.names_config()) {
-            Some(summary) => {
+        let sender = match creation::Summary::new(&update) {
+            Some(summary) if !self.names_config() => {
                 let sender = creation::sign(&mut update, &self.sign_as, login).await?;
                 review::print(&summary.text(&update)?)?;
                 sender
             }
-            None => self.sign_update(&mut update, &self.optional(login)?).await?,
+            _ => {
+                let login = self.optional_login(login)?;
+                self.sign_update(&mut update, &login).await?
+            }
         };
         review::confirm_signing(&self.file, self.yes)?;
         let sealed = update.try_seal(&sender, rand::random(), SystemTime::now())?;
@@ -155,9 +153,12 @@ impl Signing {
             }
             current => current,
         };
-        let default = login.as_ref().ok().filter(|_| self.sign_as.is_empty());
+        let default_login = match login {
+            Ok(login) if self.sign_as.is_empty() => Some(login),
+            _ => None,
+        };
         let mut identities = Vec::new();
-        if let Some(login) = default {
+        if let Some(login) = default_login {
             identities.push(Arc::new(login.file.signing_identity()?));
         }
         for one in &self.sign_as {
@@ -168,7 +169,7 @@ impl Signing {
         // The update may be meant for a later config.
         match current.and_then(|current| Ok(update.applied_to(&current.config).map(|_| current)?)) {
             Ok(current) => {
-                if let Some(origin) = default.and_then(|login| login.origin.as_ref()) {
+                if let Some(origin) = default_login.and_then(|login| login.origin.as_ref()) {
                     signers::add_administrators(update, origin, &current.config)?;
                 }
                 current.review(update, &ShowArgs::text())?;
@@ -176,7 +177,7 @@ impl Signing {
                 self.preflight.check(&current.config, update, access).await?;
             }
             Err(mut cause) => {
-                if default.is_some() {
+                if default_login.is_some() {
                     cause = cause.append("; pass --sign-as if an administrator must sign");
                 }
                 review::print(&review::unverified(update)?)?;
@@ -204,9 +205,11 @@ impl Signing {
     }
 
     fn history(&self, update: &UpdateEnvelope) -> Option<PathBuf> {
+        if self.names_config() {
+            return self.history.clone();
+        }
         let is_recovery = forced_recovery::last_kept(update.config_update()).is_some();
-        let beside = Some(self.file.with_added_extension("history"))
-            .filter(|path| is_recovery && self.channel_config.is_none() && path.is_file());
-        self.history.clone().or(beside)
+        let beside = self.file.with_added_extension("history");
+        (is_recovery && beside.is_file()).then_some(beside)
     }
 }

@@ -75,10 +75,8 @@ impl Args {
         if !self.yes {
             send::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
-        let replacement = Box::pin(Replacement::before_update(
-            &session, &current, &update, &self.send,
-        ))
-        .await?;
+        let preparing = Replacement::before_update(&session, &current, &update, &self.send);
+        let replacement = Box::pin(preparing).await?;
         report.submitted = true;
         report.ordered = self.send.send(&session, current.sequence(), &update).await?;
         self.show.finish(&report)?;

@@ -33,7 +33,9 @@ pub(crate) async fn in_turn<T: Send + 'static>(
     requests: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
     is_final: impl Fn(&T) -> bool,
 ) -> Vec<(usize, T)> {
-    let (mut requests, mut pending, mut responses) = (requests.enumerate(), JoinSet::new(), Vec::new());
+    let mut requests = requests.enumerate();
+    let mut pending = JoinSet::new();
+    let mut responses = Vec::new();
     while !responses.last().is_some_and(|(_, response)| is_final(response)) {
         if let Some((index, request)) = requests.next() {
             pending.spawn(async move { (index, request.await) });
@@ -128,7 +130,9 @@ async fn best_node(source: &BlockSource) -> Result<(ConnectedOrderer, NodeState)
         |probed| matches!(probed, Ok((NodeState::Delivers(tip), _)) if tip.is_fresh),
     );
     let what = format!("a response from {}", names.join(" or "));
-    let (mut connected, mut errors, mut asked) = (Vec::new(), Vec::new(), 0);
+    let mut connected = Vec::new();
+    let mut errors = Vec::new();
+    let mut asked = 0;
     for (node, probed) in Wait::default().until(what, survey).await? {
         asked = node + 1;
         match probed {
@@ -176,7 +180,9 @@ pub(crate) async fn reachable(
         return Ok(targets);
     };
     let source = BlockSource::new(&targets, signer, DeliverService::Orderer);
-    let (mut good, mut useless, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut good = Vec::new();
+    let mut useless = Vec::new();
+    let mut errors = Vec::new();
     for (node, target) in targets.into_iter().enumerate() {
         match probe(source.clone(), node).await {
             Ok((NodeState::Silent | NodeState::LacksChannel, _)) => useless.push(target),

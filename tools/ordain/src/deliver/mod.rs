@@ -185,7 +185,8 @@ impl Args {
             save: self.save,
             signers: source.signers(),
         };
-        let (mut due, mut count) = (first, 0);
+        let mut due = first;
+        let mut count = 0;
         while last.is_none_or(|last| due <= last) {
             let mut block = source.next(due).await?;
             if let Err(failure) = check.next(&block) {

@@ -119,7 +119,8 @@ async fn gap(file: &ConnectionFile, due: BlockNumber) -> Failure {
 
 /// Returns the lowest block number from which a node has all blocks on its disk.
 async fn first_stored(file: &ConnectionFile) -> Option<u64> {
-    let (channel, mut firsts) = (file.channel_id().ok()?, Vec::new());
+    let channel = file.channel_id().ok()?;
+    let mut firsts = Vec::new();
     for (_, node) in admin_tls::listeners(file).await.ok()? {
         if let Ok(info) = node.info(&channel).await {
             firsts.extend(Retention::of(&info).map(|retention| retention.first_block));

@@ -105,10 +105,8 @@ fn nodes<'a>(orgs: &[GenesisOrg], consensus: &'a ConsensusSpec) -> Result<Vec<No
 }
 
 fn raft_node<'a>(orgs: &[GenesisOrg], member: &'a ConsenterSpec) -> Result<Node<'a>, Failure> {
-    let (certificate, mut owners) = (
-        files::read_text_or_binary(&member.server_tls_certificate)?,
-        Vec::new(),
-    );
+    let certificate = files::read_text_or_binary(&member.server_tls_certificate)?;
+    let mut owners = Vec::new();
     for org in orgs {
         let msp = Msp::new(
             &MspFolder::read(&org.msp_folder, &org.msp_id)?.to_wire(),

@@ -118,10 +118,8 @@ impl Args {
         };
         node.add(options).await?;
         let info = node.admin.info(&admin_file.channel_id()?).await.ok();
-        if info
-            .and_then(|info| info.consensus)
-            .is_some_and(|consensus| consensus.members.len() == 2)
-        {
+        let consensus = info.and_then(|info| info.consensus);
+        if consensus.is_some_and(|consensus| consensus.members.len() == 2) {
             output::warn(&[TWO_NODES.to_owned()]);
         }
         Ok(())

@@ -107,11 +107,8 @@ impl Args {
 
     fn create(&self, directory: &Directory, folder: &Path, slots: &[Slot]) -> Result<(), Failure> {
         let holder = &slots[0].holder;
-        write(
-            &holder.join(GRANT),
-            &serde_json::to_string(&self.grant())?,
-            PUBLIC_MODE,
-        )?;
+        let grant = serde_json::to_string(&self.grant())?;
+        write(&holder.join(GRANT), &grant, PUBLIC_MODE)?;
         for (part, inner) in [("msp", "msp/keystore"), ("tls", "tls")] {
             fs::create_dir_all(folder.join(inner))
                 .and_then(|()| symlink(Path::new(UP).join(folder).join(part), holder.join(part)))
@@ -157,11 +154,8 @@ impl Args {
                 .hint("ask the user for another request")
         };
         // Certificates are matched by key, and the key of a revoked user may be compromised.
-        for other in directory
-            .all_slots()?
-            .iter()
-            .filter(|other| other.holder != slot.holder)
-        {
+        let slots = directory.all_slots()?;
+        for other in slots.iter().filter(|other| other.holder != slot.holder) {
             if other.current_keys()?.iter().any(|key| key == request.key()) {
                 return Err(refusal(format!("it has the key of {}", other.profile.name)));
             }
@@ -202,25 +196,30 @@ impl Args {
             server_name: None,
         });
         file.operations_tls.clone_from(&file.admin_tls);
-        for node in file.orderers.iter_mut().filter(|_| !manages_nodes) {
-            (node.admin, node.operations) = (None, None);
+        if !manages_nodes {
+            for node in &mut file.orderers {
+                (node.admin, node.operations) = (None, None);
+            }
         }
         Ok(file)
     }
 
     fn next_steps(&self, directory: &Directory, folder: &Path) -> String {
-        let mut lines = Vec::from_iter(self.csr.then(|| signing_steps(&directory.root)));
+        let mut lines = Vec::new();
+        if self.csr {
+            lines.push(signing_steps(&directory.root));
+        }
         lines.push(format!("Copy {} to the user's machine.", folder.display()));
         for (request, key) in [
             (&self.request, "msp/keystore/priv_sk"),
             (&self.tls_request, "tls/client.key"),
         ] {
-            lines.extend(request.as_ref().map(|file| {
-                format!(
-                    "The user saves the key of {} in that directory as {key}.",
-                    file.display()
-                )
-            }));
+            if let Some(file) = request {
+                let file = file.display();
+                lines.push(format!(
+                    "The user saves the key of {file} in that directory as {key}."
+                ));
+            }
         }
         lines.join("\n")
     }

@@ -85,7 +85,8 @@ struct Terms {
 impl Assemble {
     pub(super) fn run(self) -> Result<(), Failure> {
         let members = founders(&Directory::current()?, &self.members)?;
-        let (block, channel) = (self.terms.block(&members)?, &self.terms.channel);
+        let block = self.terms.block(&members)?;
+        let channel = &self.terms.channel;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
         check_replaceable(&path, channel)?;
         files::replace(&path, block.bytes(), PUBLIC_MODE)?;
@@ -203,11 +204,8 @@ fn use_endpoints(directory: &mut Directory, config: &Bundle) -> Result<(), Failu
         .iter()
         .map(|der| Certificate::from_der(der).map(|ca| ca.to_pem()));
     let file = directory.root.join("orderers.crt");
-    files::replace(
-        &file,
-        pems.collect::<Result<String, _>>()?.as_bytes(),
-        PUBLIC_MODE,
-    )?;
+    let text = pems.collect::<Result<String, _>>()?;
+    files::replace(&file, text.as_bytes(), PUBLIC_MODE)?;
     if let Some(tls) = &mut directory.connection.tls {
         tls.ca = file;
     }

@@ -199,11 +199,8 @@ pub(super) fn install_all(directory: &Directory, pool: &Pool) -> Result<(), Fail
             certificate,
             has_new_key: false,
         });
-        all.push(
-            pool.successor(slot)?
-                .or(unchanged)
-                .ok_or_else(|| unmatched(slot))?,
-        );
+        let issued = pool.successor(slot)?.or(unchanged);
+        all.push(issued.ok_or_else(|| unmatched(slot))?);
     }
     let chain = |ca| match all.iter().find(|one| one.slot.ca == ca) {
         Some(first) => pool.chain(&first.certificate),
@@ -258,10 +255,11 @@ pub(super) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Rene
     if all.is_empty() && cas == old {
         require_any_match(pool, &slots)?;
     }
-    let steps = next_steps(&all, cas != old)?;
+    let has_renewed_ca = cas != old;
+    let steps = next_steps(&all, has_renewed_ca)?;
     let renewal = Renewal {
         node: first_with_new_keys(directory, &all)?,
-        msp: (cas != old).then(|| (cas.msp_id.clone(), directory.paths.msp())),
+        msp: has_renewed_ca.then(|| (cas.msp_id.clone(), directory.paths.msp())),
     };
     for one in &all {
         one.install(&cas)?;
@@ -271,7 +269,7 @@ pub(super) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Rene
             one.slot.certificate.display()
         ))?;
     }
-    if cas != old {
+    if has_renewed_ca {
         install_cas(directory, &slots, &cas)?;
     }
     warn_about_remaining(&slots)?;
@@ -400,11 +398,8 @@ fn write_cas(msp: &Path, member: &Member) -> Result<(), Failure> {
             stale.try_for_each(|file| remove(&file))?;
         }
     }
-    write(
-        &msp.join("config.yaml"),
-        &node_ous_yaml(&ca_file(&member.ca, 0)),
-        PUBLIC_MODE,
-    )
+    let roles = node_ous_yaml(&ca_file(&member.ca, 0));
+    write(&msp.join("config.yaml"), &roles, PUBLIC_MODE)
 }
 
 fn ca_file(chain: &[String], index: usize) -> String {

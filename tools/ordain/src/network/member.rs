@@ -157,17 +157,15 @@ pub(crate) fn msp_value<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a Byte
 /// [`Directory::nodes`] pairs the two lists. Call it before that file is changed.
 pub(crate) fn forget_dropped_nodes(path: &Path, kept: &[OrdererAddresses]) -> Result<(), Failure> {
     let root = path.parent().unwrap_or(Path::new(""));
-    let directory = Directory::open(root)
-        .ok()
-        .filter(|_| connection_file(root) == path);
+    if connection_file(root) != path {
+        return Ok(());
+    }
+    let directory = Directory::open(root).ok();
     let Some(Ok(mut dropped)) = directory.as_ref().map(Directory::nodes) else {
         return Ok(());
     };
-    dropped.retain(|(_, address)| {
-        !kept
-            .iter()
-            .any(|node| is_same_address(&node.address, &address.to_string()))
-    });
+    let is_kept = |address: &str| kept.iter().any(|node| is_same_address(&node.address, address));
+    dropped.retain(|(_, address)| !is_kept(&address.to_string()));
     if dropped.is_empty() {
         return Ok(());
     }

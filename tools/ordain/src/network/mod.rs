@@ -342,7 +342,8 @@ Start the network and make a payment:
 
 /// Describes the new files, with the commands that start the network.
 fn next_steps(folder: &Path, spec: &NetworkSpec, has_system: bool) -> String {
-    let (count, shown) = (spec.nodes.len(), shell::word(folder));
+    let count = spec.nodes.len();
+    let shown = shell::word(folder);
     let nodes = if count == 1 { "node" } else { "nodes" };
     let mut text = format!(
         "{}: channel {}, {count} {nodes}\n\n",

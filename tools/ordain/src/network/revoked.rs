@@ -49,14 +49,11 @@ impl Directory {
         self.require_generated_cas().map_err(|failure| {
             failure.hint("have your CA revoke the certificate, and pass its list with --crl")
         })?;
-        Ok(RevocationList::issue(
-            &self.paths.root().join("ca"),
-            certificate,
-            SystemTime::now(),
-        )?)
+        let ca = self.paths.root().join("ca");
+        Ok(RevocationList::issue(&ca, certificate, SystemTime::now())?)
     }
 
-    /// Returns the saved lists, including those of replaced CAs.
+    /// Returns the saved lists, including the lists of replaced CAs.
     pub(super) fn revocation_lists(&self) -> Result<Vec<RevocationList>, Failure> {
         let mut lists = Vec::new();
         for file in entries(&self.paths.msp().join("crls"))? {
@@ -77,11 +74,8 @@ impl Directory {
         let cas = self.cas()?;
         for pem in signed_by(&cas, lists)? {
             let name = hex::encode(&data_hash([pem.as_bytes()])[..NAME_BYTES]);
-            write(
-                &self.paths.msp().join(format!("crls/{name}.crl")),
-                &pem,
-                PUBLIC_MODE,
-            )?;
+            let file = self.paths.msp().join(format!("crls/{name}.crl"));
+            write(&file, &pem, PUBLIC_MODE)?;
         }
         let mut gaps = Vec::new();
         for user in self.users()? {

@@ -88,8 +88,9 @@ impl Summary {
             .keys()
             .map(|name| plain(name))
             .collect();
-        let (channel, changes, signatures) =
-            (update.channel(), changes(&read, &written), update.signatures());
+        let channel = update.channel();
+        let changes = changes(&read, &written);
+        let signatures = update.signatures();
         Some(Self {
             heading: format!(
                 "new channel {channel} for {} of consortium {}",

@@ -1,4 +1,4 @@
-//! Compares the MSPs of a new channel, which come from the system channel, with those of the channel that it copies.
+//! Compares the MSPs of a new channel, which come from the system channel, with the MSPs of the channel that it copies.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ pub(super) fn require_revocations(source: &Bundle, new: &Bundle) -> Result<(), F
 }
 
 pub(super) fn warn_about_differences(source: &Bundle, new: &Bundle) {
-    let (from, channel) = (source.channel_id(), new.channel_id());
+    let from = source.channel_id();
+    let channel = new.channel_id();
     let warnings = new.msps().msp_ids().filter_map(|msp_id| {
         let difference = difference(source, new, msp_id)?;
         Some(format!(

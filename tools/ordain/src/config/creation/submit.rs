@@ -23,7 +23,7 @@ use crate::channel::create::config_in_block;
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Returns the genesis block once the channel has a leader, and warns if its MSPs differ from those of `source`. Only
+/// Returns the genesis block once the channel has a leader, and warns if it has other MSPs than `source`. Only
 /// orderer organisations can find that out in advance.
 pub(crate) async fn submit(
     file: &ConnectionFile,
@@ -46,7 +46,8 @@ async fn create(
     request: &UpdateEnvelope,
     time_max: Duration,
 ) -> Result<SealedBlock, Failure> {
-    let (channel, end) = (request.channel(), Instant::now() + time_max);
+    let channel = request.channel();
+    let end = Instant::now() + time_max;
     let sealed = request.try_seal(&file.signing_identity()?, rand::random(), SystemTime::now())?;
     // An operator may create a channel for other organisations.
     let reader = administrators::of_nodes(file, None).and_then(|files| files.load().ok());
@@ -79,9 +80,10 @@ async fn create(
             };
         }
     }
-    let cause = Some(offer.reason())
-        .filter(|reason| !reason.is_empty())
-        .unwrap_or("no node serves it");
+    let cause = match offer.reason() {
+        "" => "no node serves it",
+        reason => reason,
+    };
     Err(Failure::new(format!(
         "channel {channel} is not ready after {time_max:?}: {cause}"
     ))
@@ -118,10 +120,8 @@ impl Nodes {
     /// Returns `None` while no node serves the channel.
     async fn genesis(&self) -> Option<Result<SealedBlock, Failure>> {
         let fetch = async |target: &Target| {
-            let (connection, seek) = (
-                target.connect().await.ok()?,
-                Seek::one(Position::Number(BlockNumber::GENESIS)),
-            );
+            let connection = target.connect().await.ok()?;
+            let seek = Seek::one(Position::Number(BlockNumber::GENESIS));
             match DeliverStream::new(&connection, self.reader.clone(), seek, Resume::NEVER)
                 .next()
                 .await

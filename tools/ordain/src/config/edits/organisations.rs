@@ -135,7 +135,8 @@ impl AddOrg {
 
 /// Names the other channels of the organisation whose group is `name`.
 async fn other_channels(session: &Session, name: &str) -> Option<String> {
-    let (config, suffix) = (session.config().await.ok()?.bundle, format!("/{name}"));
+    let config = session.config().await.ok()?.bundle;
+    let suffix = format!("/{name}");
     let (_, msp) = config.msps().orgs().find(|(path, _)| path.ends_with(&suffix))?;
     super::super::channels::other_memberships(&session.file, msp.name()).await
 }

@@ -152,10 +152,8 @@ async fn add_missing(
 
 async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
     let mut nodes = consenters::survey(&session.file, current, current).await?;
-    let (tls, newest) = (
-        crate::connect::tls_for(&session.file, current)?,
-        session.config().await?.newest,
-    );
+    let tls = crate::connect::tls_for(&session.file, current)?;
+    let newest = session.config().await?.newest;
     nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
     Ok(nodes)
 }

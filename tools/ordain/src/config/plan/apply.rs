@@ -30,7 +30,8 @@ pub(super) async fn apply(
     login: &Login,
     how: &Submission<'_>,
 ) -> Result<Outcome, Failure> {
-    let (update, timeout) = (&sequence.updates[step.index], how.send.wait_max);
+    let update = &sequence.updates[step.index];
+    let timeout = how.send.wait_max;
     // The previous step may have removed the connected node, and the next node may lag.
     let (session, current) = wait_for("the previous step", timeout, async || {
         let opened = open(login, &sequence.channel)

@@ -101,19 +101,12 @@ impl Remove {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         self.how.require_confirmation()?;
         let login = Login::resolve(self.connection)?;
-        let block = login
-            .file
-            .genesis
-            .as_deref()
-            .and_then(|path| read_block(path).ok());
-        let genesis = block.and_then(|block| config_in_block(&block).ok());
+        let read_config = |path| config_in_block(&read_block(path).ok()?).ok();
+        let genesis = login.file.genesis.as_deref().and_then(read_config);
         let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
         remove(&mut draft, &self.organisation, genesis.as_ref())?;
-        output::warn(
-            other_memberships(&login.file, &self.organisation)
-                .await
-                .as_slice(),
-        );
+        let warning = other_memberships(&login.file, &self.organisation).await;
+        output::warn(warning.as_slice());
         output::summary(&updates::propose(vec![draft], &login, &self.how).await?.json())
     }
 }
@@ -169,14 +162,16 @@ fn veto_warning(config: &Bundle) -> Option<String> {
     let root = root(config);
     let members = &root.groups.get(keys::APPLICATION)?.groups;
     let readers = members.values().filter(|group| !may_write(group)).count();
-    (2 * readers >= members.len()).then(|| {
-        format!(
-            "{readers} of {} application organisations are read-only, so they can block changes of membership, \
-             including their own removal; to prevent that, first name the other members in \
-             /Channel/Application/Admins with ordain config set-policy",
-            members.len()
-        )
-    })
+    let others_have_majority = 2 * readers < members.len();
+    if others_have_majority {
+        return None;
+    }
+    Some(format!(
+        "{readers} of {} application organisations are read-only, so they can block changes of membership, \
+         including their own removal; to prevent that, first name the other members in \
+         /Channel/Application/Admins with ordain config set-policy",
+        members.len()
+    ))
 }
 
 fn may_write(group: &ConfigGroup) -> bool {

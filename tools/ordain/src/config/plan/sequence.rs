@@ -95,7 +95,8 @@ impl Sequence {
             .hint("the plan was edited; ask its author for a new copy"));
         }
         let start = root(&current);
-        let (mut steps, mut before) = (Vec::new(), Arc::new(current));
+        let mut steps = Vec::new();
+        let mut before = Arc::new(current);
         for (index, update) in self.updates.iter().enumerate().skip(applied) {
             let name = self.name(index);
             let config = update.applied_to(&before).map_err(|error| {

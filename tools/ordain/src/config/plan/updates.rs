@@ -78,7 +78,8 @@ pub(super) async fn review(
     preflight: Preflight,
     show: &ShowArgs,
 ) -> Result<Summary, Failure> {
-    let (mut reports, mut skipped) = (Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut skipped = Vec::new();
     for sequence in &mut *sequences {
         match source.config(&sequence.channel).await {
             Ok(current) => {
@@ -118,11 +119,8 @@ fn review_unverified(
 ) -> Result<Summary, Failure> {
     for sequence in &*sequences {
         for (index, update) in sequence.updates.iter().enumerate() {
-            show.print_text(&format!(
-                "== {}\n{}\n",
-                sequence.name(index),
-                review::unverified(update)?
-            ))?;
+            let listing = review::unverified(update)?;
+            show.print_text(&format!("== {}\n{listing}\n", sequence.name(index)))?;
         }
     }
     let Some(signers) = signers else {
@@ -243,13 +241,8 @@ async fn rehearse(
     };
     for step in steps {
         let update = &sequence.updates[step.index];
-        Box::pin(check_with_nodes(
-            &session,
-            (&step.before, &step.after),
-            update,
-            preflight,
-        ))
-        .await?;
+        let checking = check_with_nodes(&session, (&step.before, &step.after), update, preflight);
+        Box::pin(checking).await?;
     }
     Ok(())
 }
@@ -260,7 +253,8 @@ pub(in crate::config) async fn submit(
     login: &Login,
     how: &Submission<'_>,
 ) -> Result<Summary, Failure> {
-    let (mut channels, mut reports) = (Vec::new(), Vec::new());
+    let mut channels = Vec::new();
+    let mut reports = Vec::new();
     let mut replacements = BTreeMap::new();
     let show = how.show.before_prompt(how.yes);
     for sequence in sequences {
@@ -290,14 +284,8 @@ pub(in crate::config) async fn submit(
     let mut waiting_for = None;
     for ((sequence, step), report) in pending.iter().zip(&mut reports) {
         let name = sequence.name(step.index);
-        let outcome = Box::pin(apply(
-            sequence,
-            step,
-            replacements.get(&sequence.channel),
-            &login,
-            how,
-        ))
-        .await;
+        let replacement = replacements.get(&sequence.channel);
+        let outcome = Box::pin(apply(sequence, step, replacement, &login, how)).await;
         let explain = |failure| {
             let failure = within(&name, failure).append("; repeating the command resumes the plan");
             migrate::advise(failure, &step.before)

@@ -144,7 +144,8 @@ impl Ca {
                 && new.is_signed_by(&self.new[0])
         });
         found.cloned().ok_or_else(|| {
-            let (folder, name) = (self.directory.join("issued"), certificate::line(old.to_pem().as_bytes()));
+            let folder = self.directory.join("issued");
+let name = certificate::line(old.to_pem().as_bytes());
             Failure::new(format!("{} has no valid replacement for {name}", folder.display()))
                 .hint("copy the certificates of that node or user below --dir or, with an external CA, add one for the same key and OUs")
         })

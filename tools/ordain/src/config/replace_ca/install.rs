@@ -29,7 +29,8 @@ fn read_text(file: &Path) -> Result<String, Failure> {
 /// Replaces the certificate of a node or user, and any CAs that follow it, with `chain`.
 pub(super) fn leaf(ca: &Ca, file: &Path, chain: &[Arc<Certificate>]) -> Result<(), Failure> {
     let old = read_text(file)?;
-    let (mut text, mut new) = (old.clone(), to_pem(chain));
+    let mut text = old.clone();
+    let mut new = to_pem(chain);
     let blocks: Vec<_> = ca_chain::blocks(&old).collect();
     if let Some((own, cas)) = blocks.split_first() {
         save(

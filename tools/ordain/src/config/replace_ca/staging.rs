@@ -167,16 +167,13 @@ fn is_signing(file: &Path) -> bool {
 
 /// Admin listeners ignore revocations, so a revoked user must not get a certificate of the new TLS CA.
 fn is_of_revoked_user(file: &Path, msp_id: &str, configs: &[Bundle]) -> Result<bool, Failure> {
-    let user = file
-        .ancestors()
-        .nth(2)
-        .filter(|_| file.ends_with("tls/client.crt"));
-    let Some(folder) = user
-        .map(|user| user.join("msp/signcerts"))
-        .filter(|folder| folder.is_dir())
-    else {
-        return Ok(false);
+    let folder = match file.ancestors().nth(2) {
+        Some(user) if file.ends_with("tls/client.crt") => user.join("msp/signcerts"),
+        _ => return Ok(false),
     };
+    if !folder.is_dir() {
+        return Ok(false);
+    }
     let own = ca_chain::read_all(vec![folder])?;
     let is_revoked = |one: &Arc<Certificate>| {
         configs

@@ -158,7 +158,8 @@ impl Rotation {
     /// Returns the nodes that need rotation, in rotation order, and the addresses of the nodes that could not be
     /// queried.
     async fn survey(&self, named: &[String]) -> Result<(Vec<Node>, Vec<String>), Failure> {
-        let (mut nodes, mut unchecked) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut unchecked = Vec::new();
         for (address, admin) in node::admins(&self.login.file, named)? {
             match Node::request(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),

@@ -117,9 +117,10 @@ impl Update {
                     .config()
                     .await
                     .is_ok_and(|config| is_changed(&config.bundle));
-            is_applied
-                .then_some(())
-                .ok_or_else(|| "the update is not committed yet".to_owned())
+            if !is_applied {
+                return Err("the update is not committed yet".to_owned());
+            }
+            Ok(())
         };
         wait_for(&format!("the update of {}", channel.id), timeout, is_applied).await
     }

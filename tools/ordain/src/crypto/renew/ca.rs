@@ -54,7 +54,8 @@ pub(crate) fn files_below(
     mut pending: Vec<PathBuf>,
     is_wanted: fn(&Path) -> bool,
 ) -> Result<Vec<PathBuf>, Failure> {
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     while let Some(path) = pending.pop() {
         let unreadable = |error| Failure::unreadable(&path, &error);
         if !seen.insert(path.canonicalize().map_err(unreadable)?) {

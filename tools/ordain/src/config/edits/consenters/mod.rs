@@ -143,7 +143,8 @@ pub(in crate::config) struct AddConsenter {
 
 impl Edit for AddConsenter {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
-        let (address, certificates) = (&self.address, self.certificates.read_both()?);
+        let address = &self.address;
+        let certificates = self.certificates.read_both()?;
         let added = match self.identity.read()? {
             Some(enrolment) => bft_consenter::add(config, address, &certificates, &enrolment),
             None => consenter::add_consenter(config, address, &certificates),

@@ -76,11 +76,8 @@ impl ReplaceConsenter {
         advice.extend(Box::pin(nodes.other_channels(&session)).await);
         match remaining {
             Remaining::InPlace => {
-                output::warn(
-                    Box::pin(nodes.kept_id_warning(&session, &current))
-                        .await?
-                        .as_slice(),
-                );
+                let warning = Box::pin(nodes.kept_id_warning(&session, &current)).await?;
+                output::warn(warning.as_slice());
                 how.change(&session, |config| nodes.edit(config, &nodes.old))
                     .await?;
             }
@@ -169,7 +166,8 @@ impl Nodes {
         how: ChangeArgs,
     ) -> Result<(), Failure> {
         let new = Replacement::new(session, current, self.new.clone()).await?;
-        let (time_limit, waits) = (how.send.wait_max, how.submits() && !how.send.no_wait);
+        let time_limit = how.send.wait_max;
+        let waits = how.submits() && !how.send.no_wait;
         if step.is_some() && how.submits() {
             new.wait_before_step(session, current, time_limit).await?;
         }
@@ -190,13 +188,14 @@ impl Nodes {
             return Ok(None);
         }
         let node = Replacement::new(session, current, self.new.clone()).await?;
-        Ok(node.check_vote().await.is_err().then(|| {
-            format!(
-                "{} keeps the Raft ID of consenter {}, so it must run on that consenter's data directory. For a node \
-                 without that data, run ordain config remove-consenter and add-consenter instead",
-                self.new, self.old
-            )
-        }))
+        if node.check_vote().await.is_ok() {
+            return Ok(None);
+        }
+        Ok(Some(format!(
+            "{} keeps the Raft ID of consenter {}, so it must run on that consenter's data directory. For a node \
+             without that data, run ordain config remove-consenter and add-consenter instead",
+            self.new, self.old
+        )))
     }
 
     async fn other_channels(&self, session: &Session) -> Option<String> {
