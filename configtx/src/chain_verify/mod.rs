@@ -169,7 +169,7 @@ impl ChainVerifier {
     ) -> Result<(SealedBlock, Option<Arc<Bundle>>), ChainError> {
         let verified = self.verify(block)?;
         let stored = match verified.proof {
-            Some(proof) => without_additions(block, verified.block, proof, self.is_bft())?,
+            Some(proof) => without_additions(block, verified.block, proof, self.has_signature_quorum())?,
             None => block.clone(),
         };
         Ok((stored, verified.config))
@@ -259,9 +259,14 @@ impl ChainVerifier {
     }
 
     /// Whether the next block needs the [signatures of a quorum](crate::OrdererConfig::has_signature_quorum).
-    pub fn is_bft(&self) -> bool {
+    pub fn has_signature_quorum(&self) -> bool {
         self.bundle()
             .is_some_and(|bundle| bundle.orderer().has_signature_quorum())
+    }
+
+    /// The name of [`has_signature_quorum`](Self::has_signature_quorum) in version 0.3.0.
+    pub fn is_bft(&self) -> bool {
+        self.has_signature_quorum()
     }
 
     /// Number and header hash of the last block. `None` at the start and after a gap.

@@ -72,7 +72,7 @@ pub struct Milestones {
 impl Milestones {
     /// Verifies `block`, which may follow a gap.
     fn pass(&mut self, chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
-        let needs_quorum = chain.is_bft();
+        let needs_quorum = chain.has_signature_quorum();
         let is_linked = block.number() == chain.next();
         jump(chain, block)?;
         if chain.check(block)?.is_some() {
@@ -80,7 +80,7 @@ impl Milestones {
             self.config_block = Some(block.clone());
         }
         if !needs_quorum {
-            self.unlinked_migration = chain.is_bft().then(|| *block.hash());
+            self.unlinked_migration = chain.has_signature_quorum().then(|| *block.hash());
         } else if self.first_quorum.is_none() {
             self.first_quorum = Some(chain.clone());
             self.unlinked_migration.take_if(|_| is_linked);
@@ -98,7 +98,7 @@ pub fn jump(chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), Histor
     let number = block.number();
     let follows_gap = number > chain.next();
     if follows_gap
-        && chain.is_bft()
+        && chain.has_signature_quorum()
         && let Some(config) = chain.bundle()
     {
         if channel_of(block).as_deref() != Some(config.channel_id().as_str()) {

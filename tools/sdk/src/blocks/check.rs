@@ -34,7 +34,7 @@ impl BlockVerifier {
         let previous = BlockNumber(first.0.saturating_sub(1));
         match channel.advance(&mut chain, previous, connection).await {
             // The previous block may be pruned, but the members can confirm the first block itself.
-            Err(NodeError::Refused { status: 404, .. }) if chain.is_bft() => {
+            Err(NodeError::Refused { status: 404, .. }) if chain.has_signature_quorum() => {
                 channel.advance(&mut chain, first, connection).await?;
             }
             advanced => advanced?,

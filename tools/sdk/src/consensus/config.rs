@@ -31,7 +31,9 @@ impl Trust {
 
     /// Whether no single orderer can forge a block.
     pub(crate) fn has_signature_quorum(&self) -> bool {
-        self.root.as_ref().is_some_and(ChainVerifier::is_bft)
+        self.root
+            .as_ref()
+            .is_some_and(ChainVerifier::has_signature_quorum)
     }
 
     /// Returns the verifier to start from, for a stream that begins with block `first`.
@@ -109,11 +111,11 @@ impl ChannelConfig {
         passed: Milestones,
     ) -> Self {
         let bundle = chain.bundle().map(|bundle| &**bundle);
-        if !chain.is_bft() {
+        if !chain.has_signature_quorum() {
             return Self::new(number, bundle, Trust::from_root(Some(genesis)));
         }
         let root = Some(genesis)
-            .filter(ChainVerifier::is_bft)
+            .filter(ChainVerifier::has_signature_quorum)
             .or(passed.first_quorum);
         let trust = Trust {
             root: root.or_else(|| Some(chain.clone())),
@@ -163,7 +165,10 @@ impl Channel {
         let mut chain = genesis.clone();
         let reader = self.reader(&connection);
         let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
-        let first_quorum = passed.first_quorum.as_ref().filter(|_| !genesis.is_bft());
+        let first_quorum = passed
+            .first_quorum
+            .as_ref()
+            .filter(|_| !genesis.has_signature_quorum());
         // The survey confirms a migration that no BFT block follows yet.
         let last_config = passed
             .last_config

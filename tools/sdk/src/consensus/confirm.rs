@@ -63,10 +63,13 @@ impl Channel {
     /// Returns f + 1, or the number of listed orderers if that is smaller. Under Raft, each orderer is trusted.
     fn confirmations_needed(&self, chain: &ChainVerifier) -> usize {
         let listed = self.distinct_nodes().count();
-        chain.bundle().filter(|_| chain.is_bft()).map_or(1, |config| {
-            let members = config.orderer().consenters.len().max(listed);
-            (bft::faulty_max(members) + 1).min(listed)
-        })
+        chain
+            .bundle()
+            .filter(|_| chain.has_signature_quorum())
+            .map_or(1, |config| {
+                let members = config.orderer().consenters.len().max(listed);
+                (bft::faulty_max(members) + 1).min(listed)
+            })
     }
 
     /// Waits until `needed` orderers confirm the block, or as many have another one. Returns `None` if too few respond.

@@ -117,7 +117,7 @@ impl Channel {
     /// Returns the genesis config if it is BFT, which implies that all later configs are BFT too.
     fn bft_genesis_config(&self) -> Option<ChannelConfig> {
         let chain = self.verifier_after(self.known_genesis()?).ok()?;
-        let bundle = Arc::clone(chain.bundle().filter(|_| chain.is_bft())?);
+        let bundle = Arc::clone(chain.bundle().filter(|_| chain.has_signature_quorum())?);
         let trust = Trust::from_root(Some(chain));
         Some(ChannelConfig::new(BlockNumber::GENESIS, Some(&bundle), trust))
     }
