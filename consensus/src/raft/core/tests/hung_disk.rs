@@ -61,7 +61,8 @@ fn follower_with_hung_log_holds_limited_responses() {
     world.tick(held_max as u64 + 10 * ELECTION);
     set_hung(&mut world, follower, false);
     while world.sync(follower) {}
-    assert_eq!(world.wire.len(), held_max);
+    // The append that announced the commit gets no response.
+    assert_eq!(world.wire.len(), held_max - 1);
     world.tick(2);
     assert_eq!(world.leader(), Some(leader));
     assert_eq!(world.names(follower), [["a"]]);

@@ -1,3 +1,5 @@
+use protos::ConsenterId;
+
 use super::*;
 use crate::testing::normal;
 
@@ -502,4 +504,47 @@ fn dropped_envelope_is_not_retransmitted() {
     world.tick(10 * ELECTION);
     let blocks = world.names(leader);
     assert_eq!(blocks, [["config"], ["config"]], "ordered after it was dropped");
+}
+
+/// Delivers all messages except those that `is_lost` selects by sender. Returns their number, including the lost ones.
+fn exchange(world: &mut World, is_lost: impl Fn(u64) -> bool) -> usize {
+    let mut count = 0;
+    loop {
+        for id in [1, 2, 3] {
+            while world.build(id) || world.sync(id) || world.write(id) {}
+        }
+        match world.wire.front() {
+            None => return count,
+            Some((from, ..)) if is_lost(*from) => drop(world.wire.pop_front()),
+            Some(_) => assert!(world.deliver()),
+        }
+        count += 1;
+    }
+}
+
+#[test]
+fn block_takes_an_append_a_response_and_a_commit_per_follower() {
+    let mut world = World::running(&[1, 2, 3]);
+    let leader = world.leader().unwrap();
+    world.submit(leader, "a");
+    assert_eq!(exchange(&mut world, |_| false), 2 * 3);
+    for id in [1, 2, 3] {
+        assert_eq!(world.names(id), [["a"]]);
+    }
+}
+
+#[test]
+fn lost_append_response_is_repeated_after_a_heartbeat() {
+    let mut world = World::running(&[1, 2, 3]);
+    let leader = world.leader().unwrap();
+    let follower = world.follower();
+    world.submit(leader, "a");
+    exchange(&mut world, |from| from == follower);
+    let is_acknowledged = |world: &World| {
+        let node = &world.core(leader).node;
+        node.matched(ConsenterId(follower)) == node.last_index()
+    };
+    assert!(!is_acknowledged(&world));
+    world.tick(1);
+    assert!(is_acknowledged(&world));
 }
