@@ -106,6 +106,11 @@ pub trait ConsenterSupport: Keys {
         BlockNumber::GENESIS
     }
 
+    /// Returns false if no client is reading the channel's blocks from this node, so that they may be written later.
+    fn has_readers(&self) -> bool {
+        true
+    }
+
     /// Returns this node's index in `members`, if any. A member matches if its server certificate has the public key of
     /// this node's cluster listener or, for members with an [identity](Member::identity), if its enrolment certificate
     /// has this node's enrolment key. Validity periods are ignored (`docs/spec/rules.md` §12).

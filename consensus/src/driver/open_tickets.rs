@@ -68,6 +68,10 @@ impl OpenTickets {
         TicketId(first)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
     /// Resolves all unresolved tickets up to and including `through`.
     pub(crate) fn resolve(&mut self, through: TicketId, outcome: &Outcome) {
         while let Some(call) = self.calls.front_mut() {

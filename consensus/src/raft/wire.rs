@@ -4,12 +4,13 @@
 //! state of this member ([`check`]) first. Formats: `docs/spec/wire.md` §12. Block bytes are shared, not copied.
 
 use bytes::Bytes;
+use prost::Message as _;
 use protos::wire::raftpb;
 use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::node::window::block_number;
-use crate::transport::MessageKind;
+use crate::transport::{MessageKind, VectoredMessage};
 use crate::wal::Checkpoint;
 
 mod check;
@@ -33,6 +34,26 @@ pub(super) const DEDUPLICATES: &[u8] = b"\xa2\x06\x00";
 
 pub(super) fn declares_deduplication(message: &[u8]) -> bool {
     protos::limits::contents(message, 100).next().is_some()
+}
+
+/// An empty field 101 in `raftpb.Message`, with which a follower declares that no client waits for its blocks. Other
+/// implementations ignore it.
+pub(super) const UNATTENDED: &[u8] = b"\xaa\x06\x00";
+
+/// No message without entries, a snapshot or a context is longer.
+const PLAIN_MESSAGE_BYTES_MAX: usize = 128;
+
+pub(super) fn declares_unattended(message: &[u8]) -> bool {
+    message.len() <= PLAIN_MESSAGE_BYTES_MAX && protos::limits::contents(message, 101).next().is_some()
+}
+
+/// Whether `message` is an append with neither entries nor cluster metadata.
+pub(super) fn is_empty_append(message: &VectoredMessage) -> bool {
+    let bytes: usize = message.payload.iter().map(Bytes::len).sum();
+    message.metadata.is_empty()
+        && bytes <= PLAIN_MESSAGE_BYTES_MAX
+        && raftpb::Message::decode(&message.payload.concat()[..])
+            .is_ok_and(|append| append.r#type == MessageType::MsgAppend as i32 && append.entries.is_empty())
 }
 
 /// An encoded message for another member.

@@ -30,6 +30,8 @@ pub struct View {
     may_sign: AtomicBool,
     reader: BlockReader,
     heights: watch::Receiver<Height>,
+    /// Each Deliver request holds a clone.
+    readers: Arc<()>,
     /// When the last block arrived, or the channel was opened.
     last_block: Arc<Mutex<Instant>>,
     /// The last known result of [`newest_hash`](Self::newest_hash).
@@ -110,6 +112,7 @@ impl View {
             rules: ArcSwap::from_pointee(rules),
             rule_changes: watch::Sender::new(()),
             heights: watch_heights(&reader, last_block.clone()),
+            readers: Arc::default(),
             last_block,
             newest_hash: Mutex::default(),
             retention: ChannelRetention::new(&node.retention, reader.clone()),
@@ -168,6 +171,15 @@ impl View {
     /// Returns the state of the pruned blocks.
     pub fn retention(&self) -> &Arc<ChannelRetention> {
         &self.retention
+    }
+
+    /// Counts a client as a reader until the result is dropped.
+    pub(crate) fn count_reader(&self) -> Arc<()> {
+        Arc::clone(&self.readers)
+    }
+
+    pub(super) fn has_readers(&self) -> bool {
+        Arc::strong_count(&self.readers) > 1
     }
 
     /// Subscribes to the durable height.

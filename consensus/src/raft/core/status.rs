@@ -79,6 +79,11 @@ impl RaftCore {
         self.leadership.queued_batches()
     }
 
+    /// Whether this member is a follower whose blocks may wait for the ledger without holding up later ones.
+    pub(crate) fn may_defer_blocks(&self) -> bool {
+        self.state == RunState::Running && !self.leads() && self.apply.has_few_writes(&self.settings.limits)
+    }
+
     /// Pending work. Iterates over the queues, so do not call it for each event.
     pub fn load(&self) -> ChainLoad {
         ChainLoad {

@@ -15,14 +15,16 @@ use crate::lifecycle::DriverExit;
 use crate::raft::block_metadata::wrap;
 use crate::raft::core::{Action, Event, Notice};
 use crate::raft::responses::{ChannelQuery, config_applied};
+use crate::raft::wire::UNATTENDED;
 use crate::support::WriteError;
 use crate::transport::{ClusterMessage, MessageKind, VectoredMessage};
 
 impl Driver {
     pub(super) fn execute_actions(&mut self) {
-        let mut actions = std::mem::take(&mut self.actions);
-        actions.drain(..).for_each(|action| self.execute(action));
-        self.actions = actions; // reuse the allocation in the next step
+        let is_unattended = self.is_unattended();
+        for action in self.deferred.select(self.actions.drain(..), is_unattended) {
+            self.execute(action);
+        }
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         self.follow_ups
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
@@ -32,6 +34,10 @@ impl Driver {
         } else {
             self.io.stopwatch.reset_cut_times();
         }
+    }
+
+    fn is_unattended(&self) -> bool {
+        self.core.may_defer_blocks() && self.io.backlog.open.is_empty() && !self.io.support.has_readers()
     }
 
     fn execute(&mut self, action: Action) {
@@ -115,7 +121,10 @@ impl Driver {
     }
 
     /// If sending fails, Raft recovers once the peer is reported as unreachable.
-    fn send(&mut self, to: ConsenterId, kind: MessageKind, message: VectoredMessage) {
+    fn send(&mut self, to: ConsenterId, kind: MessageKind, mut message: VectoredMessage) {
+        if self.is_unattended() {
+            message.payload.push(Bytes::from_static(UNATTENDED));
+        }
         let sent = self.io.transport.send_vectored(to, kind, message);
         if sent.is_err() && kind == MessageKind::Append && self.unreachable.insert(to) {
             self.follow_ups.push(Event::Unreachable { to });

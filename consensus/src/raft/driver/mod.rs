@@ -12,6 +12,7 @@
 //!
 //! | module | contents |
 //! |---|---|
+//! | `deferred` | groups the work for followers on which no client waits |
 //! | `execute` | executes actions |
 //! | `queries` | requests to other orderers |
 //! | `query_results` | handles their results |
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, Interval};
 
+use self::deferred::Deferred;
 use self::queries::PeerQueries;
 use super::chain::RaftProtocol;
 use super::core::{Action, Event, Intake, Notice, RaftCore};
@@ -46,6 +48,7 @@ use crate::transport::{ClusterMessage, Peer};
 use crate::wal::writer::Progress;
 use crate::wal::{LogWrite, SharedWal};
 
+mod deferred;
 mod execute;
 mod queries;
 mod query_results;
@@ -81,6 +84,7 @@ pub(super) struct Driver {
     /// Events caused by executing actions.
     follow_ups: Vec<Event>,
     actions: Vec<Action>,
+    deferred: Deferred,
     received: Vec<InboxMessage>,
 }
 
@@ -116,6 +120,7 @@ impl Driver {
             local_turn: 0,
             follow_ups: Vec::new(),
             actions: first,
+            deferred: Deferred::new(),
             received: Vec::new(),
         }
     }
@@ -167,6 +172,7 @@ impl Driver {
         while self.io.exit.is_none()
             && let Some((from, message)) = received.pop()
         {
+            self.deferred.note_message(from, &message);
             self.step(Event::Received { from, message });
         }
         self.received = received; // reuse the allocation, and keep unprocessed messages for shutdown
@@ -229,6 +235,10 @@ impl Driver {
             self.io.stopwatch.pending(false);
         }
         self.step_once(event);
+        self.step_follow_ups();
+    }
+
+    fn step_follow_ups(&mut self) {
         while let Some(event) = self.follow_ups.pop() {
             self.step_once(event);
         }
@@ -287,6 +297,10 @@ impl ClusterDriver for Driver {
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
+            () = self.deferred.due() => {
+                self.execute_actions();
+                self.step_follow_ups();
+            }
             event = self.io.builds.next() => self.step(event),
             token = self.io.timer.fired() => self.step(Event::BatchTimerFired { token }),
             () = self.shared.protocol.inbox.ready(wants_unmarked) => self.receive(),

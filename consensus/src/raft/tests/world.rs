@@ -313,6 +313,10 @@ impl ConsenterSupport for Support {
         Ok(self.ledger().get(usize::try_from(number).unwrap()).cloned())
     }
 
+    fn has_readers(&self) -> bool {
+        false
+    }
+
     fn own_place(&self, members: &[Peer]) -> Option<usize> {
         let own = format!("client {}", self.id.0 - 1);
         members

@@ -43,6 +43,7 @@ impl Channels for Manager {
         Ok(Arc::new(ChannelSource {
             view: Arc::clone(view),
             errored,
+            _reader: view.count_reader(),
         }))
     }
 
@@ -55,6 +56,7 @@ impl Channels for Manager {
 struct ChannelSource {
     view: Arc<View>,
     errored: watch::Receiver<bool>,
+    _reader: Arc<()>,
 }
 
 impl Source for ChannelSource {

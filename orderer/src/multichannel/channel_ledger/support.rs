@@ -163,6 +163,10 @@ impl ConsenterSupport for ChannelLedger {
         self.view.reader().first()
     }
 
+    fn has_readers(&self) -> bool {
+        self.view.has_readers()
+    }
+
     fn own_place(&self, members: &[Member]) -> Option<usize> {
         self.node.own_index(members).ok().flatten()
     }

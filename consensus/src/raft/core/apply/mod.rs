@@ -152,6 +152,11 @@ impl ApplyState {
         self.backlog() >= most
     }
 
+    /// Whether the open writes use at most a quarter of their limits.
+    pub(super) fn has_few_writes(&self, limits: &Limits) -> bool {
+        self.open.len() <= limits.open_writes / 4 && self.backlog() <= limits.open_bytes / 4
+    }
+
     /// Returns the number of blocks known to be committed but not yet durable locally.
     pub(super) fn behind(&self) -> u64 {
         let queued = self.queue.iter().filter(|item| item.is_block()).count() + self.open.len();
