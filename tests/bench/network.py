@@ -37,7 +37,7 @@ CLIENT_SECONDS = 0.5
 SETTLE_SECONDS = 1
 # A run that counts elections lasts this many times longer than the others.
 STRESS_FACTOR = 60
-STRESS_ENVELOPES = 2000
+STRESS_ENVELOPES = 1000
 BUSY_PROCESSES_PER_CORE = 8
 FLAP_SECONDS = 1
 
@@ -133,7 +133,9 @@ class Network:
         }
         path = self.servers.folder / "bench.json"
         write_json(path, connection)
-        return [str(self.client), "bench", "--json", "--connection", str(path)]
+        # Without this flag, the command also uses the other endpoints in the channel config.
+        only = [f"--orderer={HOST}:{ports[0]}"] if len(ports) == 1 else []
+        return [str(self.client), "bench", "--json", "--connection", str(path), *only]
 
     def load_flags(self) -> list[str]:
         load = self.load

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from rows import ORDAIN, Figures, Row, Table
+from rows import HEADLINES, ORDAIN, Figures, Row, Table
 from servers import BenchError
 
 # The runs of each system. Runs with the same index form a pair.
@@ -28,11 +28,15 @@ def ratios(ours: Figures, theirs: Figures) -> Figures:
     return {name: ours[name] / value if value else math.nan for name, value in theirs.items()}
 
 
+def ratio_title(system: str) -> str:
+    return f"*Ordain / {system}*"
+
+
 def with_ratios(runs: Runs) -> Iterator[tuple[str, list[Figures]]]:
     for system, figures in runs.items():
         yield system, figures
         if system != ORDAIN:
-            yield f"*Ordain / {system}*", list(map(ratios, runs[ORDAIN], figures))
+            yield ratio_title(system), list(map(ratios, runs[ORDAIN], figures))
 
 
 def comparison(table: Table, results: Results) -> Iterator[list[str]]:
@@ -51,8 +55,23 @@ def listing(runs: list[Figures]) -> Iterator[list[str]]:
         yield [title, spread([run[title] for run in runs])]
 
 
+def summary(table: Table, results: Results) -> Iterator[list[str]]:
+    yield ["Load", "Measure", ORDAIN, "Compared with", "Ratio"]
+    yield ["---", "---", "--:", "--:", "--:"]
+    for row in filter(results.__contains__, table.rows):
+        title, figure, other = HEADLINES[row.name]
+        medians = {system: number(median(run[figure] for run in runs)) for system, runs in with_ratios(results[row])}
+        compared = [f"{other}: {medians[other]}", medians[ratio_title(other)]] if other in medians else ["", ""]
+        yield [title, table.columns[figure], medians[ORDAIN], *compared]
+
+
 def markdown(table: Table, results: Results) -> str:
-    lines = comparison(table, results) if table.columns else listing(results[table.rows[0]][ORDAIN])
+    if table.name == "summary":
+        lines = summary(table, results)
+    elif table.columns:
+        lines = comparison(table, results)
+    else:
+        lines = listing(results[table.rows[0]][ORDAIN])
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 

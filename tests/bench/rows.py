@@ -41,6 +41,12 @@ class Table(NamedTuple):
     rows: list[Row]
 
 
+class Headline(NamedTuple):
+    title: str
+    figure: str
+    other: str
+
+
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
 BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250, receivers="all")
 STEADY = replace(RAFT, rate=500, round_trip_ms=50)
@@ -62,12 +68,13 @@ ONE_NODE = [
     Row("channels", "One node, 100 busy channels", Load(channels=100)),
 ]
 CLUSTERS = [
-    Row(f"{name.lower()}-{ms}", f"{name}, {load.nodes} nodes, {ms} ms round trip", replace(load, round_trip_ms=ms))
-    for name, load in (("Raft", RAFT), ("BFT", BFT))
-    for ms in (0, 50, 150)
-] + [
-    Row(f"bft-leader-{ms}", f"BFT, sent to the leader, {ms} ms", replace(BFT, round_trip_ms=ms, receivers="leader"))
-    for ms in (0, 150)
+    *(Row(f"raft-{ms}", f"Raft, 3 nodes, {ms} ms round trip", replace(RAFT, round_trip_ms=ms)) for ms in (0, 50, 150)),
+    Row("raft-all-0", "Raft, sent to all nodes in turn, 0 ms", replace(RAFT, receivers="all")),
+    *(Row(f"bft-{ms}", f"BFT, 4 nodes, {ms} ms round trip", replace(BFT, round_trip_ms=ms)) for ms in (0, 50, 150)),
+    *(
+        Row(f"bft-leader-{ms}", f"BFT, sent to the leader, {ms} ms", replace(BFT, round_trip_ms=ms, receivers="leader"))
+        for ms in (0, 150)
+    ),
 ]
 MODERATE = [
     Row("steady", "50 ms round trip", STEADY),
@@ -97,12 +104,10 @@ PAUSES = [
     ),
     Row("kill-bft", "A BFT leader is killed", replace(FAILOVER, consensus="BFT", nodes=4, receivers="leader last")),
 ]
+# With more in flight, envelopes wait longer for a starved node than the client permits.
+OVERLOAD = replace(ORDAIN_FAILOVER, kind="overload", rate=None, connections=4, in_flight=50, receivers="all")
 ELECTIONS = [
-    Row(
-        "overload",
-        "More load and busy processes than the machine can serve",
-        replace(ORDAIN_FAILOVER, kind="overload", rate=None, connections=4, block_envelopes=1, receivers="all"),
-    ),
+    Row("overload", "More load and busy processes than the machine can serve", replace(OVERLOAD, block_envelopes=1)),
     Row(
         "flap",
         "The link between the leader and one follower flaps",
@@ -113,7 +118,16 @@ OFFERED = [
     Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
     for rate in (100, 500, 2000, 5000, 10_000, 20_000)
 ]
-SUMMARY = [row for row in ONE_NODE + CLUSTERS if row.name in ("p256", "gateway", "raft-50", "bft-leader-0")]
+# The rows of the README's table.
+HEADLINES = {
+    "p256": Headline("One node, full load", "rate", FABRIC),
+    "raft-50": Headline("Raft, 50 ms round trip, full load", "rate", FABRIC),
+    "bft-leader-0": Headline("BFT, full load", "rate", FABRIC),
+    "cut-when-idle": Headline("Raft, 50 ms round trip, 500 per second, `CutWhenIdle`", "p50", FABRIC),
+    "leader-kill": Headline("The Raft leader is killed", "max", FABRIC),
+    "log-latency": Headline("Raft, one commit at a time", "p50", ETCD),
+}
+SUMMARY = [row for name in HEADLINES for row in ONE_NODE + CLUSTERS + MODERATE + LOGS + PAUSES if row.name == name]
 
 RATE = {"rate": "Per second"}
 MEDIAN = {"p50": "Median, ms"}
@@ -128,7 +142,7 @@ TABLES = [
     Table("pauses", {"max": "Longest wait, ms"}, PAUSES),
     Table("plot", RATE | LATENCY, OFFERED),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
-    Table("summary", RATE | MEDIAN, SUMMARY),
+    Table("summary", {"rate": "Envelopes per second", "p50": "Latency, ms", "max": "Longest wait, ms"}, SUMMARY),
     Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]
 # These tables take hours and belong to no page, so they are measured only if they are named.

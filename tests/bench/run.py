@@ -28,6 +28,7 @@ from rows import (
     BASELINE,
     ETCD,
     FABRIC,
+    HEADLINES,
     NATS,
     ORDAIN,
     PLAIN,
@@ -95,8 +96,12 @@ class Benchmark:
     def caption(self, table: Table) -> str:
         systems = dict.fromkeys(system for row in table.rows for system in self.results[row] if system != PLAIN)
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
+        statistics = "median and range"
+        if table.name == "summary":
+            systems = dict.fromkeys([ORDAIN, *(line.other for line in HEADLINES.values() if line.other in systems)])
+            statistics = "median"
         return (
-            f"`{table.name}`: median and range of {self.options.pairs} runs; {', '.join(map(self.version, systems))}; "
+            f"`{table.name}`: {statistics} of {self.options.pairs} runs; {', '.join(map(self.version, systems))}; "
             f"{len(os.sched_getaffinity(0))} cores of {model[0]}; {time.strftime('%B %Y')}."
         )
 
