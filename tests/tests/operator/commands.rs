@@ -69,7 +69,10 @@ fn leaves(binary: &Path, words: &[&str]) -> BTreeSet<String> {
     let Some((_, list)) = help.split_once("\nCommands:\n") else {
         return BTreeSet::from([words.join(" ")]);
     };
-    let items = list.lines().map_while(|line| line.strip_prefix("  "));
+    let lines = list
+        .lines()
+        .take_while(|line| line.is_empty() || line.starts_with(' '));
+    let items = lines.filter_map(|line| line.strip_prefix("  "));
     let names = items.filter_map(|item| item.split(' ').next());
     names
         .filter(|name| !["", "help"].contains(name))

@@ -17,11 +17,11 @@ use super::{Failure, decode};
 /// Timeout for fetching a block. The node may have to read the block from its archive.
 const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Show a block as JSON, reading it from a file or fetching it from the channel by number.
+/// Show one block as JSON, unverified (to verify blocks: deliver).
 ///
-/// Equivalent to ordain decode common.Block: decodes envelopes, headers, transactions and configs. Block files are
-/// written by ordain genesis, ordain channel fetch, ordain deliver --save and peer channel fetch. The block is not
-/// verified; use ordain deliver for that.
+/// Reads the block from a file, or fetches it from the channel by number. Like ordain decode common.Block, it decodes
+/// envelopes, headers, transactions and configs. Block files are written by ordain genesis, ordain channel fetch,
+/// ordain deliver --save and peer channel fetch. The block is not verified; use ordain deliver for that.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain block mychannel.block

@@ -5,7 +5,7 @@ use client::json::{self, Options};
 use super::files::{Input, Output};
 use super::{Failure, output};
 
-/// Convert a protobuf message to JSON.
+/// Convert a protobuf message to JSON (like configtxlator).
 ///
 /// Nested messages are also decoded, including a block's envelopes, their payloads and headers, and a config's values
 /// and policies. The output can be edited with jq and converted back with ordain encode. The JSON format matches

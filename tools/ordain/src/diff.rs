@@ -10,11 +10,14 @@ use protos::wire::common::Config;
 use super::files::{self, Output};
 use super::{Failure, decode};
 
-/// Compute the config update between two configs.
+/// Compute a raw update (like configtxlator; prefer config diff).
 ///
 /// Edit a copy of the current config, then compute the common.ConfigUpdate to submit. Version numbers in the edited
 /// file are ignored and computed automatically. The update is not signed or wrapped in an envelope. The output is
 /// identical to configtxlator's.
+///
+/// Use this command in scripts written for configtxlator. Otherwise use ordain config diff, which also reads JSON,
+/// checks the result, and writes a file that ordain config sign accepts.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb

@@ -28,7 +28,7 @@ use super::{Failure, output};
 /// How long a node may take to deliver a config.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Diagnose a cluster and suggest fixes.
+/// Diagnose a cluster in more depth than status, and suggest fixes.
 ///
 /// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
 /// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the

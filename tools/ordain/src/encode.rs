@@ -5,7 +5,7 @@ use client::json::{self, Options};
 use super::Failure;
 use super::files::{self, Input, Output};
 
-/// Convert JSON to a protobuf message.
+/// Convert JSON to a protobuf message (like configtxlator).
 ///
 /// Accepts JSON as written by ordain decode. Missing and null fields are left unset; unknown fields are rejected. Maps
 /// are written in key order, so the output is deterministic and identical to configtxlator's. A config can be decoded,

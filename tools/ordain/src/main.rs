@@ -30,6 +30,7 @@ mod failure;
 mod files;
 mod find;
 mod genesis;
+mod help;
 mod membership;
 mod network;
 mod node;
@@ -48,18 +49,20 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use cli::{Failure, convention, output, prompt, table};
+use help::SubcommandGroups as _;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Create identities and channels, change configs, submit envelopes, read and verify blocks, run benchmarks.
+/// Set up and operate an ordering service, submit data, and read and verify blocks.
 #[derive(Debug, Parser)]
 #[command(
     name = "ordain",
     version,
     arg_required_else_help = true,
-    after_help = "Start here:
-  orderer quickstart                                a node with a channel, and ordain-quickstart/connection.json
+    subcommand_groups(help::ORDAIN),
+    after_help = "Start here, with one node and a channel:
+  orderer quickstart
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
   ordain deliver -c ordain-quickstart/connection.json
   ordain console -c ordain-quickstart/connection.json
@@ -67,11 +70,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 A network of your own:
   ordain network init my-network
 
-Without -c, commands use the connection file set in ORDAIN_CONNECTION, or ./connection.json.
+Without -c, commands use the file in ORDAIN_CONNECTION, or ./connection.json.
 
 Help and examples for a command: ordain COMMAND --help
-Exit codes: 0 done, 1 refused or failed, 2 invalid command line, 3 (status, doctor) problems were found, 130 interrupted
-by Ctrl-C"
+Exit codes: 0 done, 1 refused or failed, 2 invalid command line,
+3 (status, doctor) problems were found, 130 interrupted by Ctrl-C"
 )]
 struct Cli {
     #[command(subcommand)]

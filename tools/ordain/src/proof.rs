@@ -11,7 +11,7 @@ use super::connect::{ConnectionArgs, Wait, lenient_client};
 use super::files::Output;
 use super::{Failure, find, output, verify};
 
-/// Write a proof that a transaction is in the channel, which anyone can verify offline.
+/// Write a proof of a transaction that anyone can verify offline.
 ///
 /// The proof discloses the transaction and the channel's configs. If the orderers do not sign statements (Fabric, or
 /// Ordain 0.2.0), it also discloses the other transactions of the block, and the command warns.

@@ -17,11 +17,12 @@ const GENESIS_HINT: &str = "pass the channel's genesis block to --genesis, or th
 const CONFIG_HINT: &str =
     "pass a config block, or the 64 digits of its header hash, which is not the SHA-256 of the file";
 
-/// Verify a proof from `ordain proof`, without a network, an identity or a connection file.
+/// Verify a proof offline, without an identity or a connection file.
 ///
-/// Get the genesis block or its hash from a source that you trust, not from the sender of the proof. To rule out keys
-/// that the channel has revoked or replaced, also get the current config's hash from that source and pass it to
-/// --config-hash. The key of a removed Raft node stays valid until its certificate is revoked.
+/// Proofs are written by ordain proof. Get the genesis block or its hash from a source that you trust, not from the
+/// sender of the proof. To rule out keys that the channel has revoked or replaced, also get the current config's hash
+/// from that source and pass it to --config-hash. The key of a removed Raft node stays valid until its certificate is
+/// revoked.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain verify order.proof --genesis mychannel.block

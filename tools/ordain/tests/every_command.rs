@@ -39,8 +39,7 @@ fn commands() -> Vec<Vec<String>> {
     let mut next = 0;
     while let Some(command) = found.get(next).cloned() {
         let help = text(&with(&command, "--help").stdout);
-        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-        for line in listed.take_while(|line| !line.is_empty()) {
+        for line in command_list(&help) {
             let name = line.strip_prefix("  ").and_then(|line| line.split(' ').next());
             if let Some(name) = name.filter(|name| !["", "help"].contains(name)) {
                 found.push([&command[..], &[name.to_owned()]].concat());
@@ -51,6 +50,14 @@ fn commands() -> Vec<Vec<String>> {
     found.remove(0);
     assert!(found.len() > 10, "{found:?}");
     found
+}
+
+/// Returns the lines below `Commands:`, including the headings of groups and the empty lines between them.
+fn command_list(help: &str) -> Vec<&str> {
+    let below = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    below
+        .take_while(|line| line.is_empty() || line.starts_with(' '))
+        .collect()
 }
 
 fn with(command: &[String], more: &'static str) -> Output {
@@ -68,6 +75,38 @@ fn every_command_has_help_on_stdout_without_colours() {
         assert!(help.contains(&usage), "no {usage:?} in:\n{help}");
         assert!(help.contains("Example"), "{help}");
         assert!(!help.contains('\x1b'), "colours in a pipe: {help}");
+    }
+}
+
+#[test]
+fn every_form_of_help_groups_the_commands() {
+    for parent in ["", "config"] {
+        let long = text(&ordain(folder().path(), &words(&format!("{parent} --help"))).stdout);
+        let list = command_list(&long);
+        for heading in [" Tasks", " Single edits", " Fabric equivalents"] {
+            assert!(list.iter().any(|line| line.starts_with(heading)), "{long}");
+        }
+        for line in [
+            format!("{parent} -h"),
+            format!("{parent} help"),
+            format!("help {parent}"),
+            parent.to_owned(),
+        ] {
+            let output = ordain(folder().path(), &words(&line));
+            let help = text(&[output.stdout, output.stderr].concat());
+            assert_eq!(command_list(&help), list, "ordain {line}");
+        }
+    }
+}
+
+/// The help is not wrapped, and a list whose lines the terminal breaks is hard to scan.
+#[test]
+fn command_summaries_fit_in_80_columns() {
+    for command in commands().into_iter().chain([Vec::new()]) {
+        let help = text(&with(&command, "--help").stdout);
+        for line in command_list(&help) {
+            assert!(line.chars().count() <= 80, "{command:?}: {line}");
+        }
     }
 }
 

@@ -34,14 +34,16 @@ fn write_command(page: &mut String, binary: &Path, words: &[&str]) {
     writeln!(page, "```text\nUsage: {usage}\n```").unwrap();
     let mut subcommands = Vec::new();
     while let Some((heading, body)) = take_list(&mut rest) {
-        writeln!(page, "\n| {heading} | Description |\n|---|---|").unwrap();
-        for (name, description) in items(body) {
-            let mut label = cell([format!("`{name}`").as_str()]);
-            if heading == "Commands" {
-                label = format!("[{label}](#{}-{name})", words.join("-"));
-                subcommands.push(name);
+        for (title, group) in groups(heading, body) {
+            writeln!(page, "\n| {title} | Description |\n|---|---|").unwrap();
+            for (name, description) in items(group) {
+                let mut label = cell([format!("`{name}`").as_str()]);
+                if heading == "Commands" {
+                    label = format!("[{label}](#{}-{name})", words.join("-"));
+                    subcommands.push(name);
+                }
+                writeln!(page, "| {label} | {} |", cell(description)).unwrap();
             }
-            writeln!(page, "| {label} | {} |", cell(description)).unwrap();
         }
     }
     if !rest.trim().is_empty() {
@@ -65,6 +67,17 @@ fn take_list<'a>(help: &mut &'a str) -> Option<(&'a str, &'a str)> {
     let (body, after) = rest.split_at(indented.map(str::len).sum());
     *help = after;
     Some((heading, body))
+}
+
+/// Splits a list of commands into its groups, each with its title. Any other list is one group.
+fn groups<'a>(heading: &'a str, body: &'a str) -> Vec<(&'a str, &'a str)> {
+    if heading != "Commands" || body.starts_with("  ") {
+        return vec![(heading, body)];
+    }
+    let paragraphs = body.trim().split("\n\n");
+    paragraphs
+        .map(|group| group.trim_start().split_once(":\n").expect("a title"))
+        .collect()
 }
 
 fn items(body: &str) -> Vec<(&str, Vec<&str>)> {

@@ -27,7 +27,7 @@ const BLOCK_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
-/// Back up a channel's blocks to a file, or update an existing backup, while the nodes are running.
+/// Back up a channel's blocks to a file, while the nodes are running.
 ///
 /// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
 /// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may

@@ -36,7 +36,7 @@ const CONNECTIONS: usize = 4;
 /// Maximum payload size. No node accepts larger messages.
 const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 
-/// Benchmark channels, and check that every acknowledged envelope is delivered exactly once.
+/// Benchmark channels, and check for lost or duplicated envelopes.
 ///
 /// Signs all envelopes first, sends them on several streams, follows each channel's blocks, and checks that they
 /// contain every acknowledged envelope, byte for byte. Prints throughput and the latency until the envelope's block

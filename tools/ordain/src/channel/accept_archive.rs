@@ -10,7 +10,7 @@ use crate::config::channels;
 use crate::connect::Wait;
 use crate::{Failure, output, prompt};
 
-/// Accept the current state of a node's archive so that pruning can resume.
+/// Accept a node's archive as it is, so that pruning can resume.
 ///
 /// A node stops pruning when its archive (FileLedger.Archive) has been replaced or is missing pruned blocks. Use this
 /// command if you intentionally replaced or removed the archive, or if the blocks cannot be restored. The node then no

@@ -24,7 +24,7 @@ use crate::{Failure, admin_tls, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Create a channel with the nodes and organisations of an existing channel, and join all nodes to it.
+/// Create a channel like an existing one, and join its nodes.
 ///
 /// The new channel starts with a copy of the existing channel's current config: consenters, organisations, policies and
 /// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.

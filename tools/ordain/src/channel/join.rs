@@ -26,14 +26,19 @@ const BLOCK_FILES: &str = "ordain genesis creates the first block of a new chann
 /// Delay between connection attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Join a channel using its config block; with a connection file, join all listed nodes that have not yet joined.
+/// Join nodes to a channel (new organisation: network join).
 ///
-/// Waits for nodes that are still starting. Each node then fetches all blocks of the channel, unless --recent or --at
+/// Joins with a genesis or config block. With a connection file, joins all listed nodes that have not yet joined, and
+/// waits for nodes that are still starting. Each node then fetches all blocks of the channel, unless --recent or --at
 /// is specified.
 ///
 /// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
 ///
 /// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected.
+///
+/// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next. After ordain
+/// network init-member, join the first channel with ordain network join instead, which verifies the genesis block
+/// against the member files or a hash.
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("admin", as_osnadmin),

@@ -28,7 +28,7 @@ use super::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 pub(super) use join::{join_listed, wait_for_listeners};
 
-/// Create, join, leave and list channels, fetch and prune blocks, and submit config updates.
+/// Create channels, and manage a node's channels (like osnadmin).
 ///
 /// Connects to a node's admin listener, like osnadmin: over https with --ca, --client-cert and --client-key, otherwise
 /// over plain http. Prints text, or the node's raw response with --json. If the node rejects the request, the exit
@@ -70,11 +70,12 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Show a node's role, status and height in a channel, and any problems.
+    /// Show one node's state in a channel (all nodes: ordain status).
     ///
-    /// On a Raft or BFT channel, the second line shows the node's id, the leader, the term or view, the active members,
-    /// and for BFT the quorum. Further lines list unreachable members, problems that stop the channel or the node, and
-    /// the range of pruned and archived blocks. The channel defaults to the one in the connection file.
+    /// The first line shows the node's role, status and height. On a Raft or BFT channel, the second line shows the
+    /// node's id, the leader, the term or view, the active members, and for BFT the quorum. Further lines list
+    /// unreachable members, problems that stop the channel or the node, and the range of pruned and archived blocks.
+    /// The channel defaults to the one in the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -86,7 +87,7 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a channel from one node, including its blocks and consensus log.
+    /// Delete a channel's blocks and consensus log from one node.
     ///
     /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
     /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name
@@ -109,12 +110,15 @@ enum Action {
     Prune(prune::Args),
     AcceptArchive(accept_archive::Args),
     Fetch(fetch::Args),
-    /// Submit a signed config update.
+    /// Submit a signed update without waiting (prefer config submit).
     ///
     /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel,
     /// and checks the resulting config as ordain config submit does.
     /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
     /// node that does not accept config updates rejects the request.
+    ///
+    /// Use this command in scripts written for osnadmin. Otherwise use ordain config submit, which shows the update,
+    /// waits until it is committed, and accepts plans.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:

@@ -11,7 +11,10 @@ use super::session::Login;
 use super::show::ShowArgs;
 use super::{creation, file, recovery};
 
-/// Show the changes in an update file or a plan, the signatures it requires, and the signatures it already has.
+/// Show the changes and signatures of an update or plan.
+///
+/// Lists the signatures that the file requires and those that it already has. To compare two configs, use ordain config
+/// diff.
 #[derive(Debug, clap::Args)]
 // In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]

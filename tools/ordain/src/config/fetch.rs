@@ -12,7 +12,9 @@ use super::super::{Failure, output};
 use super::file;
 use super::session::Login;
 
-/// Fetch the current config.
+/// Fetch the config, or refresh the connection file.
+///
+/// For a block other than the newest config block, use ordain block or ordain channel fetch.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config fetch -c connection.json | jq .channel_group.groups.Orderer.values.BatchSize.value

@@ -62,6 +62,7 @@ mod task;
 use clap::Subcommand;
 
 use super::Failure;
+use crate::help::{self, SubcommandGroups as _};
 pub(super) use new_node::{AddOptions, NewNode};
 pub(super) use plan::new_channel::plan_channel;
 pub(super) use preflight::{Preflight, refuse_faults};
@@ -69,16 +70,17 @@ pub(super) use renewal::{NewKeys, Renewal};
 pub(super) use signers::SignAs;
 use task::Task;
 
-/// Change the configuration of a channel.
+/// Change a channel's config; also has tasks, such as key rotation.
 ///
-/// Commands such as set-batch fetch the current config, make one change, show it along with the required signatures,
-/// sign it, ask for confirmation, submit it, and wait until the new config is committed. If several organisations must
-/// sign, use --output to write the update to a file; each organisation then signs it with the sign command, and one of
-/// them submits it with the submit command.
+/// Use a task if one fits, and otherwise a single edit. Both fetch the current config, show the change along with the
+/// required signatures, sign it, ask for confirmation, submit it, and wait until the new config is committed. If
+/// several organisations must sign, use --output to write the update to a file; each organisation then signs it with
+/// the sign command, and one of them submits it with the submit command.
 ///
 /// Without --sign-as and --msp, the commands use the administrators associated with the connection file: the
 /// administrator of its organisation, and the administrator whose TLS certificate is in `admin_tls`.
 #[derive(Debug, clap::Args)]
+#[command(subcommand_groups(help::CONFIG))]
 #[command(after_long_help = "Examples:
   A change that requires one administrator:
     ordain config set-batch -c connection.json --max-messages 200
@@ -111,7 +113,7 @@ enum Action {
   ordain config set-batch -c connection.json --max-messages 200 --timeout 500ms"
     )]
     SetBatch(Task<edits::SetBatch>),
-    /// Change Raft or BFT options, such as timeouts, heartbeats and the request pool size.
+    /// Change Raft or BFT options, such as timeouts.
     ///
     /// Run ordain config fetch to see all options, under `ConsensusType`. Members that run Fabric or Ordain 0.2.0 apply
     /// new Raft options only after a restart.
@@ -124,22 +126,29 @@ enum Action {
     AddMember(plan::members::Add),
     RemoveMember(plan::members::Remove),
     ReplaceCa(replace_ca::Args),
-    /// Add an organisation with the default policies.
+    /// Add an organisation only (with nodes: add-member).
+    ///
+    /// Adds an MSP directory with the default policies to one part of the config, and adds no consenter. If the
+    /// organisation has sent you its member file, use ordain config add-member, which also adds its nodes.
     #[command(after_long_help = "Example:
   ordain config add-org application Org3MSP --org-msp org3/msp \\
       -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
     AddOrg(Task<edits::AddOrg>),
-    /// Remove an organisation.
+    /// Remove an organisation only (with nodes: remove-member).
+    ///
+    /// Removes the organisation from one part of the config, and removes no consenter. To remove it from the whole
+    /// channel together with its consenters, use ordain config remove-member.
     #[command(after_long_help = "Example:
   ordain config remove-org application Org3MSP \\
       -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
     RemoveOrg(Task<edits::RemoveOrg>),
-    /// Replace an organisation's CAs, administrators or roles.
+    /// Replace an organisation's MSP (new CAs: replace-ca).
     ///
-    /// Replaces the whole MSP with the directory's content, except for its revocation lists. To change CAs without
-    /// downtime, first use a directory with both the old and the new CAs, and later one with only the new CAs.
-    /// Delete the Certificate lines in the directory's config.yaml, which bind the roles to one CA, and run the second
-    /// step with identities from the new CA. ordain config replace-ca performs all these steps for a root CA.
+    /// Replaces the whole MSP (CAs, administrators and roles) with the directory's content, except for its revocation
+    /// lists. To change CAs without downtime, first use a directory with both the old and the new CAs, and later one
+    /// with only the new CAs. Delete the Certificate lines in the directory's config.yaml, which bind the roles to one
+    /// CA, and run the second step with identities from the new CA. ordain config replace-ca performs all these steps
+    /// for a root CA.
     #[command(after_long_help = "Example:
   ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),
@@ -149,15 +158,21 @@ enum Action {
   ordain config set-anchor-peers Org1MSP peer0.org1.example.com:7051 \\
       -c connection.json --sign-as org1/admin/msp")]
     SetAnchorPeers(Task<edits::SetAnchorPeers>),
-    /// Replace the endpoints that clients and nodes use to reach an orderer organisation.
+    /// Replace the endpoints of an orderer organisation.
+    ///
+    /// Clients and nodes reach the organisation at these addresses. To change the address that consenters use among
+    /// themselves, use ordain config replace-consenter.
     #[command(after_long_help = "Example:
   ordain config set-endpoints OrdererMSP orderer0.example.com:7050 \\
       -c connection.json --sign-as ordererorg/admin/msp")]
     SetEndpoints(Task<edits::SetEndpoints>),
-    /// Add a consenter to a Raft or BFT channel.
+    /// Add a node that has joined (new node: network add-node).
     ///
-    /// Start the node and join it to the channel first: until it has caught up, it counts as a failed node. Add or
-    /// remove one consenter at a time. ordain network add-node performs all these steps and generates the node's files.
+    /// Makes the node a consenter of a Raft or BFT channel. Start the node and join it to the channel first: until it
+    /// has caught up, it counts as a failed node. Add or remove one consenter at a time. ordain network add-node
+    /// performs all these steps and generates the node's files.
+    ///
+    /// For the nodes of a new organisation, use ordain config add-member.
     #[command(after_long_help = "Examples:
   ordain config add-consenter orderer3.example.com:7050 --tls-cert orderer3/tls/server.crt \\
       -c connection.json --sign-as admin/msp
@@ -167,10 +182,13 @@ enum Action {
         --identity OrdererMSP:orderer4/msp/signcerts/cert.pem -c connection.json --sign-as admin/msp")]
     AddConsenter(Task<edits::AddConsenter>),
     /// Remove a consenter from a Raft or BFT channel.
+    ///
+    /// Keep the node running until it is a follower, because its vote may be needed. It keeps its blocks; ordain
+    /// channel remove deletes them. If another node takes its place, use ordain config replace-consenter instead.
     #[command(after_long_help = "Example:
   ordain config remove-consenter orderer3.example.com:7050 -c connection.json --sign-as admin/msp")]
     RemoveConsenter(Task<edits::RemoveConsenter>),
-    /// Replace a consenter with another node, or change its address or (on a BFT channel) its identity.
+    /// Replace a consenter's node, address or BFT identity.
     ///
     /// Start the new node and join it to the channel first. The command fails unless that node ends up voting. If it is
     /// interrupted, run it again.
@@ -178,15 +196,18 @@ enum Action {
     /// On a Raft channel, a node with another address and another TLS client key gets a new Raft ID. That takes two
     /// updates: the new node is added first if the old one still votes, and otherwise last. --output then writes a plan,
     /// and --no-wait skips only the last wait. With the same address or key, the node must keep its data directory.
+    ///
+    /// If only the keys of a node change, use ordain config rotate, which updates all its channels.
     #[command(after_long_help = "Example:
   ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
     ReplaceConsenter(edits::ReplaceConsenter),
     Rotate(rotate::Args),
-    /// Replace the TLS certificates of a consenter in one channel.
+    /// Set a node's TLS certificates (all channels: rotate).
     ///
-    /// Submit the update first, and restart the node with the new certificate once the update is committed. ordain
-    /// config rotate performs the rotation for all channels of a node, without a restart.
+    /// Changes the consenter's entry in one channel. Submit the update first, and restart the node with the new
+    /// certificate once the update is committed. Use this command if the node runs Fabric, or if you cannot reach its
+    /// admin listener. Otherwise use ordain config rotate, which updates all channels of the node without a restart.
     #[command(after_long_help = "Example:
   ordain config rotate-consenter-cert orderer0.example.com:7050 --tls-cert new/server.crt \\
       -c connection.json --sign-as admin/msp")]
@@ -209,10 +230,11 @@ enum Action {
   ordain config set-acl event/Block /Channel/Application/Readers \\
       -c connection.json --sign-as org1/admin/msp")]
     SetAcl(Task<edits::SetAcl>),
-    /// Switch maintenance mode on or off: only config updates by orderer organisations are accepted while it is on.
+    /// Switch maintenance mode on or off.
     ///
-    /// In maintenance mode, only orderer organisations can read the channel. The command connects as the nodes'
-    /// administrator if the connection file refers to one; otherwise pass --msp and --msp-id.
+    /// In maintenance mode, the channel accepts only config updates by orderer organisations, and only they can read
+    /// it. The command connects as the nodes' administrator if the connection file refers to one; otherwise pass --msp
+    /// and --msp-id.
     #[command(after_long_help = "Example:
   ordain config maintenance on -c connection.json")]
     Maintenance(Task<edits::Maintenance>),

@@ -21,11 +21,14 @@ use crate::connect::ConnectionArgs;
 use crate::network::{Directory, read_lists};
 use crate::{Failure, ca_chain, output};
 
-/// Revoke a user or administrator in all channels of its organisation, and end its streams.
+/// Revoke a user or administrator in all channels.
 ///
-/// With a generated CA, run the command with --user in the organisation's directory; it needs the CA's key. With your
-/// own CA, pass its revocation list. --channel and --output limit the command to one channel. If a node or channel is
-/// unavailable, the command updates the other channels; run it again later.
+/// Updates the channels of the user's organisation, which ends the user's streams. With a generated CA, run the command
+/// with --user in the organisation's directory; it needs the CA's key. With your own CA, pass its revocation list.
+/// --channel and --output limit the command to one channel. If a node or channel is unavailable, the command updates
+/// the other channels; run it again later.
+///
+/// To remove a whole organisation, use ordain config remove-member.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config revoke BankMSP --user alice

@@ -14,13 +14,15 @@ use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{creation, file, review};
 
-/// Submit a signed update, and wait until it is ordered.
+/// Submit a signed update or plan, and wait for the commit.
 ///
 /// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
 /// another update was ordered first, the command reports the conflict.
 ///
 /// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. Submitting the plan for
 /// a new channel joins your own nodes to it.
+///
+/// Prefer this command to ordain channel update, which is for scripts written for osnadmin and does not wait.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config submit update.pb -c connection.json --yes")]

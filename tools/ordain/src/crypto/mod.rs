@@ -23,13 +23,14 @@ const CONFIG_TREE: &str = "crypto-config";
 /// Default directory for organisations defined with flags.
 const FLAGS_TREE: &str = "crypto";
 
-/// Create identities: organisations with certificate authorities, nodes and users.
+/// Create and renew CAs and identities (like cryptogen).
 ///
 /// Each organisation gets a directory in cryptogen's layout, with two CAs (signing and TLS), an administrator, and its
 /// nodes and users. Keys are PKCS#8 and readable only by their owner. Existing files are never deleted or overwritten,
 /// and a failed run leaves nothing behind.
 ///
-/// Specify the organisations with flags, or pass a crypto-config.yaml file with --config.
+/// Specify the organisations with flags, or pass a crypto-config.yaml file with --config. To also get a genesis block,
+/// node settings and a connection file, use ordain network init instead.
 ///
 /// The CAs are fit for production if their keys, `ca/priv_sk` and `tlsca/priv_sk`, are kept offline between uses.
 #[derive(Debug, clap::Args)]
@@ -63,18 +64,18 @@ enum Action {
     Generate(Generate),
     Extend(Extend),
     Renew(renew::Args),
-    /// Print a crypto-config.yaml template that documents every key.
+    /// Print an annotated crypto-config.yaml.
     ///
     /// Example: ordain crypto template > crypto-config.yaml
     #[command(visible_alias = "showtemplate")]
     Template,
 }
 
-/// Create organisations; without --config or organisation flags, use the template.
+/// Create organisations from flags, a config file or the template.
 ///
-/// With a config file, keys default to ECDSA (P-256). With flags, they default to P-256 for orderer organisations and
-/// Ed25519 for the others; --key overrides this. When a config file is used, the command prints the domain of each peer
-/// organisation.
+/// Without --config or organisation flags, the template is used. With a config file, keys default to ECDSA (P-256).
+/// With flags, they default to P-256 for orderer organisations and Ed25519 for the others; --key overrides this. When a
+/// config file is used, the command prints the domain of each peer organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
@@ -98,7 +99,7 @@ struct Generate {
     replace: bool,
 }
 
-/// Add the organisations, nodes and users from the config file that do not exist yet.
+/// Add the identities of a config file that do not exist yet.
 ///
 /// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
 /// organisation's other nodes, regardless of the file. Existing files are not changed.

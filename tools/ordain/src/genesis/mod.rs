@@ -21,7 +21,7 @@ use super::{Failure, output};
 use flags::FlagArgs;
 use from_file::FileArgs;
 
-/// Create the genesis block of a channel.
+/// Create the genesis block of a channel (like configtxgen).
 ///
 /// With flags, the organisations come from a directory created by ordain crypto, or from MSP directories. Everything else uses
 /// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
@@ -29,10 +29,10 @@ use from_file::FileArgs;
 ///
 /// Alternatively, use a profile from configtx.yaml (see below).
 ///
-/// The command refuses certificates that could halt peers, and two different MSPs with one MSP id. Other
-/// problems that would prevent nodes from joining with the block are reported as warnings on standard error. To join
-/// nodes to the channel, run ordain channel join. To create and join a channel with the same members as an existing
-/// one, use ordain channel create.
+/// The command refuses certificates that could halt peers, and two different MSPs with one MSP id. Other problems that
+/// would prevent nodes from joining with the block are reported as warnings on standard error. To join nodes to the
+/// channel, run ordain channel join. To create and join a channel with the same members as an existing one, use ordain
+/// channel create. For organisations that do not share their keys, use ordain network assemble.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "configtx.yaml:
   Without --config and --config-path the file is looked up in the directory FABRIC_CFG_PATH, in the current directory, and in

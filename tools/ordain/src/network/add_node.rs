@@ -23,13 +23,16 @@ use crate::{Failure, genesis, output};
 
 const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
 
-/// Add a node to a network: create its files and add it to the channel as a consenter.
+/// Create a node for your organisation, and make it a consenter.
 ///
 /// The new directory contains the node's identity, a TLS certificate for its address, and its settings. Start the node in
 /// that directory, or copy the directory to another machine. The command waits for the node, joins it to the channel, adds it
 /// to the consenters once it has caught up, and waits until it is an active member.
 ///
 /// To resume an interrupted run, repeat the command with --address.
+///
+/// For a node that has its files and has already joined the channel, use ordain config add-consenter. To admit another
+/// organisation with its nodes, use ordain config add-member.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network add-node                                     in the directory of the network; then start the node elsewhere

@@ -23,10 +23,12 @@ use crate::{Failure, files, output};
 /// Path from a user's directory below `crypto` to the member's directory.
 const UP: &str = "../../../../..";
 
-/// Give your organisation another user or administrator, with its own connection file.
+/// Create a user or administrator, with its own connection file.
 ///
 /// Run the command in the directory of your organisation or network. It creates the self-contained directory users/NAME
 /// for the user's machine, and changes no channel. A generated CA needs its key; with your own CAs, pass --csr.
+///
+/// To withdraw access, use ordain config revoke. To admit another organisation, use ordain config add-member.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network add-user alice

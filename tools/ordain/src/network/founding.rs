@@ -27,7 +27,7 @@ use crate::channel::{join_listed, wait_for_listeners};
 use crate::deliver::read_block;
 use crate::{Failure, files, output, shares};
 
-/// Create the genesis block of a channel from your organisation and the member files of the others.
+/// Create a genesis block from the founders' member files.
 ///
 /// Run the command in the directory that ordain network init-member created, and send the block to every member. All
 /// members may read and write, all their nodes are consenters, and a majority of the members can change the config.
@@ -45,11 +45,14 @@ pub(super) struct Assemble {
     output: Option<PathBuf>,
 }
 
-/// Verify a genesis block, and join your organisation's nodes to its channel.
+/// Verify a genesis block, and join your organisation to its channel.
 ///
 /// Run the command in the directory that ordain network init-member created. It assembles the block again, and refuses
 /// any difference. Get each member file from its owner, not from the sender of the block. The verified block becomes the
 /// genesis block of your connection file. A member without nodes gets the other members' endpoints in that file.
+///
+/// Use this command for your organisation's first channel. To join a node to a channel that your organisation already
+/// uses, use ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network join trade.block BankMSP.json CarrierMSP.json --channel trade --consensus bft

@@ -29,7 +29,7 @@ use crate::{Failure, files, output};
 pub(super) const PUBLIC_MODE: u32 = 0o644;
 const WRONG_DIRECTORY: &str = "run the command in the directory that ordain network init-member created";
 
-/// Create the files of one organisation that shares a channel with others.
+/// Create only your organisation's files, to share a channel.
 ///
 /// Creates identities, a directory for each node, a connection file, and the public member file MSPID.json. Send the
 /// member file to the other organisations, and keep everything else private. In production, keep the CA keys offline.
@@ -53,11 +53,12 @@ pub(super) struct InitMember {
     csr: bool,
 }
 
-/// Write your organisation's member file, optionally after installing certificates from your own CAs.
+/// Write your member file, and optionally install certificates.
 ///
-/// Run the command in the directory that ordain network init-member created. Once the organisation has joined a channel,
-/// the certificates may be for any of its nodes and users, and must come from the same CAs. All are validated first.
-/// If a node has new keys or a CA is renewed, the command writes the config updates to the directory updates.
+/// Run the command in the directory that ordain network init-member created. --certificates installs certificates from
+/// your own CAs. Once the organisation has joined a channel, the certificates may be for any of its nodes and users,
+/// and must come from the same CAs. All are validated first. If a node has new keys or a CA is renewed, the command
+/// writes the config updates to the directory updates.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain network export --certificates issued ca-chain.pem")]

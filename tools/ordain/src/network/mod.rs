@@ -48,7 +48,7 @@ const HEAD: &str = "\
 
 ";
 
-/// Create and extend a network.
+/// Create or join a network, and add nodes and users to it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init my-network
@@ -74,13 +74,16 @@ enum Action {
     Join(founding::Join),
 }
 
-/// Generate the files for a network in a directory, and print the commands to start it.
+/// Create all files of a network, with all keys in one directory.
 ///
-/// Creates identities, the genesis block of a Raft or BFT channel, a directory with settings and keys for each node, and a
-/// connection file. By default the network has one node on this machine; add more with ordain network add-node.
+/// Creates identities, the genesis block of a Raft or BFT channel, a directory with settings and keys for each node,
+/// and a connection file, and prints the commands to start the network. By default the network has one node on this
+/// machine; add more with ordain network add-node.
 ///
 /// Each node's directory is self-contained: to run the node on another machine, copy the directory there. Keep the crypto
 /// directory private and, in production, its CA keys offline.
+///
+/// If separate organisations must each keep their own keys, use ordain network init-member instead.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network init my-network

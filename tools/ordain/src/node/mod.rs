@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::nodes::NodesArgs;
 use super::{Failure, failure, output};
 
-/// Manage running nodes.
+/// Set a node's log level, or check that the node can stop safely.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain node log-level -c connection.json")]

@@ -21,10 +21,10 @@ use crate::enrolment::Enrolment;
 
 const LIST_ADMIN: &str = "list its admin listener in the connection file";
 
-/// Migrate a channel from Raft to BFT with the same consenters, while its nodes are running.
+/// Migrate a running channel from Raft to BFT.
 ///
-/// All consenters must be reachable. The command fetches their enrolment certificates from the nodes, and validates the
-/// certificates and all migration steps before making any changes.
+/// The consenters stay the same, and all must be reachable. The command fetches their enrolment certificates from the
+/// nodes, and validates the certificates and all migration steps before making any changes.
 ///
 /// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients

@@ -8,7 +8,7 @@ use super::super::super::Failure;
 use super::super::edits::CertificateArgs;
 use super::MigrationArgs;
 
-/// Migrate a single-node (solo) channel to Raft, so that more nodes can join it.
+/// Migrate a solo channel to Raft, to allow more nodes.
 ///
 /// Submits three config updates, each after the previous one is committed: maintenance mode on, the consensus type with
 /// this node as the only consenter, and maintenance mode off. Clients are rejected in the meantime. If the command is

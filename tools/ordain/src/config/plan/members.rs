@@ -27,6 +27,9 @@ use crate::{Failure, output};
 ///
 /// The plan adds the organisation, and then one consenter after another. A current member submits it first. The new
 /// member then joins its nodes and submits the same file, which adds each node once it has caught up.
+///
+/// The command reads the member file from ordain network init-member, and changes one channel. If you have only an MSP
+/// directory, use ordain config add-org. To add a node to your own organisation, use ordain network add-node.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config add-member Org4MSP.json --output admit.plan
@@ -82,6 +85,9 @@ fn check_beside_system_channel(member: &Member, system: &ChannelId) -> Result<()
 /// The first step removes the organisation, so that it cannot obstruct the plan. On Raft, each further consenter takes
 /// another step. With the default policies the plan needs a majority of the current members, which need not include the
 /// organisation itself.
+///
+/// To remove only a node, use ordain config remove-consenter. To withdraw only one user's access, use ordain config
+/// revoke.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config remove-member Org4MSP --output remove.plan

@@ -38,12 +38,14 @@ use crate::{Failure, output};
 use install::Trust;
 use staging::Staging;
 
-/// Replace an organisation's signing CA and TLS CA in all its channels, without downtime.
+/// Replace an organisation's CAs in all its channels.
 ///
-/// Creates the CAs in new-ca, unless that directory already has them, and reissues the organisation's certificates for
-/// their existing keys. It then adds the CAs to the channels, updates the consenters, and replaces the certificate
-/// files. Restart the nodes one at a time, and remove the old CAs with --finish. If a command is interrupted, run it
-/// again.
+/// Replaces the signing CA and the TLS CA without downtime. Creates the CAs in new-ca, unless that directory already
+/// has them, and reissues the organisation's certificates for their existing keys. It then adds the CAs to the
+/// channels, updates the consenters, and replaces the certificate files. Restart the nodes one at a time, and remove
+/// the old CAs with --finish. If a command is interrupted, run it again.
+///
+/// To extend the validity of the CAs and keep their keys, use ordain crypto renew --ca instead.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config replace-ca --output ca.plan

@@ -26,7 +26,7 @@ use node::Node;
 pub(super) use node::wait_for;
 use update::Update;
 
-/// Rotate node keys by updating all of each node's channels, one node at a time.
+/// Switch nodes to new keys, in all their channels.
 ///
 /// First replace the certificates and keys while the nodes are running, for example with ordain crypto renew --new-key.
 /// The nodes keep using the old keys. For each node, the command waits until the node's channels have a quorum without
@@ -36,6 +36,10 @@ use update::Update;
 /// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command
 /// connects as the nodes' administrator if the file refers to one; otherwise pass --msp and --msp-id of an orderer
 /// organisation.
+///
+/// For another node or address, use ordain config replace-consenter. For a node that runs Fabric, use ordain config
+/// rotate-consenter-cert. For new CAs, use ordain config replace-ca. A certificate that ordain crypto renew has renewed
+/// for the same key needs no rotation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew --new-key orderer1 orderer2 orderer3

@@ -24,14 +24,17 @@ const ENROLMENT: &str = "msp/signcerts";
 /// A CA that expires sooner than this should be replaced, which requires updating all channels.
 const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 
-/// Renew certificates for ten years, keeping their names and optionally replacing the TLS keys.
+/// Renew certificates for ten years, optionally with new TLS keys.
 ///
-/// The CA that issued the old certificates signs the new ones, so its key must be in the --crypto directory. A node
-/// reloads TLS certificates automatically, and uses a new enrolment certificate (signcerts) after a restart. Channel
-/// configs need to be updated only if the key changes: after --new-key, run ordain config rotate.
+/// The certificates keep their names. The CA that issued the old certificates signs the new ones, so its key must be in
+/// the --crypto directory. A node reloads TLS certificates automatically, and uses a new enrolment certificate
+/// (signcerts) after a restart. Channel configs need to be updated only if the key changes: after --new-key, run ordain
+/// config rotate.
 ///
 /// With your own CAs, pass --csr in the directory of ordain network init-member, have the requests signed, and install
 /// the certificates with ordain network export --certificates.
+///
+/// This command changes only files, and keeps the keys of the CAs. To move to new CAs, use ordain config replace-ca.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew orderer1                        all certificates of this node
