@@ -3,6 +3,7 @@
 # shellcheck source=steps.sh
 . /tools/steps.sh
 repository=registry.example.com/ordain
+previous_version=$(sed -n 's/^appVersion: //p' /w/previous/packaging/helm/ordain/Chart.yaml)
 
 helm() {
     # The default CPU requests do not fit on two cores.
@@ -71,7 +72,7 @@ cluster_starts() {
 }
 
 previous_version_installs() {
-    cluster image ordain:previous $repository:0.2.0
+    cluster image ordain:previous "$repository:$previous_version"
     ln -s /w/previous/packaging .
     follow kubernetes/Install/1
     join "$(seq -s ' ' 0 $((NODES - 1)))"
@@ -84,7 +85,7 @@ upgrade_under_load_keeps_the_quorum() {
     watch_start
     TAG=next follow 'kubernetes/Upgrades and drains/1'
     watch_stop
-    not prints :0.2.0 kubectl get pods --output 'jsonpath={..spec.containers[*].image}'
+    not prints ":$previous_version" kubectl get pods --output 'jsonpath={..spec.containers[*].image}'
     eventually evict ordain-1
 }
 
