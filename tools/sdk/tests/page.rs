@@ -19,16 +19,13 @@ fn page_shows_rust_example_verbatim() {
 }
 
 #[test]
-fn page_shows_outbox_examples_verbatim() {
-    let page = read("docs/applications.md");
-    for (language, path) in [
-        ("python", "clients/python/outbox.py"),
-        ("js", "clients/node/outbox.js"),
-        ("rust,no_run", "examples/rust/outbox.rs"),
-    ] {
-        let shown = format!("```{language}\n{}```\n", read(path));
-        assert!(page.contains(&shown), "copy {path} into docs/applications.md");
-    }
+fn page_shows_outbox_example_verbatim() {
+    let path = "clients/python/outbox.py";
+    let shown = format!("```python\n{}```\n", read(path));
+    assert!(
+        read("docs/applications.md").contains(&shown),
+        "copy {path} into docs/applications.md"
+    );
 }
 
 #[test]
@@ -37,6 +34,8 @@ fn page_links_examples_in_other_languages() {
     for path in [
         "clients/python/hello.py",
         "clients/node/hello.js",
+        "clients/node/outbox.js",
+        "examples/rust/outbox.rs",
         "examples/go/hello.go",
         "examples/java/Hello.java",
     ] {
