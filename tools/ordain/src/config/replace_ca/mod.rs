@@ -66,7 +66,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
     /// The organisation's channels. A system channel that its nodes report is always included [default: the connection
-    /// file's channel, and those of its nodes].
+    /// file's channel, and the channels of its nodes].
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = |text: &str| ChannelId::parse(text))]
     channels: Vec<ChannelId>,
     #[command(flatten)]
