@@ -16,7 +16,7 @@ use crate::raft::core::Action;
 use crate::raft::wire;
 use crate::transport::{ClusterMessage, MessageKind};
 
-/// Deferred actions run at most once in this time. After a longer pause, the first one runs immediately.
+/// The longest delay of an action. After a longer pause, the first one runs immediately.
 const INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Deferred {
@@ -55,7 +55,7 @@ impl Deferred {
         let mut due = Vec::new();
         for action in actions {
             self.drop_superseded(&action);
-            if self.may_wait(&action, is_unattended) {
+            if !self.is_awaited(&action, is_unattended) && is_deferrable(&action) {
                 self.actions.push(action);
                 continue;
             }
@@ -64,11 +64,12 @@ impl Deferred {
             }
             due.push(action);
         }
-        let is_awaited = |action| !self.may_wait(action, is_unattended);
+        if self.actions.is_empty() {
+            return due;
+        }
+        let is_awaited = |action| self.is_awaited(action, is_unattended);
         let now = Instant::now();
-        if !self.actions.is_empty()
-            && (now >= self.interval_end.deadline() || self.actions.iter().any(is_awaited))
-        {
+        if now >= self.interval_end.deadline() || self.actions.iter().any(is_awaited) {
             self.interval_end.as_mut().reset(now + INTERVAL);
             due.append(&mut self.actions);
         }
@@ -83,22 +84,29 @@ impl Deferred {
         self.interval_end.as_mut().await;
     }
 
-    fn may_wait(&self, action: &Action, is_unattended: bool) -> bool {
-        match action {
-            Action::WriteBlock { .. } => is_unattended,
-            Action::Send { to, kind, message } => {
-                *kind == MessageKind::Append && self.unattended.contains(to) && wire::is_empty_append(message)
-            }
-            _ => false,
+    /// Whether a client may be waiting on the member that `action` serves.
+    fn is_awaited(&self, action: &Action, is_unattended: bool) -> bool {
+        match append_recipient(action) {
+            Some(follower) => !self.unattended.contains(&follower),
+            None => !is_unattended,
         }
     }
 
-    /// Every append carries the commit index, so it replaces an earlier empty one.
+    /// Every append carries the commit index, so it replaces an earlier empty one. The recipient of a snapshot or a
+    /// resignation does not need that index.
     fn drop_superseded(&mut self, action: &Action) {
         if let Some(follower) = append_recipient(action) {
             self.actions
                 .retain(|deferred| append_recipient(deferred) != Some(follower));
         }
+    }
+}
+
+fn is_deferrable(action: &Action) -> bool {
+    match action {
+        Action::WriteBlock { .. } => true,
+        Action::Send { kind, message, .. } => *kind == MessageKind::Append && wire::is_empty_append(message),
+        _ => false,
     }
 }
 
@@ -209,6 +217,15 @@ mod tests {
             busy().select([block(2), catch_up()], true),
             [block(2), catch_up()]
         );
+    }
+
+    /// A removed member must learn of its removal before its connection is closed.
+    #[tokio::test(start_paused = true)]
+    async fn commit_is_announced_before_the_peers_change() {
+        let mut deferred = busy();
+        deferred.note_message(FOLLOWER, &response(wire::UNATTENDED));
+        let actions = || [append(1, 0), Action::SetPeers(Vec::new())];
+        assert_eq!(deferred.select(actions(), false), actions());
     }
 
     #[tokio::test(start_paused = true)]
