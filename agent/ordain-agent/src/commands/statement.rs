@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use cli::{Failure, output};
 use jiff::Timestamp;
-use jiff::civil::Date;
+use jiff::civil::{self, Date};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
@@ -15,6 +15,8 @@ use super::{AgentArgs, arguments, orders};
 use crate::api::BOOKINGS_FROM;
 use crate::api::v1::{Booking, OpenOrder, ReadStatementRequest};
 
+const EPOCH: Date = civil::date(1970, 1, 1);
+const DAY_SECONDS: i64 = 24 * 60 * 60;
 const HEAD: &str = "date,block,asset,taken,given,balance,reason,other,note\n";
 /// Without a byte-order mark, Excel reads the file in a legacy code page.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
@@ -158,12 +160,9 @@ fn range(from: Date, to: Date) -> Result<(i64, i64), Failure> {
     if from > to {
         return Err(Failure::usage(format!("--from {from} is later than --to {to}")));
     }
-    let begin = |date: Date| {
-        let midnight = date.to_zoned(TimeZone::UTC);
-        midnight.map(|midnight| midnight.timestamp().as_second())
-    };
-    let end = to.tomorrow().and_then(begin).map_err(Failure::usage)?;
-    Ok((begin(from).map_err(Failure::usage)?, end))
+    // A `Timestamp` cannot represent the first and last days of a `Date`.
+    let begin = |date: Date| date.duration_since(EPOCH).as_secs();
+    Ok((begin(from), begin(to) + DAY_SECONDS))
 }
 
 fn line(booking: &Booking) -> String {
@@ -242,6 +241,13 @@ mod tests {
         let (from, until) = range(date("2024-02-28"), date("2024-03-01")).unwrap();
         assert_eq!(until - from, 3 * day, "the 29th is between them");
         range(date("2026-02-01"), date("2026-01-31")).unwrap_err();
+    }
+
+    #[test]
+    fn statement_range_accepts_the_first_and_last_dates() {
+        let last = date("9999-12-31");
+        assert_eq!(range(last, last).unwrap(), (253_402_214_400, 253_402_300_800));
+        assert_eq!(range(Date::MIN, last).unwrap().0, -377_705_116_800);
     }
 
     #[test]
