@@ -121,7 +121,7 @@ fn unexplained_failures(nodes: &[NodeView], findings: &[FindingView]) -> Vec<Fin
     let is_named = |node: &NodeView| {
         findings
             .iter()
-            .any(|finding| finding.text.contains(&node.address))
+            .any(|finding| names_address(&finding.text, &node.address))
     };
     let failed = nodes.iter().filter(|node| !node.answers && !is_named(node));
     let report = |node: &NodeView| FindingView {
@@ -132,6 +132,12 @@ fn unexplained_failures(nodes: &[NodeView], findings: &[FindingView]) -> Vec<Fin
         ),
     };
     failed.map(report).collect()
+}
+
+/// Whether `address` is a whole word of `text`, apart from the punctuation of the sentence.
+fn names_address(text: &str, address: &str) -> bool {
+    text.split_whitespace()
+        .any(|word| word.trim_matches(['(', ')', ',', ';', ':', '.']) == address)
 }
 
 fn view(finding: &Finding) -> Option<FindingView> {
@@ -338,6 +344,39 @@ mod tests {
             "{findings:?}"
         );
         assert!(unexplained_failures(&views, &findings).is_empty());
+    }
+
+    #[test]
+    fn finding_about_a_longer_address_does_not_hide_a_failure() {
+        let status = ClusterStatus {
+            verdict: Verdict::Well,
+            nodes: Vec::new(),
+            missing_channel: None,
+        };
+        for (address, text, is_named) in [
+            ("host:705", "node host:7050: down", false),
+            ("o1:7050", "node foo1:7050: down", false),
+            ("o1:7050", "node east.o1:7050: down", false),
+            ("o1:7050", "node east-o1:7050: down", false),
+            ("o1:7050", "node o1:7050: down", true),
+            ("o1:7050", "consenter o1:7050 of test: down", true),
+            ("o1:7050", "channel test: no response (o1:7050, o2:7050)", true),
+            ("[::1]:7050", "node [::1]:7050: down", true),
+        ] {
+            let nodes = node_views(
+                &[address.to_owned()],
+                &[Err("refused".to_owned())],
+                &status,
+                "test",
+            );
+            let finding = FindingView {
+                severity: "error",
+                text: text.to_owned(),
+                next: None,
+            };
+            let added = unexplained_failures(&nodes, &[finding]);
+            assert_eq!(added.is_empty(), is_named, "{address} in {text}");
+        }
     }
 
     #[test]
