@@ -229,6 +229,19 @@ fn crashes_during_creation_leave_one_genesis_block() {
 }
 
 #[test]
+fn repeated_request_reports_a_channel_that_has_no_leader() {
+    let mut book = network(2);
+    book.run(
+        "ordain channel create two --request two.tx; ordain config submit two.tx --yes
+         on_node 1; until ordain channel info two --admin $ADMIN > info.log 2>&1; do sleep 0.2; done
+         for n in 2 1; do on_node $n; systemctl stop orderer; done; systemctl start orderer
+         until ordain block 0 --channel mychannel > block.log 2>&1; do sleep 0.2; done",
+    );
+    let error = book.run("if ordain config submit two.tx --yes; then false; fi");
+    assert!(error.contains("channel two already exists"), "{error}");
+}
+
+#[test]
 fn wiped_founder_does_not_restart_its_channel_alone() {
     let mut book = network(1);
     book.run("ordain config set-batch --timeout 10ms --yes");

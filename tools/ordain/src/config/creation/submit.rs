@@ -22,6 +22,7 @@ use crate::channel::create::config_in_block;
 /// How long each step waits before the next node is tried.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const GENESIS: Position = Position::Number(BlockNumber::GENESIS);
 
 /// Returns the genesis block once the channel has a leader, and warns if it has other MSPs than `source`. Only
 /// orderer organisations can find that out in advance.
@@ -57,7 +58,7 @@ async fn create(
         reader: EnvelopeSigner::new(Arc::new(reader), channel.clone()),
     };
     let exists = || Failure::new(format!("channel {channel} already exists")).hint("choose another name");
-    if nodes.genesis().await.is_some() {
+    if nodes.has_channel().await {
         return Err(exists());
     }
     let mut offer = Offer::for_creation(&nodes.reader, &nodes.targets, NODE_TIMEOUT);
@@ -66,6 +67,10 @@ async fn create(
         let is_accepted = Box::pin(offer.round(sealed.clone())).await.is_ok();
         was_accepted |= is_accepted;
         if !was_accepted && offer.is_refused() {
+            // An earlier request may just have created the channel. Its nodes reject this one as an invalid update.
+            if nodes.has_channel().await {
+                return Err(exists());
+            }
             return Err(Failure::new(format!("cannot create channel {channel}: {}", offer.reason()))
                 .hint("check the consortium and its organisations; collect more signatures with --request and ordain config sign"));
         }
@@ -117,11 +122,23 @@ impl Nodes {
         }
     }
 
+    /// Whether a node has the channel, with or without a leader.
+    async fn has_channel(&self) -> bool {
+        let seek = Seek {
+            best_effort: true,
+            ..Seek::one(GENESIS)
+        };
+        self.read(seek).await.is_some()
+    }
+
     /// Returns `None` while no node serves the channel.
     async fn genesis(&self) -> Option<Result<SealedBlock, Failure>> {
+        self.read(Seek::one(GENESIS)).await
+    }
+
+    async fn read(&self, seek: Seek) -> Option<Result<SealedBlock, Failure>> {
         let fetch = async |target: &Target| {
             let connection = target.connect().await.ok()?;
-            let seek = Seek::one(Position::Number(BlockNumber::GENESIS));
             match DeliverStream::new(&connection, self.reader.clone(), seek, Resume::NEVER)
                 .next()
                 .await
