@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installers and suites for `.ci/run` and `.ci/long`. The working directory is the repository.
+# Installers and suites for `.ci/run` and `.ci/long`. The working directory is the repository, and `pipefail` is set.
 
 # The exit status of a step that was skipped, wholly or in part, because a program or a registry is unavailable.
 unavailable=3
@@ -39,15 +39,28 @@ install_page_tools() {
     install_package faketime && install_package jq && install_package openssl
 }
 
+# require_tests COMMAND...: runs a test command. Cargo succeeds if a filter matches no test, but this function fails.
+require_tests() {
+    local log status=0
+    log=$(mktemp)
+    "$@" | tee "$log" || status=$?
+    if ((status == 0)) && ! grep -qE 'test result: ok\. [1-9]' "$log"; then
+        echo "no test was selected by: $*" >&2
+        status=1
+    fi
+    rm -f "$log"
+    return "$status"
+}
+
 # s3_archive [ARGUMENT...]
 s3_archive() {
     install_from_conda weed seaweedfs || return "$unavailable"
-    timeout 15m cargo suite s3 -- "$@"
+    require_tests timeout 15m cargo suite s3 -- "$@"
 }
 
 long_cases() {
     local word
     for word in 10_000_blocks three_nodes_order_500 any_damaged 9_mb_block; do
-        timeout 15m cargo suite cluster "$word" || return 1
+        require_tests timeout 15m cargo suite cluster "$word" || return 1
     done
 }
