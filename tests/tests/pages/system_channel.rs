@@ -48,6 +48,8 @@ fn system_channel_creates_channels_until_it_is_removed() {
     book.run("ordain crypto --output more --org Org3MSP:org3.example; ORG_MSP=more/peerOrganizations/org3.example/msp");
     book.follow("Change a consortium", 0);
     book.run("ordain channel create third --org Org1MSP --org Org3MSP");
+    // An interrupted run has not saved the genesis block.
+    book.run("rm third.block; ordain channel create third --org Org1MSP --org Org3MSP 2>&1 | grep 'already exists'");
 
     add_node(&mut book, 2);
     book.run("ordain channel info audit --admin $ADMIN | grep 'config-tracker inactive *height 1'");

@@ -161,11 +161,39 @@ fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {
     } else {
         path.to_owned()
     };
+    // A leftover that cannot be removed does not prevent the write.
+    let _ = remove_leftovers(&path);
     let part = AtomicFile::create_output(&path, &format!(".{}.part", std::process::id()), new_mode)?;
+    let _ = part.file().try_lock(); // not all file systems have locks
     if let Some(permissions) = existing {
         part.file().set_permissions(permissions)?;
     }
     part.write(content)
+}
+
+/// Removes the temporary files that interrupted commands have left for `path`, because every file in an MSP directory
+/// counts. A running command has locked its temporary file.
+fn remove_leftovers(path: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    for entry in fs::read_dir(path.parent().unwrap_or(&path))? {
+        let entry = entry?;
+        if is_temporary_file(&entry.path(), &path)
+            && entry.file_type()?.is_file()
+            && fs::File::open(entry.path())?.try_lock().is_ok()
+        {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether `file` is named `TARGET.PID.part`.
+fn is_temporary_file(file: &Path, target: &Path) -> bool {
+    let stem = file.with_extension("");
+    let process_id = stem.extension().and_then(|text| text.to_str());
+    file.extension().is_some_and(|extension| extension == "part")
+        && process_id.is_some_and(|text| text.parse::<u32>().is_ok())
+        && stem.with_extension("") == target
 }
 
 #[cfg(test)]
@@ -194,6 +222,21 @@ mod tests {
             2,
             "nothing is left over"
         );
+    }
+
+    #[test]
+    fn only_abandoned_temporary_files_of_the_target_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let kept = ["ca.pem.1.part", "ca.pem.old.part", "other.pem.2.part"];
+        for name in kept.iter().chain(&["ca.pem.2.part"]) {
+            fs::write(path(name), "").unwrap();
+        }
+        let in_use = fs::File::open(path(kept[0])).unwrap();
+        in_use.lock().unwrap();
+        replace(&path("ca.pem"), b"after", NEW_FILE_MODE).unwrap();
+        assert!(!path("ca.pem.2.part").exists());
+        assert!(kept.iter().all(|name| path(name).exists()));
     }
 
     #[test]

@@ -209,7 +209,19 @@ async fn create_by_request(
         .or(expected)
         .unwrap_or_else(|| format!("{channel}.block").into());
     check_replaceable(&path, channel)?;
-    let genesis = creation::submit(file, request, source, timeout).await?;
+    let created = creation::submit(file, request, source, timeout).await;
+    // An interrupted run may have created the channel without saving its block.
+    if created.is_err()
+        && !path.exists()
+        && let Some(genesis) = Box::pin(creation::earlier_genesis(file, request)).await
+    {
+        write_block(&path, &genesis.decode()?)?;
+        eprintln!(
+            "an identical request has created {channel}; saved its genesis block as {}",
+            path.display()
+        );
+    }
+    let genesis = created?;
     write_block(&path, &genesis.decode()?)?;
     let nodes: Vec<_> = entries(&config_in_block(&genesis)?).iter().map(address).collect();
     output::result(

@@ -128,7 +128,8 @@ impl Join {
         files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
         directory.connection.channel = config.channel_id().to_string();
         directory.connection.genesis = Some(genesis);
-        directory.connection.write(&connection)?;
+        let text = directory.connection.to_json(&connection)?;
+        files::replace(&connection, text.as_bytes(), PUBLIC_MODE)?;
         if needs_join {
             return Box::pin(join_listed(connection, self.timeout)).await;
         }

@@ -270,7 +270,10 @@ impl Directory {
             return Err(Failure::new(
                 "connection.json does not list the admin addresses of exactly your own nodes",
             )
-            .hint(format!("list {}, in this order", self.org.nodes.join(", "))));
+            .hint(format!(
+                "list {}, in this order, or delete a retired node from {CRYPTO}/organisations.json too",
+                self.org.nodes.join(", ")
+            )));
         }
         let nodes = self.org.nodes.iter().zip(own);
         nodes

@@ -49,6 +49,11 @@ impl Directory {
         self.require_generated_cas().map_err(|failure| {
             failure.hint("have your CA revoke the certificate, and pass its list with --crl")
         })?;
+        // A repeated command must not save a list that no channel has: after replace-ca, set-org-msp would refuse it.
+        let mut saved = self.revocation_lists()?.into_iter();
+        if let Some(list) = saved.find(|list| list.contains(certificate)) {
+            return Ok(list);
+        }
         let ca = self.paths.root().join("ca");
         Ok(RevocationList::issue(&ca, certificate, SystemTime::now())?)
     }

@@ -67,7 +67,12 @@ impl Args {
 
 async fn log_levels(nodes: NodesArgs, spec: Option<&str>, json: bool) -> Result<(), Failure> {
     let mut failed = None;
-    for node in nodes.resolve().await?.access {
+    let mut access = nodes.resolve().await?.access;
+    // A connection file can also list the nodes of other organisations.
+    if access.iter().any(NodeAccess::has_listener) {
+        access.retain(NodeAccess::has_listener);
+    }
+    for node in access {
         match log_level(&node, spec).await {
             Ok(spec) if json => output::json(&LogLevel {
                 node: &node.name,

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 pub(crate) use plan::RequestArgs;
 pub(super) use plan::only_consortium;
-pub(crate) use submit::submit;
+pub(crate) use submit::{earlier_genesis, submit};
 
 use super::channels::{LOOKUP_TIMEOUT, SystemChannel};
 use super::review;

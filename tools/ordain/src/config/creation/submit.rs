@@ -41,6 +41,12 @@ pub(crate) async fn submit(
     Ok(genesis)
 }
 
+/// Returns the genesis block of the channel if it exists, and an identical request has created it.
+pub(crate) async fn earlier_genesis(file: &ConnectionFile, request: &UpdateEnvelope) -> Option<SealedBlock> {
+    let genesis = Nodes::new(file, request.channel()).ok()?.genesis().await?.ok()?;
+    is_created_by(&genesis, request).ok()?.then_some(genesis)
+}
+
 /// A repeated request has no effect, so the nodes are tried in turn.
 async fn create(
     file: &ConnectionFile,
@@ -50,13 +56,7 @@ async fn create(
     let channel = request.channel();
     let end = Instant::now() + time_max;
     let sealed = request.try_seal(&file.signing_identity()?, rand::random(), SystemTime::now())?;
-    // An operator may create a channel for other organisations.
-    let reader = administrators::of_nodes(file, None).and_then(|files| files.load().ok());
-    let reader = reader.map_or_else(|| file.signing_identity(), Ok)?;
-    let nodes = Nodes {
-        targets: file.targets()?,
-        reader: EnvelopeSigner::new(Arc::new(reader), channel.clone()),
-    };
+    let nodes = Nodes::new(file, channel)?;
     let exists = || Failure::new(format!("channel {channel} already exists")).hint("choose another name");
     if nodes.has_channel().await {
         return Err(exists());
@@ -111,6 +111,16 @@ struct Nodes {
 }
 
 impl Nodes {
+    fn new(file: &ConnectionFile, channel: &ChannelId) -> Result<Self, Failure> {
+        // An operator may create a channel for other organisations.
+        let reader = administrators::of_nodes(file, None).and_then(|files| files.load().ok());
+        let reader = reader.map_or_else(|| file.signing_identity(), Ok)?;
+        Ok(Self {
+            targets: file.targets()?,
+            reader: EnvelopeSigner::new(Arc::new(reader), channel.clone()),
+        })
+    }
+
     async fn wait_for_genesis(&self, time: Duration) -> Option<Result<SealedBlock, Failure>> {
         let end = Instant::now() + time;
         loop {
