@@ -86,7 +86,7 @@ impl Network {
         let writers = self.users_of(channels, true);
         let jobs: Vec<_> = writers
             .iter()
-            .map(|(channel, user)| self.start_client(*channel, *user))
+            .map(|(channel, user)| self.start_client(*channel, *user, &self.users[*user].directory))
             .collect();
         for ((channel, _), (submission, job)) in writers.into_iter().zip(jobs) {
             let output = job.finish();
@@ -108,7 +108,8 @@ impl Network {
     fn check_refusals(&mut self, channels: &[usize]) {
         for (channel, user) in self.users_of(channels, false) {
             self.until(|network| {
-                let (submission, job) = network.start_client(channel, user);
+                // The user's own connection file cannot be refreshed, so it may list only retired nodes.
+                let (submission, job) = network.start_client(channel, user, &network.sites[0].directory);
                 let output = job.finish();
                 network.shell.record(&output);
                 assert!(
@@ -136,7 +137,8 @@ impl Network {
         channels.iter().flat_map(users).collect()
     }
 
-    fn start_client(&self, channel: usize, user: usize) -> (Submission, Job) {
+    /// Starts a client with the connection file in `directory`.
+    fn start_client(&self, channel: usize, user: usize, directory: &Path) -> (Submission, Job) {
         let channel = &self.channels[channel];
         let user = &self.users[user];
         let line = format!(
@@ -147,14 +149,12 @@ impl Network {
         );
         // An operator passes a new channel's genesis block on to its users.
         let genesis = self.sites[user.site].genesis(&channel.name);
-        let copy = user
-            .directory
-            .join(Path::new(&genesis).file_name().expect("a name"));
+        let copy = directory.join(Path::new(&genesis).file_name().expect("a name"));
         if !copy.exists() {
             std::fs::copy(genesis, copy).expect("a genesis block");
         }
         let submission = Submission::begin(&channel.recorder);
-        let job = self.shell.start(&user.directory, &line, &submission.data);
+        let job = self.shell.start(directory, &line, &submission.data);
         (submission, job)
     }
 
@@ -179,19 +179,24 @@ impl Network {
         }
     }
 
+    /// Asks all members concurrently, because `doctor` observes the nodes for a second.
     fn check_doctor(&mut self) {
-        for site in self.members_and_auditors() {
-            self.until(|network| {
-                let report = network
-                    .shell
-                    .query(&network.sites[site].directory, "ordain doctor --json")
-                    .json()?;
-                let problem = items(&report["findings"]).find(|finding| finding["severity"] == "problem");
-                problem.map_or(Ok(()), |finding| {
-                    Err(format!("doctor reports to site {site}: {finding}"))
-                })
-            });
-        }
+        self.until(|network| {
+            let start = |site: usize| {
+                let directory = &network.sites[site].directory;
+                (site, network.shell.start(directory, "ordain doctor --json", ""))
+            };
+            let jobs: Vec<_> = network.members_and_auditors().into_iter().map(start).collect();
+            for (site, job) in jobs {
+                let report = job.finish().json()?;
+                if let Some(finding) =
+                    items(&report["findings"]).find(|finding| finding["severity"] == "problem")
+                {
+                    return Err(format!("doctor reports to site {site}: {finding}"));
+                }
+            }
+            Ok(())
+        });
     }
 
     fn check_channel_creation(&mut self) {

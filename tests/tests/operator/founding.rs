@@ -1,8 +1,9 @@
 //! Creates a network of a given shape, as `cluster.md`, `system-channel.md` and `consortium.md` describe.
 
 use std::collections::BTreeMap;
+use std::fs;
 
-use crate::network::{FIRST_CHANNEL, Network, Organisation, Role, Site};
+use crate::network::{FIRST_CHANNEL, Network, Organisation, Role, SYSTEM_CHANNEL, Site};
 use crate::shape::{Origin, Shape};
 
 impl Network {
@@ -55,6 +56,8 @@ impl Network {
         });
         self.start_site(0, &addresses);
         if self.has_system_channel {
+            let block = self.nodes[0].directory.join("system.block");
+            fs::copy(block, self.sites[0].genesis(SYSTEM_CHANNEL)).expect("a genesis block");
             self.run(0, &format!("ordain channel create {FIRST_CHANNEL}"));
         } else {
             self.run(0, "ordain channel join");

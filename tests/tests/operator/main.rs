@@ -16,6 +16,7 @@
 //! | `procedures` | the table of procedures, and their commands |
 //! | `commands` | the classification of all commands |
 //! | `operator` | the execution of a command: interruptions, refusals and a stopped node |
+//! | `connections` | the refreshes of connection files that the manual prescribes |
 //! | `signing` | the signatures that a config update needs |
 //! | `snapshot` | the state that a refusal must not change |
 //! | `checks` | the outcomes that every procedure must have |
@@ -25,6 +26,7 @@
 
 mod checks;
 mod commands;
+mod connections;
 mod founding;
 mod load;
 mod network;
@@ -42,14 +44,29 @@ use std::time::Duration;
 
 use tests::fixture::variables;
 
+use run::Scenario;
 use seeds::Settings;
+
+/// Returns the comma-separated items of a variable.
+fn list(variable: &str) -> Vec<String> {
+    let text = std::env::var(variable).unwrap_or_default();
+    text.split_terminator(',').map(str::to_owned).collect()
+}
 
 #[test]
 #[ignore = "needs OpenSSL 3"]
 fn random_procedures_leave_a_healthy_network() {
     seeds::run(&Settings {
         seeds: seeds::parse(&variables::number("ORDAIN_SEED", "1".to_owned())),
-        steps: variables::number("ORDAIN_STEPS", 8),
+        scenario: Scenario {
+            steps: variables::number("ORDAIN_STEPS", 8),
+            procedures: list("ORDAIN_PROCEDURES")
+                .iter()
+                .map(String::as_str)
+                .map(procedures::named)
+                .collect(),
+            shape: list("ORDAIN_SHAPE"),
+        },
         jobs: variables::number("ORDAIN_JOBS", 2),
         duration: Duration::from_secs(variables::number("ORDAIN_SECONDS", 0)),
     });

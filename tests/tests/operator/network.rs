@@ -38,6 +38,8 @@ pub(crate) struct Network {
     pub(crate) users: Vec<User>,
     pub(crate) channels: Vec<Channel>,
     pub(crate) has_system_channel: bool,
+    /// Whether a node has left or has a new TLS CA, so that a genesis block may not lead to the channel.
+    pub(crate) has_changed_founders: bool,
     pub(crate) nodes: Vec<Node>,
     /// Stopped nodes, which are kept for their logs.
     pub(crate) retired: Vec<Node>,
@@ -127,6 +129,7 @@ impl Network {
             users: Vec::new(),
             channels: Vec::new(),
             has_system_channel: false,
+            has_changed_founders: false,
             nodes: Vec::new(),
             retired: Vec::new(),
             outage: None,
@@ -307,20 +310,14 @@ impl Network {
         self.wait_until_all_vote();
     }
 
-    /// Stops a node permanently, and deletes it from the operators' connection files. The later nodes get new indices.
+    /// Stops a node permanently. The later nodes get new indices.
     pub(crate) fn retire(&mut self, node: usize) {
         self.end_outage();
         if self.nodes[node].process.is_running() {
             self.stop(node);
         }
         let node = self.nodes.remove(node);
-        for site in self.members() {
-            let site = &self.sites[site];
-            let mut file = site.connection_file();
-            file.orderers.retain(|listed| listed.address != node.address);
-            file.write(&site.directory.join("connection.json"))
-                .expect("a connection file");
-        }
+        self.has_changed_founders = true;
         fs::rename(&node.directory, self.new_path("retired")).expect("a directory");
         self.retired.push(node);
     }
@@ -328,7 +325,7 @@ impl Network {
 
 impl Site {
     pub(crate) fn connection_file(&self) -> ConnectionFile {
-        ConnectionFile::read(&self.directory.join("connection.json")).expect("a connection file")
+        connection_file(&self.directory)
     }
 
     pub(crate) fn genesis(&self, channel: &str) -> String {
@@ -376,12 +373,21 @@ impl Node {
         self.directory.join("archive")
     }
 
+    pub(crate) fn has_bootstrap_file(&self) -> bool {
+        let settings = fs::read_to_string(self.directory.join("orderer.yaml"));
+        settings.expect("the settings").contains("BootstrapMethod: file")
+    }
+
     pub(crate) fn edit_settings(&self, old: &str, new: &str) {
         let path = self.directory.join("orderer.yaml");
         let settings = fs::read_to_string(&path).expect("the settings");
         assert!(settings.contains(old), "{} lacks {old:?}", path.display());
         fs::write(path, settings.replace(old, new)).expect("the settings");
     }
+}
+
+pub(crate) fn connection_file(directory: &Path) -> ConnectionFile {
+    ConnectionFile::read(&directory.join("connection.json")).expect("a connection file")
 }
 
 /// Returns the only PEM file in a directory.

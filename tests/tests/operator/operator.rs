@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use crate::commands;
 use crate::network::Network;
-use crate::shell::Output;
+use crate::shell::{Job, Output};
 
 /// How long a condition may take, and how long a refused command is repeated, on a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -19,7 +19,30 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// How long the operator waits for a command or a condition before starting the stopped node.
 const OUTAGE_WAIT: Duration = Duration::from_secs(4);
 /// With these flags, a command only writes files.
-const PREPARING_FLAGS: [&str; 5] = ["--output", "--plan", "--request", "--only-files", "--csr"];
+const PREPARING_FLAGS: [&str; 6] = [
+    "--output",
+    "--plan",
+    "--request",
+    "--only-files",
+    "--csr",
+    "--dry-run",
+];
+/// These commands can fail because their work is already done. All others must succeed when they are repeated.
+const UNREPEATABLE: [&str; 13] = [
+    "ordain channel create",
+    "ordain channel join",
+    "ordain channel remove",
+    "ordain channel update",
+    "ordain config add-consenter",
+    "ordain config add-org",
+    "ordain config remove-consenter",
+    "ordain config remove-member",
+    "ordain config remove-org",
+    "ordain config replace-ca --finish",
+    "ordain config submit",
+    "ordain network add-node",
+    "orderer ledger import",
+];
 
 /// The results of one command.
 #[derive(Default)]
@@ -55,6 +78,17 @@ impl Network {
         output
     }
 
+    /// Runs a command that does a part of its work while a node is stopped, and then fails and asks for a repetition.
+    pub(crate) fn run_despite_outage(&mut self, site: usize, line: &str) {
+        let directory = self.sites[site].directory.clone();
+        if self.outage.is_some() && self.execute(&directory, line).status.success() {
+            self.count(line, |tally| &mut tally.succeeded);
+            return;
+        }
+        self.wait_until_all_vote();
+        self.run(site, line);
+    }
+
     /// Runs a command once. If it fails, nothing may have changed.
     pub(crate) fn attempt(&mut self, directory: &Path, line: &str) -> Output {
         let before = self.snapshot(directory);
@@ -86,8 +120,7 @@ impl Network {
             job.signal(signal);
             self.count(line, |tally| &mut tally.interrupted);
         }
-        let first = job.finish();
-        self.shell.record(&first);
+        let first = self.finish(job);
         if first.status.success() {
             return first;
         }
@@ -97,15 +130,20 @@ impl Network {
             return second;
         }
         self.end_outage();
+        let is_unrepeatable = UNREPEATABLE.iter().any(|start| line.starts_with(start));
         self.until(|network| {
-            let output = network.attempt(directory, line);
-            let has_changed = !before.changes(&network.snapshot(directory)).is_empty();
-            if has_changed { Ok(output) } else { output.success() }
+            let is_done = is_unrepeatable && !before.changes(&network.snapshot(directory)).is_empty();
+            let output = network.execute(directory, line);
+            if is_done { Ok(output) } else { output.success() }
         })
     }
 
     fn execute(&mut self, directory: &Path, line: &str) -> Output {
-        let mut job = self.shell.start(directory, line, "");
+        let job = self.shell.start(directory, line, "");
+        self.finish(job)
+    }
+
+    fn finish(&mut self, mut job: Job) -> Output {
         if !job.ends_within(OUTAGE_WAIT) {
             self.end_outage();
         }

@@ -14,35 +14,62 @@ use crate::operator::Tally;
 use crate::procedures::{self, Procedure};
 use crate::shape::Shape;
 
-/// Returns the results of the commands, or a failure report.
-pub(crate) fn seed(seed: u64, steps: u64) -> Result<BTreeMap<&'static str, Tally>, String> {
+/// Enough random shapes to include every kind.
+const SHAPES_MAX: usize = 10_000;
+
+/// The choices that are not left to a seed.
+#[derive(Clone)]
+pub(crate) struct Scenario {
+    pub(crate) steps: usize,
+    /// The procedures of the first steps. A random procedure replaces one that does not apply.
+    pub(crate) procedures: Vec<&'static Procedure>,
+    /// Texts that the description of the network's shape must contain.
+    pub(crate) shape: Vec<String>,
+}
+
+impl Scenario {
+    fn draw_shape(&self, rng: &mut StdRng, first: &Procedure) -> Shape {
+        let is_selected = |shape: &Shape| self.shape.iter().all(|text| shape.to_string().contains(text));
+        let mut shapes = std::iter::repeat_with(|| Shape::random(rng)).take(SHAPES_MAX);
+        let found = shapes.find(|shape| (first.applies)(shape) && is_selected(shape));
+        found.unwrap_or_else(|| panic!("{} applies to no shape with {:?}", first.name, self.shape))
+    }
+}
+
+/// Returns the results of the commands, or a failure report. A step that starts after `deadline` is the last one.
+pub(crate) fn seed(
+    seed: u64,
+    scenario: &Scenario,
+    deadline: Option<Instant>,
+) -> Result<BTreeMap<&'static str, Tally>, String> {
     let started = Instant::now();
     let mut rng = StdRng::seed_from_u64(seed);
-    let first = procedures::first(seed);
-    let mut shapes = std::iter::repeat_with(|| Shape::random(&mut rng));
-    let shape = shapes.find(first.applies).expect("the shapes are endless");
+    let mut listed = scenario.procedures.clone();
+    if listed.is_empty() {
+        listed.push(procedures::first(seed));
+    }
+    let shape = scenario.draw_shape(&mut rng, listed[0]);
     let root = tempfile::TempDir::with_prefix(format!("ordain-operator-{seed}-")).expect("a directory");
     let mut network = Network::new(root.path());
     let mut names = Vec::new();
     let result = catch_unwind(AssertUnwindSafe(|| {
         network.reseed(&mut rng);
         network.found(&shape);
-        for step in 0..steps {
+        for step in 0..scenario.steps {
             network.reseed(&mut rng);
-            let procedure = if step == 0 { first } else { choose(&mut network) };
+            let procedure = choose(&mut network, listed.get(step).copied());
             names.push(procedure.name);
-            perform(&mut network, procedure, step > 0 && step + 1 == steps);
+            let is_last = step + 1 == scenario.steps || deadline.is_some_and(|end| Instant::now() > end);
+            perform(&mut network, procedure, step > 0 && is_last);
+            if is_last {
+                break;
+            }
         }
         network.check_histories();
     }));
-    let verdict = if result.is_ok() { "passed" } else { "FAILED" };
-    let summary = format!(
-        "seed {seed}: {verdict} after {:.0?}; {shape}; {}",
-        started.elapsed(),
-        names.join(", ")
-    );
-    eprintln!("{summary}");
+    let summary = format!("after {:.0?}; {shape}; {}", started.elapsed(), names.join(", "));
     let Err(panic) = result else {
+        eprintln!("seed {seed}: passed {summary}");
         return Ok(network.tallies);
     };
     for node in network.nodes.iter().chain(&network.retired) {
@@ -51,7 +78,7 @@ pub(crate) fn seed(seed: u64, steps: u64) -> Result<BTreeMap<&'static str, Tally
     }
     let cause = panic.downcast_ref::<String>().map(String::as_str);
     Err(format!(
-        "{summary}\n{}\n{}\nThe files, the nodes' logs and transcript.log are in {}. Repeat with ORDAIN_SEED={seed} ORDAIN_STEPS={steps}.",
+        "seed {seed}: FAILED {summary}\n{}\n{}\nThe files, the nodes' logs and transcript.log are in {}. Repeat with ORDAIN_SEED={seed}.",
         network.shell.last_commands(),
         cause
             .or(panic.downcast_ref::<&str>().copied())
@@ -60,8 +87,11 @@ pub(crate) fn seed(seed: u64, steps: u64) -> Result<BTreeMap<&'static str, Tally
     ))
 }
 
-fn choose(network: &mut Network) -> &'static Procedure {
+fn choose(network: &mut Network, listed: Option<&'static Procedure>) -> &'static Procedure {
     let shape = network.shape();
+    if let Some(procedure) = listed.filter(|procedure| (procedure.applies)(&shape)) {
+        return procedure;
+    }
     let possible: Vec<_> = procedures::all()
         .filter(|procedure| (procedure.applies)(&shape))
         .collect();

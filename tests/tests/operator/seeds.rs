@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use tests::fixture::binaries;
 
 use crate::operator::Tally;
+use crate::run::Scenario;
 use crate::{commands, procedures, run};
 
 pub(crate) struct Settings {
     pub(crate) seeds: Vec<u64>,
-    /// The number of procedures per seed.
-    pub(crate) steps: u64,
+    pub(crate) scenario: Scenario,
     /// The number of concurrent seeds.
     pub(crate) jobs: usize,
     /// If this is not zero, the following seeds are started for this long, and each command must succeed.
@@ -21,12 +21,13 @@ pub(crate) struct Settings {
 }
 
 struct Progress {
-    started: Instant,
+    /// The end of a long run.
+    deadline: Option<Instant>,
     listed: std::vec::IntoIter<u64>,
     /// The seed after the last one that was started.
     next: u64,
     commands: BTreeMap<&'static str, Tally>,
-    failures: Vec<String>,
+    failed_seeds: Vec<u64>,
 }
 
 /// Parses seeds and ranges of seeds, such as `7,10..20`.
@@ -48,13 +49,13 @@ pub(crate) fn run(settings: &Settings) {
     // The build does not count towards the duration.
     binaries::ordain();
     let progress = Mutex::new(Progress {
-        started: Instant::now(),
+        deadline: (!settings.duration.is_zero()).then(|| Instant::now() + settings.duration),
         listed: settings.seeds.clone().into_iter(),
         next: 0,
         commands: commands::changing()
             .map(|name| (name, Tally::default()))
             .collect(),
-        failures: Vec::new(),
+        failed_seeds: Vec::new(),
     });
     thread::scope(|scope| {
         for _ in 0..settings.jobs {
@@ -62,7 +63,11 @@ pub(crate) fn run(settings: &Settings) {
         }
     });
     let progress = progress.into_inner().expect("the progress");
-    assert!(progress.failures.is_empty(), "{}", progress.failures.join("\n\n"));
+    assert!(
+        progress.failed_seeds.is_empty(),
+        "these seeds have failed: {:?}",
+        progress.failed_seeds
+    );
     if !settings.duration.is_zero() {
         progress.assert_coverage();
     }
@@ -70,34 +75,35 @@ pub(crate) fn run(settings: &Settings) {
 
 fn work(settings: &Settings, progress: &Mutex<Progress>) {
     let lock = || progress.lock().expect("the progress");
+    let deadline = lock().deadline;
     loop {
-        let Some((seed, steps)) = lock().next_seed(settings) else {
+        let Some((seed, scenario)) = lock().next_seed(settings) else {
             return;
         };
-        match run::seed(seed, steps) {
+        match run::seed(seed, &scenario, deadline) {
             Ok(commands) => lock().add(commands),
-            Err(report) => lock().failures.push(report),
+            Err(report) => {
+                eprintln!("{report}\n");
+                lock().failed_seeds.push(seed);
+            }
         }
     }
 }
 
 impl Progress {
-    /// Returns a seed and its number of steps.
-    fn next_seed(&mut self, settings: &Settings) -> Option<(u64, u64)> {
+    fn next_seed(&mut self, settings: &Settings) -> Option<(u64, Scenario)> {
         let stops_early = std::env::var_os("ORDAIN_FAIL_FAST").is_some();
-        if stops_early && !self.failures.is_empty() {
+        if stops_early && !self.failed_seeds.is_empty() {
             return None;
         }
+        let mut scenario = settings.scenario.clone();
         if let Some(seed) = self.listed.next() {
             self.next = seed + 1;
-            return Some((seed, settings.steps));
+            return Some((seed, scenario));
         }
-        if settings.duration.is_zero() {
-            return None;
-        }
-        if self.started.elapsed() < settings.duration {
+        if Instant::now() < self.deadline? {
             self.next += 1;
-            return Some((self.next - 1, settings.steps));
+            return Some((self.next - 1, scenario));
         }
         // A run that was too short for some commands adds the first step of the seeds that start with them.
         let is_needed = |seed: &u64| {
@@ -107,7 +113,8 @@ impl Progress {
         let end_of_first_round = settings.seeds[0] + procedures::all().count() as u64;
         let seed = (self.next..end_of_first_round).find(is_needed)?;
         self.next = seed + 1;
-        Some((seed, 1))
+        scenario.steps = 1;
+        Some((seed, scenario))
     }
 
     fn add(&mut self, commands: BTreeMap<&'static str, Tally>) {

@@ -11,8 +11,8 @@ use crate::network::{Network, SYSTEM_CHANNEL, Site};
 
 /// A running node writes to these directories.
 const NODE_DATA: [&str; 2] = ["data", "archive"];
-/// The extension of the file in which every client saves the newest config that it has seen.
-const SAVED_CONFIG: &str = "latest";
+/// Every client saves the newest config that it has seen. The names of that file and of its temporary files contain this.
+const SAVED_CONFIG: &str = ".block.latest";
 
 #[derive(Default)]
 pub(crate) struct Snapshot {
@@ -33,12 +33,37 @@ impl Network {
         };
         snapshot.add_files(directory);
         snapshot.add_ledgers(directory);
-        let files = self.sites.iter().map(Site::connection_file);
-        // A site has no usable admin client before it has certificates, or after its last node was retired.
-        for admin in files.filter_map(|file| file.admins().ok()).flatten() {
+        for admin in self.admins() {
             self.runtime.block_on(snapshot.add_node(&admin));
         }
         snapshot
+    }
+
+    /// Waits until all running nodes have the same config of `channel`.
+    pub(crate) fn wait_for_one_config(&mut self, channel: &str) {
+        let channel = ChannelId::parse(channel).expect("a name");
+        self.until(|network| {
+            let mut numbers = BTreeSet::new();
+            for admin in network.admins() {
+                let block = network
+                    .runtime
+                    .block_on(admin.block(&channel, BlockChoice::Config));
+                numbers.extend(block.map(|block| block.number().0));
+            }
+            if numbers.len() == 1 {
+                Ok(())
+            } else {
+                Err(format!(
+                    "the nodes have the config blocks {numbers:?} of {channel}"
+                ))
+            }
+        });
+    }
+
+    fn admins(&self) -> Vec<AdminClient> {
+        let files = self.sites.iter().map(Site::connection_file);
+        // A site has no usable admin client before it has certificates, or without nodes.
+        files.filter_map(|file| file.admins().ok()).flatten().collect()
     }
 }
 
@@ -51,8 +76,8 @@ impl Snapshot {
             }
             if path.is_dir() {
                 self.add_files(&path);
-            } else if path.extension().is_none_or(|extension| extension != SAVED_CONFIG) {
-                // A client's temporary file can disappear.
+            } else if !path.to_string_lossy().contains(SAVED_CONFIG) {
+                // A symbolic link can refer to a retired node.
                 self.files.extend(fs::read(&path).map(|bytes| (path, bytes)));
             }
         }

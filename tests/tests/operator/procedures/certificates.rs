@@ -5,7 +5,7 @@ use std::path::Path;
 use rand::RngExt as _;
 
 use super::Procedure;
-use crate::network::{FIRST_CHANNEL, Network, Organisation, SYSTEM_CHANNEL};
+use crate::network::{FIRST_CHANNEL, Network, Organisation, Role, SYSTEM_CHANNEL};
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new("replace-ca", &["ordain config replace-ca"], replace_ca),
@@ -47,7 +47,19 @@ fn replace_ca(network: &mut Network) {
     for node in network.nodes_of(site) {
         network.restart(node);
     }
-    network.run(site, &format!("{command} --finish --yes"));
+    network.run(
+        site,
+        &format!("ordain config replace-ca --finish {} --yes", organisation.id),
+    );
+    if organisation == network.sites[site].orderers {
+        network.has_changed_founders = true;
+        // A member without nodes trusts the TLS CAs that it knew at its last command.
+        for auditor in network.sites_with(Role::Auditor) {
+            for channel in network.application_channels() {
+                network.reconnect(auditor, &channel, 0);
+            }
+        }
+    }
 }
 
 fn renew(network: &mut Network) {

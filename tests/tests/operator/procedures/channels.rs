@@ -80,10 +80,9 @@ fn remove_system_channel(network: &mut Network) {
     network.wait_until_all_vote();
     for node in 0..network.nodes.len() {
         network.remove_from_node(node, SYSTEM_CHANNEL);
-        network.nodes[node]
-            .process
-            .set_variable("ORDERER_GENERAL_BOOTSTRAPMETHOD", "none");
+        network.nodes[node].edit_settings("BootstrapMethod: file", "BootstrapMethod: none");
     }
+    fs::remove_file(network.sites[0].genesis(SYSTEM_CHANNEL)).expect("a genesis block");
     network.has_system_channel = false;
 }
 
@@ -225,7 +224,7 @@ impl Network {
         }
     }
 
-    fn remove_from_node(&mut self, node: usize, channel: &str) {
+    pub(super) fn remove_from_node(&mut self, node: usize, channel: &str) {
         let line = format!(
             "ordain channel remove {channel} --admin {} --yes",
             self.nodes[node].admin

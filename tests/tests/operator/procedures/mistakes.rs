@@ -22,6 +22,8 @@ fn make_mistakes(network: &mut Network) {
     let directory = network.sites[0].directory.clone();
     let chosen: Vec<_> = mistakes.sample(&mut network.rng, MISTAKES_PER_RUN).collect();
     for line in chosen {
+        // A lagging node accepts an outdated update, and `channel update` does not wait for the outcome.
+        network.wait_for_one_config(FIRST_CHANNEL);
         let output = network.attempt(&directory, line);
         assert!(
             !output.status.success(),

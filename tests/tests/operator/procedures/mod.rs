@@ -58,6 +58,11 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Procedure> {
     tables.into_iter().flatten()
 }
 
+pub(crate) fn named(name: &str) -> &'static Procedure {
+    let found = all().find(|procedure| procedure.name == name);
+    found.unwrap_or_else(|| panic!("there is no procedure {name:?}"))
+}
+
 /// Consecutive seeds start with different procedures, so one round of the table covers every command.
 pub(crate) fn first(seed: u64) -> &'static Procedure {
     let index = usize::try_from(seed % all().count() as u64).expect("a small index");

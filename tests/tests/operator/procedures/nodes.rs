@@ -1,6 +1,9 @@
 //! Changes of the consenters, from `cluster.md`, `bft.md` and `system-channel.md`.
 
+use std::fs;
+
 use rand::RngExt as _;
+use serde_json::Value;
 
 use super::Procedure;
 use crate::network::{FIRST_CHANNEL, Network, SYSTEM_CHANNEL, certificate_in};
@@ -74,6 +77,7 @@ fn add_node(network: &mut Network) {
     {
         network.prepare_consenter(node, channel);
         network.add_consenter(node, channel);
+        network.publish_endpoints(site, channel);
     }
 }
 
@@ -83,6 +87,7 @@ fn add_consenter(network: &mut Network) {
     for channel in network.all_channels() {
         network.prepare_consenter(node, &channel);
         network.add_consenter(node, &channel);
+        network.publish_endpoints(site, &channel);
     }
 }
 
@@ -128,15 +133,17 @@ impl Network {
     pub(super) fn start_empty(&mut self, node: usize) {
         if self.has_system_channel {
             let block = self.config_block(SYSTEM_CHANNEL);
-            let node = &mut self.nodes[node];
-            node.process
-                .set_variable("ORDERER_GENERAL_BOOTSTRAPMETHOD", "file");
-            node.process.set_variable("ORDERER_GENERAL_BOOTSTRAPFILE", &block);
+            let node = &self.nodes[node];
+            fs::copy(block, node.directory.join("system.block")).expect("a config block");
+            if !node.has_bootstrap_file() {
+                let settings = "General:\n  BootstrapMethod: file\n  BootstrapFile: system.block\n";
+                node.edit_settings("General:\n", settings);
+            }
         }
         self.start(node);
     }
 
-    fn config_block(&mut self, channel: &str) -> String {
+    pub(super) fn config_block(&mut self, channel: &str) -> String {
         let block = self.new_path("config-block");
         self.run(
             0,
@@ -160,6 +167,14 @@ impl Network {
     }
 
     pub(super) fn wait_until_follower(&mut self, node: usize, channel: &str) {
+        self.wait_for_info(node, channel, |info| {
+            let follows = info["consensusRelation"] == "follower" && info["status"] == "active";
+            follows || info["consensusRelation"] == "config-tracker"
+        });
+    }
+
+    /// Waits until the output of `ordain channel info` for a node `is_expected`.
+    pub(super) fn wait_for_info(&mut self, node: usize, channel: &str, is_expected: fn(&Value) -> bool) {
         let directory = self.sites[self.nodes[node].site].directory.clone();
         let line = format!(
             "ordain channel info {channel} --admin {} --json",
@@ -167,9 +182,7 @@ impl Network {
         );
         self.until(|network| {
             let output = network.shell.query(&directory, &line);
-            let info = output.json()?;
-            let follows = info["consensusRelation"] == "follower" && info["status"] == "active";
-            if follows || info["consensusRelation"] == "config-tracker" {
+            if is_expected(&output.json()?) {
                 Ok(())
             } else {
                 Err(output.describe())
@@ -222,5 +235,6 @@ impl Network {
         for channel in self.all_channels() {
             self.publish_endpoints(site, &channel);
         }
+        self.forget_retired_nodes();
     }
 }

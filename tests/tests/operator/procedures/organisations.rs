@@ -84,9 +84,16 @@ fn add_member(network: &mut Network) {
         let plan = network
             .propose(author, &channel, &edit)
             .expect("the member is new");
+        // The steps that add consenters need a majority that counts the new member.
+        if network.members().len() == 1 {
+            let block = network.config_block(&channel);
+            network.run(
+                site,
+                &format!("ordain config sign {plan} --channel-config {block}"),
+            );
+        }
         network.submit(author, &channel, &plan);
         join_as_new_member(network, site, &channel);
-        network.run(site, &format!("ordain config sign {plan} --channel {channel}"));
         network.submit(site, &channel, &plan);
     }
     network.sites[site].role = Role::Member;
@@ -113,6 +120,7 @@ fn add_auditor(network: &mut Network) {
     }
     network.sites[site].role = Role::Auditor;
     network.add_first_user(site, may_write);
+    network.forget_retired_nodes();
 }
 
 fn join_as_new_member(network: &mut Network, site: usize, channel: &str) {
@@ -126,9 +134,18 @@ fn join_as_new_member(network: &mut Network, site: usize, channel: &str) {
         network.run(site, &format!("ordain network join {genesis} --hash {hash}"));
     } else {
         fs::copy(genesis, network.sites[site].genesis(channel)).expect("a genesis block");
-        if !network.nodes_of(site).is_empty() {
-            network.run(site, &format!("ordain channel join --block {channel}.block"));
-        }
+    }
+    if network.has_changed_founders {
+        network.reconnect(site, channel, 0);
+    }
+    let Some(&node) = network.nodes_of(site).first() else {
+        return;
+    };
+    if channel != FIRST_CHANNEL {
+        network.run(site, &format!("ordain channel join --block {channel}.block"));
+    } else if network.has_changed_founders {
+        network.remove_from_node(node, channel);
+        network.run(site, "ordain channel join");
     }
 }
 
@@ -155,10 +172,6 @@ fn expel(network: &mut Network, site: usize) {
     for node in network.nodes_of(site).into_iter().rev() {
         network.retire(node);
     }
-    // The user's own connection file lists only retired nodes.
-    for user in network.users.iter_mut().filter(|user| user.organisation == id) {
-        user.site = 0;
-        user.directory.clone_from(&network.sites[0].directory);
-    }
     network.expect_refusal(|user| user.organisation == id);
+    network.forget_retired_nodes();
 }

@@ -110,7 +110,8 @@ fn allow_vote(network: &mut Network) {
     let removed = 2..network.nodes.len();
     for other in removed.clone() {
         for channel in &channels {
-            network.remove_consenter(other, channel);
+            let edit = format!("remove-consenter {}", network.nodes[other].address);
+            network.update(network.nodes[node].site, channel, &edit);
             network.wait_until_follower(other, channel);
         }
     }
@@ -119,11 +120,13 @@ fn allow_vote(network: &mut Network) {
     network.start(node);
     network.stop(node);
     for channel in &channels {
+        network.wait_for_info(1 - node, channel, |info| info["consensus"]["leader"] == 0);
         network.run_on(node, &format!("orderer ledger allow-vote {channel}"));
     }
     network.start(node);
     for other in removed {
         for channel in &channels {
+            reconnect_owner(network, other, channel, node);
             network.add_consenter(other, channel);
         }
     }
@@ -148,13 +151,31 @@ fn force_recovery(network: &mut Network) {
         network.run_on(survivor, &format!("{command} --update {update} --yes"));
     }
     network.start(survivor);
-    for node in (0..network.nodes.len()).filter(|node| *node != survivor) {
+    let lost: Vec<_> = (0..network.nodes.len())
+        .filter(|node| *node != survivor)
+        .collect();
+    for &node in &lost {
         wipe(network, node);
         network.start_empty(node);
-        for channel in &channels {
+    }
+    for channel in &channels {
+        for site in network.members_and_auditors() {
+            if site != network.nodes[survivor].site {
+                network.reconnect(site, channel, survivor);
+            }
+        }
+        for &node in &lost {
             network.prepare_consenter(node, channel);
             network.add_consenter(node, channel);
         }
+    }
+}
+
+/// A client needs a majority of the endpoints that it knows, and a follower serves no blocks.
+fn reconnect_owner(network: &mut Network, follower: usize, channel: &str, consenter: usize) {
+    let site = network.nodes[follower].site;
+    if site != network.nodes[consenter].site {
+        network.reconnect(site, channel, consenter);
     }
 }
 

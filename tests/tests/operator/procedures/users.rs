@@ -57,7 +57,7 @@ fn revoke(network: &mut Network) {
     } else {
         format!("--user {name}")
     };
-    network.run(
+    network.run_despite_outage(
         site,
         &format!(
             "ordain config revoke {} {source} --yes",
