@@ -68,7 +68,10 @@ impl Network {
         let name = commands::changing_in(line);
         let only_prepares = line.split(' ').any(|word| PREPARING_FLAGS.contains(&word));
         let output = if name.is_none() || only_prepares {
-            self.until(|network| network.execute(directory, line).success())
+            self.until(|network| {
+                let result = network.execute(directory, line).success();
+                result.inspect_err(|_| network.end_outage())
+            })
         } else if self.interruptions.random_ratio(1, 4) {
             self.interrupt_and_repeat(directory, line)
         } else {

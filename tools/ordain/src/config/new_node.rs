@@ -63,7 +63,7 @@ impl NewNode {
             yes: true,
             preflight: Preflight::default(),
             show: ShowArgs::inherited(),
-            send: SendArgs::waiting(UPDATE_TIMEOUT),
+            send: SendArgs::waiting(UPDATE_TIMEOUT).waiting_for_quorum(),
         };
         change
             .change(&session, |config| {

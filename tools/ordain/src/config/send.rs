@@ -14,11 +14,13 @@ use super::offer::{Cause, Offer, Refusal};
 use super::review;
 use super::session::Session;
 
+/// Part of a Raft node's refusal if too few consenters are active for an update (`docs/spec/dropin.md`).
+const QUORUM_LOSS: &str = "configuration will result in quorum loss";
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long to search the blocks for an update that no node has acknowledged.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
 pub(super) struct SendArgs {
     /// Submit through an admin listener (REST) instead of Broadcast. Without an address, use the first reachable node
@@ -31,6 +33,8 @@ pub(super) struct SendArgs {
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
     pub(super) wait_max: Duration,
+    #[arg(skip)]
+    waits_for_quorum: bool,
 }
 
 /// Asks for confirmation. `wants` describes the action.
@@ -52,6 +56,16 @@ impl SendArgs {
             admin: None,
             no_wait: false,
             wait_max,
+            waits_for_quorum: false,
+        }
+    }
+
+    /// Also retries while too few consenters are active for the update. A command that has already changed something
+    /// should not stop halfway because a node is restarting.
+    pub(super) fn waiting_for_quorum(self) -> Self {
+        Self {
+            waits_for_quorum: true,
+            ..self
         }
     }
 
@@ -74,7 +88,14 @@ impl SendArgs {
         let mut offer = Box::pin(Offer::new(session, self.admin.as_deref(), &current.bundle)).await?;
         let submit = async || {
             let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now());
-            Box::pin(offer.round(sealed.map_err(Failure::from)?)).await
+            let mut result = Box::pin(offer.round(sealed.map_err(Failure::from)?)).await;
+            if let Err(refusal) = &mut result
+                && self.waits_for_quorum
+                && refusal.reason.contains(QUORUM_LOSS)
+            {
+                refusal.cause = Cause::Temporary;
+            }
+            result
         };
         let find = |time_max| find_block(session, current.newest.next(), update, time_max);
         let Err(refusal) = submit_with_retries(self.wait_max, submit).await else {

@@ -55,10 +55,12 @@ pub(super) async fn apply(
         return Ok(Outcome::LeftToOperator(node));
     }
     check_with_nodes(&session, (&current, &step.after), update, how.preflight).await?;
-    let ordered = how.send.send(&session, current.sequence(), update).await?;
-    how.send
-        .wait_for_members(&session, &current, update, ordered)
-        .await;
+    let mut send = how.send.clone();
+    if step.index > 0 {
+        send = send.waiting_for_quorum();
+    }
+    let ordered = send.send(&session, current.sequence(), update).await?;
+    send.wait_for_members(&session, &current, update, ordered).await;
     Ok(Outcome::Applied(ordered))
 }
 
