@@ -324,6 +324,11 @@ fn routine_tasks_need_no_identity_flags() {
     let mut network = Network::ordering(4, "");
     network.assert_prints("ordain channel create second --json", r#""channel":"second""#);
     network.assert_fails("ordain channel create second", "already exists");
+    for state in ["on", "off"] {
+        network.run(&format!(
+            "ordain config maintenance {state} --output {state}.pb; ordain config submit {state}.pb --yes"
+        ));
+    }
     network.run("ordain crypto renew --new-key orderer1 orderer4");
     network.assert_prints("ordain config rotate --yes --json", r#""rotated":true"#);
     network.run("ordain config migrate-to-bft --yes; order --channel second");

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use client::config_update::UpdateEnvelope;
 
 use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
+use super::super::{Failure, consenters, output};
 use super::plan::{Plan, Submission};
 use super::preflight::{Access, Preflight};
 use super::replacement::Replacement;
 use super::send::{self, SendArgs};
 use super::session::{Login, Session};
 use super::show::ShowArgs;
-use super::{creation, file, review};
+use super::{creation, file, migrate, review};
 
 /// Submit a signed update or plan, and wait for the commit.
 ///
@@ -59,7 +59,7 @@ impl Args {
         if let Some(summary) = creation::Summary::new(&update) {
             return Box::pin(self.create(&update, summary)).await;
         }
-        let session = Session::open(self.connection).await?;
+        let session = Box::pin(open_session(Login::resolve(self.connection)?, &update)).await?;
         if session.signer.channel() != update.channel() {
             return Err(Failure::usage(format!(
                 "the update is for channel {}, but the connection is for {}",
@@ -101,4 +101,20 @@ impl Args {
         creation::submit(&file, request, &file.channel_id()?, self.send.wait_max).await?;
         output::result(format_args!("created channel {channel}"), &summary.json)
     }
+}
+
+/// Switches to the nodes' administrator if the channel is unreadable before or after `update`, as in maintenance mode.
+async fn open_session(login: Login, update: &UpdateEnvelope) -> Result<Session, Failure> {
+    let session = Session::log_in(login.clone()).await?;
+    let orderer = login.into_orderer();
+    if orderer.file.identity == session.file.identity {
+        return Ok(session);
+    }
+    if let Ok(current) = session.config().await {
+        let new = consenters::applied(&current.bundle, update);
+        if !new.is_some_and(|new| migrate::is_in_maintenance(&new)) {
+            return Ok(session);
+        }
+    }
+    Session::log_in(orderer).await
 }
