@@ -77,7 +77,10 @@ impl Network {
         } else {
             self.until(|network| network.attempt(directory, line).success())
         };
-        self.count(line, |tally| &mut tally.succeeded);
+        // Other procedures also create a node's files, which must not count as an addition of the node.
+        if !line.contains("--only-files") {
+            self.count(line, |tally| &mut tally.succeeded);
+        }
         output
     }
 
