@@ -204,6 +204,12 @@ revocations_outlast_plans_and_ca_replacement() {
     grep 'must repeat ordain config revoke' ../warnings
     order --channel later
     ordain config revoke bank --user alice --yes
+    # A run that is killed while it saves the list leaves only a temporary file.
+    list=$(echo crypto/*/*/msp/crls/*)
+    rm "$list"
+    : > "$list.1.part"
+    ordain config revoke bank --user alice --yes
+    [ "$(echo crypto/*/*/msp/crls/*)" = "$list" ]
     ordain config add-member "$MEMBER" --read-only --channel later --dry-run 2>&1 | grep 'can block'
 
     cp users/alice/tls/client.crt ../alice.old

@@ -20,6 +20,11 @@ impl RevocationList {
         is_valid.then_some(Self(der))
     }
 
+    /// Parses the first PEM block.
+    pub fn from_pem(text: &[u8]) -> Option<Self> {
+        Self::parse(pem::parse(text).ok()?.contents().to_vec())
+    }
+
     /// Has the CA in the folder `ca` revoke `certificate`.
     pub fn issue(ca: &Path, certificate: &Certificate, now: SystemTime) -> Result<Self, CryptoError> {
         let authority = Authority::open(ca, &SubjectSpec::default(), now)?;

@@ -66,7 +66,7 @@ struct Revocation {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         self.how.require_confirmation()?;
-        let revocation = self.revocation()?;
+        let mut revocation = self.revocation()?;
         let names_channel = self.connection.names_channel();
         let is_limited = names_channel || self.how.output.is_some();
         let mut login = Login::resolve(self.connection)?;
@@ -80,6 +80,9 @@ impl Args {
         let session = Session::log_in(first).await?;
         let current = session.config_to_edit().await?;
         let msp_id = msp_id(&current, &self.name);
+        if let Some(list) = revocation.earlier_list(&self.name, &current, &msp_id) {
+            revocation.lists = vec![list];
+        }
         let covers_first = is_limited || current.msps().contains(&msp_id);
         if covers_first {
             let edit = |config| revocation.apply(config, &current, &msp_id);
@@ -171,6 +174,16 @@ impl Revocation {
         Ok(())
     }
 
+    /// Returns the list of an earlier run of `--user`, which may have been interrupted before it saved the list. A new
+    /// list would be saved although the channel lacks it, and `set-org-msp` would refuse that list after `replace-ca`.
+    fn earlier_list(&self, name: &str, current: &Bundle, msp_id: &str) -> Option<RevocationList> {
+        let user = self.user.as_ref()?;
+        let directory = Directory::for_organisation(Some(name)).ok()?;
+        let settings = channels::msp_settings(current, msp_id).unwrap_or_default();
+        let lists = settings.revocation_list.iter();
+        directory.earlier_list(user, lists.filter_map(|list| RevocationList::from_pem(list)))
+    }
+
     /// Returns the reasons why a revoked user may keep access.
     fn record(&self, msp_id: &str) -> Vec<String> {
         // The command also runs outside an organisation's directory.
@@ -228,7 +241,7 @@ impl Revocation {
     }
 
     fn apply(&self, mut config: Config, current: &Bundle, msp_id: &str) -> Result<Config, Failure> {
-        // Each run signs another list, which must not be added again.
+        // The channel may have another list that revokes the user.
         if let Some(user) = &self.user
             && ca_chain::is_revoked(current, msp_id, user)
         {

@@ -49,13 +49,23 @@ impl Directory {
         self.require_generated_cas().map_err(|failure| {
             failure.hint("have your CA revoke the certificate, and pass its list with --crl")
         })?;
-        // A repeated command must not save a list that no channel has: after replace-ca, set-org-msp would refuse it.
-        let mut saved = self.revocation_lists()?.into_iter();
-        if let Some(list) = saved.find(|list| list.contains(certificate)) {
-            return Ok(list);
-        }
         let ca = self.paths.root().join("ca");
         Ok(RevocationList::issue(&ca, certificate, SystemTime::now())?)
+    }
+
+    /// Returns a list in which a current CA has already revoked `certificate`: a saved list, or else one of `published`.
+    pub(crate) fn earlier_list(
+        &self,
+        certificate: &Certificate,
+        published: impl Iterator<Item = RevocationList>,
+    ) -> Option<RevocationList> {
+        let cas = self.cas().ok()?;
+        // An unreadable file must not prevent a revocation. `record` reports it.
+        let saved = self.revocation_lists().unwrap_or_default();
+        saved.into_iter().chain(published).find(|list| {
+            list.contains(certificate)
+                && signed_by(&cas, std::slice::from_ref(list)).is_ok_and(|own| !own.is_empty())
+        })
     }
 
     /// Returns the saved lists, including the lists of replaced CAs.
