@@ -301,12 +301,7 @@ impl Node {
             return;
         }
         self.note_append_response(&message);
-        let is_empty_append = message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty();
-        let commit = self.commit();
         let _ = self.raw.step(message);
-        if is_empty_append && self.commit() > commit {
-            self.omit_append_response();
-        }
         if may_restore {
             self.voters = self.read_voters();
         }
@@ -315,7 +310,7 @@ impl Node {
 
     /// An append that only announces a commit needs no response, because its entries were acknowledged when they arrived.
     /// If that response was lost, the leader repeats the empty append, which then announces nothing and is acknowledged.
-    fn omit_append_response(&mut self) {
+    pub(super) fn omit_append_response(&mut self) {
         let is_response = |message: &mut Message| message.get_msg_type() == MessageType::MsgAppendResponse;
         self.raw.raft.msgs.pop_if(is_response);
     }

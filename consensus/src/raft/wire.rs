@@ -135,6 +135,10 @@ impl Incoming {
         self.message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
     }
 
+    pub(super) fn is_empty_append(&self) -> bool {
+        self.class == MessageClass::Append && self.message.entries.is_empty()
+    }
+
     pub(super) fn is_from_leader(&self) -> bool {
         matches!(
             self.class,

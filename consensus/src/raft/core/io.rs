@@ -83,7 +83,9 @@ impl RaftCore {
             Ok(incoming) => {
                 self.tracker.lag.record(view!(self), &incoming);
                 self.failover.note_message(&self.node, &incoming);
-                if incoming.is_from_leader() && wire::declares_deduplication(payload) {
+                let is_from_ordain_leader =
+                    incoming.is_from_leader() && wire::declares_deduplication(payload);
+                if is_from_ordain_leader {
                     self.forwarding.note_deduplication(incoming.term);
                 }
                 if incoming.contradicts {
@@ -94,10 +96,15 @@ impl RaftCore {
                 if !self.may_step(&incoming, vote, ctx) {
                     return;
                 }
+                let may_omit_response = is_from_ordain_leader && incoming.is_empty_append();
+                let commit = self.node.commit();
                 match incoming.class {
                     MessageClass::VoteRequest => self.step_vote_request(incoming),
                     MessageClass::VoteResponse => self.step_vote_response(incoming),
                     _ => self.step_or_delay(from, incoming),
+                }
+                if may_omit_response && self.node.commit() > commit {
+                    self.node.omit_append_response();
                 }
             }
             Err(Refusal::Lost { commit, last }) => {
