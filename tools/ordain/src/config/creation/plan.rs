@@ -23,11 +23,11 @@ use crate::{Failure, output};
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "With a system channel")]
 pub(crate) struct RequestArgs {
-    /// Consortium of the new channel [default: that of the existing channel, or the only one].
+    /// Consortium of the new channel [default: the existing channel's consortium, or the only one].
     #[arg(long, value_name = "NAME")]
     consortium: Option<String>,
-    /// Organisation of the new channel, which then gets the default policies. May be repeated [default: those of the
-    /// existing channel, or of the consortium].
+    /// Organisation of the new channel, which then gets the default policies. May be repeated [default: the existing
+    /// channel's organisations, or the consortium's].
     #[arg(long, value_name = "NAME", conflicts_with = "from")]
     org: Vec<String>,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the

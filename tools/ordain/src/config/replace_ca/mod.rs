@@ -53,7 +53,7 @@ use staging::Staging;
   ordain config replace-ca --apply ca.plan
   ordain config replace-ca --finish               after restarting the nodes")]
 pub(super) struct Args {
-    /// MSP id of the organisation [default: that of the connection file's identity].
+    /// MSP id of the organisation [default: the MSP id in the connection file].
     #[arg(value_name = "MSPID")]
     organisation: Option<String>,
     /// Submit the signed plan, and replace the certificate files.
