@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
+from itertools import pairwise, repeat
 from pathlib import Path
 
 from relay import Relay
@@ -70,9 +70,9 @@ class Network:
         with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
             list(pool.map(self.generate_block, self.channels))
         self.processes = {node: self.start(node) for node in self.nodes}
-        for channel in self.channels:
-            for node in self.nodes:
-                self.join(node, channel)
+        with ThreadPoolExecutor(len(self.nodes)) as pool:
+            for channel in self.channels:
+                list(pool.map(self.join, self.nodes, repeat(channel)))
 
     def ordain(self, *arguments: object) -> str:
         return call(self.client, *arguments, cwd=self.servers.folder)
