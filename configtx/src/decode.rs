@@ -93,7 +93,16 @@ pub(crate) fn without_mistyped<M: Name>(message: Bytes) -> Bytes {
 
 /// Finds a field with the wrong wire type in a serialized `M`. Malformed bytes count as such a field, with number 0.
 pub fn first_mistyped<M: Name>(message: &[u8]) -> Option<Field<'_>> {
-    find(message, schema_of::<M>(), DEPTH_MAX, Kind::Mistyped)
+    first_mistyped_among::<M>([message])
+}
+
+/// Like [`first_mistyped`] for several messages, with only one lookup of their schema.
+pub(crate) fn first_mistyped_among<'a, M: Name>(
+    messages: impl IntoIterator<Item = &'a [u8]>,
+) -> Option<Field<'a>> {
+    let schema = schema_of::<M>();
+    let mut messages = messages.into_iter();
+    messages.find_map(|message| find(message, schema, DEPTH_MAX, Kind::Mistyped))
 }
 
 /// Finds a field that `M` does not declare.

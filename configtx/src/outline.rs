@@ -4,6 +4,8 @@
 //! A *template* is a config tree. Groups, values and policies whose paths are not in the template are skipped without
 //! being decoded.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use protos::limits::{Field, contents, fields_with_maps};
@@ -64,7 +66,7 @@ pub fn config(envelope: &Bytes, template: &ConfigGroup) -> Result<Outline<Config
     let envelope = &without_mistyped::<ConfigEnvelope>(envelope.clone());
     let (mut reader, mut root) = (Reader::new(envelope), ConfigGroup::default());
     for encoded in contents(envelope, CONFIG).flat_map(|config| contents(config, CHANNEL_GROUP)) {
-        reader.merge_group(&mut root, encoded, template, &format!("/{ROOT}"))?;
+        reader.merge_group(&mut root, encoded, template, &format_args!("/{ROOT}"))?;
     }
     Ok(reader.finish(root))
 }
@@ -88,7 +90,7 @@ pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigU
             set.get_or_insert_default(),
             content,
             template,
-            &format!("/{ROOT}"),
+            &format_args!("/{ROOT}"),
         )?;
     }
     Ok(reader.finish(update))
@@ -158,7 +160,7 @@ impl<'a> Reader<'a> {
         group: &mut ConfigGroup,
         encoded: &[u8],
         template: &ConfigGroup,
-        path: &str,
+        path: &dyn Display,
     ) -> Result<(), DecodeError> {
         for field in group_fields(encoded) {
             let field = field?;
@@ -174,7 +176,8 @@ impl<'a> Reader<'a> {
                         self.skip(Kind::Group, path, name);
                         continue;
                     };
-                    let (mut below, path) = (ConfigGroup::default(), format!("{path}/{name}"));
+                    let mut below = ConfigGroup::default();
+                    let path = format_args!("{path}/{name}");
                     for encoded in contents(entry, ENTRY_VALUE) {
                         self.merge_group(&mut below, encoded, template, &path)?;
                     }
@@ -188,7 +191,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn skip(&mut self, kind: Kind, path: &str, name: &str) {
+    fn skip(&mut self, kind: Kind, path: &dyn Display, name: &str) {
         self.skipped.get_or_insert_with(|| Key {
             kind,
             path: format!("{path}/{name}"),

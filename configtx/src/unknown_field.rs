@@ -11,7 +11,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use protos::limits::{contents, fields};
 use protos::wire::common::{Config, ConfigEnvelope, ConfigGroup, ConfigUpdate};
 
-use crate::decode::{first_mistyped, without_mistyped};
+use crate::decode::{first_mistyped, first_mistyped_among, without_mistyped};
 use crate::outline::{CHANNEL_GROUP, CONFIG, ENTRY_KEY, ENTRY_VALUE, GROUPS, WRITE_SET};
 
 /// An unknown field and its location.
@@ -67,7 +67,7 @@ impl UnknownFields {
             };
             let (GROUPS, Some(entry)) = (field.number, field.content) else {
                 return first_mistyped::<ConfigGroup>(field.encoded).is_some()
-                    || find(self.envelope.slice_ref(field.encoded), MessageType::Group, "").is_some();
+                    || find(self.envelope.slice_ref(field.encoded), MessageType::Group, &"").is_some();
             };
             let name = String::from_utf8_lossy(contents(entry, ENTRY_KEY).last().unwrap_or_default());
             let below = listed.groups.get(name.as_ref());
@@ -124,7 +124,7 @@ pub(crate) fn in_update(update: &Bytes) -> Option<UnknownField> {
         find(
             without_mistyped::<ConfigUpdate>(update.clone()),
             MessageType::Update,
-            "config update",
+            &"config update",
         )
     })
 }
@@ -135,28 +135,29 @@ fn in_config(envelope: &Bytes) -> Option<UnknownField> {
         find(
             without_mistyped::<ConfigEnvelope>(envelope.clone()),
             MessageType::Envelope,
-            "config envelope",
+            &"config envelope",
         )
     })
 }
 
 /// Searches the field of `message` that has this number and the type `M`.
 fn mistyped<M: prost::Name>(message: &[u8], number: u32, path: &str) -> Option<UnknownField> {
-    let field = contents(message, number).find_map(first_mistyped::<M>)?;
+    let field = first_mistyped_among::<M>(contents(message, number))?;
     Some(UnknownField {
         path: path.to_owned(),
         number: field.number,
     })
 }
 
-/// Returns `None` for malformed bytes, which are reported when they are decoded.
-fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<UnknownField> {
+/// Returns `None` for malformed bytes, which are reported when they are decoded. `path` is formatted only for the
+/// result, because a message can have millions of parts.
+fn find(mut message: Bytes, message_type: MessageType, path: &dyn fmt::Display) -> Option<UnknownField> {
     while message.has_remaining() {
         let (number, wire_type) = decode_key(&mut message).ok()?;
         let field = message_type.field(number);
         let found = match field {
             None => {
-                let path = path.to_owned();
+                let path = path.to_string();
                 return Some(UnknownField { path, number });
             }
             Some(Field::Leaf) => {
@@ -166,7 +167,7 @@ fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<Unk
             Some(Field::Message(name, below)) => find(
                 content(wire_type, &mut message)?,
                 below,
-                &format!("{path}/{name}"),
+                &format_args!("{path}/{name}"),
             ),
             Some(Field::Map(below)) => in_entry(&content(wire_type, &mut message)?, below, path),
         };
@@ -179,10 +180,10 @@ fn find(mut message: Bytes, message_type: MessageType, path: &str) -> Option<Unk
 
 /// Searches one map entry, which consists of a name and a message that may be split into parts. Every decoder drops
 /// its other fields.
-fn in_entry(entry: &Bytes, below: MessageType, path: &str) -> Option<UnknownField> {
-    let name = contents(entry, 1).last().unwrap_or_default();
-    let path = format!("{path}/{}", String::from_utf8_lossy(name));
-    contents(entry, 2).find_map(|part| find(entry.slice_ref(part), below, &path))
+fn in_entry(entry: &Bytes, below: MessageType, path: &dyn fmt::Display) -> Option<UnknownField> {
+    let name = String::from_utf8_lossy(contents(entry, ENTRY_KEY).last().unwrap_or_default());
+    let path = format_args!("{path}/{name}");
+    contents(entry, ENTRY_VALUE).find_map(|part| find(entry.slice_ref(part), below, &path))
 }
 
 fn content(wire_type: WireType, rest: &mut Bytes) -> Option<Bytes> {
