@@ -8,6 +8,7 @@ use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
 use crate::BuildJob as _;
+use crate::raft::wire::DEDUPLICATES;
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -290,5 +291,13 @@ impl World {
             self.step(to, Event::Received { from, message });
         }
         true
+    }
+
+    /// Like [`deliver`](Self::deliver), without the field that distinguishes Ordain's messages from Fabric's.
+    pub(super) fn deliver_as_fabric(&mut self) -> bool {
+        if let Some((.., ClusterMessage::Consensus { payload, .. })) = self.wire.front_mut() {
+            *payload = payload.slice_ref(payload.strip_suffix(DEDUPLICATES).unwrap_or(payload));
+        }
+        self.deliver()
     }
 }

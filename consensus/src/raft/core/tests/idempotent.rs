@@ -4,7 +4,6 @@ use protos::BlockNumber;
 use protos::idempotent::Position;
 
 use super::world::*;
-use crate::raft::wire::DEDUPLICATES;
 use crate::testing::copy;
 use crate::ticket::Placement;
 
@@ -62,12 +61,7 @@ fn leader_without_deduplication_gets_no_copy() {
     world.start(follower).unwrap();
     world.run();
     world.step(leader, Event::Tick);
-    while let Some((_, _, _, message)) = world.wire.front_mut() {
-        if let ClusterMessage::Consensus { payload, .. } = message {
-            *payload = payload.slice_ref(payload.strip_suffix(DEDUPLICATES).unwrap_or(payload));
-        }
-        world.deliver();
-    }
+    while world.deliver_as_fabric() {}
     world.submit_as(follower, copy("a", 1));
     world.tick(2);
     assert_eq!(world.nodes[&follower].placements, [Placement::Unsupported]);

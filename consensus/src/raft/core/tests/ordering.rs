@@ -506,13 +506,17 @@ fn dropped_envelope_is_not_retransmitted() {
     assert_eq!(blocks, [["config"], ["config"]], "ordered after it was dropped");
 }
 
+fn finish_disk_work(world: &mut World) {
+    for id in [1, 2, 3] {
+        while world.build(id) || world.sync(id) || world.write(id) {}
+    }
+}
+
 /// Delivers all messages except those that `is_lost` selects by sender. Returns their number, including the lost ones.
 fn exchange(world: &mut World, is_lost: impl Fn(u64) -> bool) -> usize {
     let mut count = 0;
     loop {
-        for id in [1, 2, 3] {
-            while world.build(id) || world.sync(id) || world.write(id) {}
-        }
+        finish_disk_work(world);
         match world.wire.front() {
             None => return count,
             Some((from, ..)) if is_lost(*from) => drop(world.wire.pop_front()),
@@ -531,6 +535,22 @@ fn block_takes_an_append_a_response_and_a_commit_per_follower() {
     for id in [1, 2, 3] {
         assert_eq!(world.names(id), [["a"]]);
     }
+}
+
+#[test]
+fn fabric_leader_gets_a_response_to_every_append() {
+    let mut world = World::running(&[1, 2, 3]);
+    let leader = world.leader().unwrap();
+    world.submit(leader, "a");
+    let mut count = 0;
+    loop {
+        finish_disk_work(&mut world);
+        if !world.deliver_as_fabric() {
+            break;
+        }
+        count += 1;
+    }
+    assert_eq!(count, 2 * 4);
 }
 
 #[test]
