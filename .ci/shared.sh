@@ -9,6 +9,39 @@ target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 # The third-party clients that need no build. `.ci/run` runs them, and `.ci/long` runs the others.
 quick_clients=(.js clients.sh listeners.sh metrics.sh participation tls.sh)
 
+# CPU-bound steps run concurrently with tests that mostly wait.
+declare -A background_pids=()
+logs=$(mktemp -d)
+
+# spawn NAME COMMAND...: starts a background step. `join NAME` waits for it and prints its output.
+spawn() {
+    local name=$1
+    shift
+    printf '\n== %s: started\n' "$name"
+    # A separate process group, so that all its processes can be killed when this script exits.
+    set -m
+    "$@" >"$logs/$name" 2>&1 &
+    set +m
+    background_pids[$name]=$!
+}
+
+join() {
+    local status=0
+    wait "${background_pids[$1]}" || status=$?
+    unset "background_pids[$1]"
+    cat "$logs/$1"
+    return "$status"
+}
+
+# The script must call this function when it exits.
+clean_up() {
+    local group
+    for group in ${background_pids[@]+"${background_pids[@]}"}; do
+        kill -- "-$group" 2>/dev/null || true
+    done
+    rm -rf "$logs"
+}
+
 # install_package PROGRAM [PACKAGE]: installs a Debian package if its program is missing. Only root can do that.
 install_package() {
     command -v "$1" >/dev/null || {
