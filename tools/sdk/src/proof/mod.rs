@@ -120,6 +120,12 @@ pub enum ProofError {
     /// The proof starts at another genesis block.
     #[error("the proof starts at a different genesis block")]
     OtherGenesis,
+    /// A signature, hash or config does not verify.
+    #[error("the proof is invalid: {reason}")]
+    Invalid {
+        /// The check that failed.
+        reason: String,
+    },
     /// The proof starts after the genesis block, and does not contain the trusted block.
     #[error("the proof starts at config block {number}, and does not contain the trusted block")]
     OtherStart {
@@ -140,12 +146,6 @@ pub enum ProofError {
         found: Hash,
         /// The required hash.
         required: Hash,
-    },
-    /// A signature, hash or config does not verify.
-    #[error("the proof is invalid: {reason}")]
-    Invalid {
-        /// The check that failed.
-        reason: String,
     },
 }
 
