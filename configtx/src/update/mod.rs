@@ -39,6 +39,9 @@ pub use error::{Denied, Set, UnmetPolicy, UpdateError};
 const FILLS_MOD_POLICIES: &str = "/Channel/Orderer/Capabilities";
 pub(crate) const FILLED_MOD_POLICY: &str = "Admins";
 
+/// A field of `common.ConfigSignature`.
+const SIGNATURE_HEADER: u32 = 1;
+
 /// Updates with more elements are authorised before they are decoded. Smaller ones take a few megabytes at most.
 const SMALL_ELEMENTS_MAX: usize = 2000;
 
@@ -188,10 +191,9 @@ impl Update {
     }
 
     fn signature_headers(&self) -> impl Iterator<Item = Bytes> {
-        let encoded = contents(&self.envelope, SIGNATURES).map(|one| self.envelope.slice_ref(one));
-        encoded
-            .flat_map(decode::<ConfigSignature>)
-            .map(|one| one.signature_header)
+        contents(&self.envelope, SIGNATURES)
+            .map(|signature| contents(signature, SIGNATURE_HEADER).last().unwrap_or_default())
+            .map(|header| self.envelope.slice_ref(header))
     }
 
     /// Checks the update and its signatures against `current`, and computes the new config. Does not validate the new

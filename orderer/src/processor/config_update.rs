@@ -36,6 +36,9 @@ use super::{ProcessError, Rules, ValidEnvelope};
 /// Length in bytes of the nonce in a CONFIG envelope's header.
 pub const NONCE_BYTES: usize = 24;
 
+/// Applies a serialized `common.ConfigUpdateEnvelope` to a config, and validates the result.
+pub(super) type ApplyUpdate = fn(&Bundle, Bytes) -> Result<Proposal, ProposeError>;
+
 /// The context in which a config is created.
 #[derive(Clone, Copy, Debug)]
 pub struct Proposer<'a> {
@@ -126,12 +129,12 @@ impl AdmittedUpdate {
     /// Creates the CONFIG envelope for a request that was accepted earlier, or by another member. Omits the intake-only
     /// checks: members without them would wait for the request, and then depose the leader that dropped it.
     pub(crate) fn renew(&self, proposer: &Proposer<'_>) -> Result<Envelope, ProcessError> {
-        self.wrap(&self.config(proposer)?, proposer)
+        self.wrap(&self.config(authorised_config, proposer)?, proposer)
     }
 
-    /// Returns the resulting config, if another member may propose it. Omits the intake-only checks.
-    pub(super) fn config(&self, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
-        let next = self.next_config(authorised_config, proposer)?;
+    /// Returns the resulting config, if another member may propose it. Omits the intake-only checks that are not in `apply`.
+    pub(super) fn config(&self, apply: ApplyUpdate, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
+        let next = self.next_config(apply, proposer)?;
         self.check_maintenance(&next)?;
         self.validator(&next.bundle, proposer)?
             .validate_proposal(&self.change(&next.bundle, proposer))
@@ -140,12 +143,8 @@ impl AdmittedUpdate {
     }
 
     /// Computes the config and has the consenter validate its metadata.
-    fn next_config(
-        &self,
-        compute: fn(&Bundle, Bytes) -> Result<Proposal, ProposeError>,
-        proposer: &Proposer<'_>,
-    ) -> Result<Proposal, ProcessError> {
-        let next = compute(self.rules.bundle(), self.opened.data.clone())
+    fn next_config(&self, apply: ApplyUpdate, proposer: &Proposer<'_>) -> Result<Proposal, ProcessError> {
+        let next = apply(self.rules.bundle(), self.opened.data.clone())
             .map_err(|error| self.refusal(error.into()))?;
         self.validator(self.rules.bundle(), proposer)?
             .validate(&self.change(&next.bundle, proposer))
@@ -197,8 +196,9 @@ impl AdmittedUpdate {
     }
 }
 
-/// Applies an update that another member has accepted.
-fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
+/// Applies an update that another member has accepted. [`propose_config_update`] must include all these checks, because
+/// it replaces this function for a forwarded config.
+pub(super) fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
     let (update, outcome) = Update::read_and_apply(data, current)?;
     if update.has_mistyped_field() {
         return Err(IntakeRefusal::Mistyped.into());

@@ -63,13 +63,7 @@ impl Rules {
         envelope: &Envelope,
         proposer: &Proposer<'_>,
     ) -> Result<(), ProcessError> {
-        self.check_config(envelope.entry(), proposer)?;
-        let update = super::open(last_update(envelope)?)?;
-        let proposal = validator::propose_config_update(self.bundle(), update.data);
-        proposal.map(drop).map_err(|error| ProcessError::ConfigUpdate {
-            channel: self.bundle().channel_id().clone(),
-            reason: Arc::new(error.into()),
-        })
+        self.check_config_with(validator::propose_config_update, envelope.entry(), proposer)
     }
 
     /// Runs the filters on the envelope that the client has sent.

@@ -18,7 +18,7 @@ use logging::Excerpt;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockData};
 
-use super::config_update::last_update;
+use super::config_update::{ApplyUpdate, authorised_config, last_update};
 use super::filter::kind;
 use super::{AdmittedUpdate, ProcessError, Proposer, Rules};
 
@@ -70,6 +70,15 @@ impl Rules {
         entry: &Bytes,
         proposer: &Proposer<'_>,
     ) -> Result<(), ProcessError> {
+        self.check_config_with(authorised_config, entry, proposer)
+    }
+
+    pub(super) fn check_config_with(
+        self: &Arc<Self>,
+        apply: ApplyUpdate,
+        entry: &Bytes,
+        proposer: &Proposer<'_>,
+    ) -> Result<(), ProcessError> {
         let opened = super::open(entry.clone())?;
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
@@ -84,7 +93,7 @@ impl Rules {
         }
         let update = super::open(last_update(&opened.envelope)?)?;
         self.check_update_limits(&update.data)?;
-        let allowed = AdmittedUpdate::new(update, Arc::clone(self)).config(proposer)?;
+        let allowed = AdmittedUpdate::new(update, Arc::clone(self)).config(apply, proposer)?;
         // The writer decodes the whole config, so it must contain only elements that the signers have authorised.
         let root = allowed.config().channel_group.as_ref();
         let outline = outline::config(&opened.data, root.ok_or(ProcessError::OtherConfig)?);

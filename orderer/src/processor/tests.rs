@@ -282,7 +282,9 @@ fn invalid_consenter_entry_is_rejected_at_intake_only() {
         now: SystemTime::now(),
     };
     let update = AdmittedUpdate::new(open(update).unwrap(), rules);
-    update.config(&proposer).unwrap();
+    update
+        .config(super::config_update::authorised_config, &proposer)
+        .unwrap();
 }
 
 /// Registers a solo consenter under `name`, with other requirements.
