@@ -82,6 +82,12 @@ pub fn decode<M: Name + Default>(message: Bytes) -> Result<M, DecodeError> {
     M::decode(without_mistyped::<M>(message))
 }
 
+/// Like [`decode`], for a `Part` that has some fields of `M`, and no maps. prost then fails on every mistyped field that
+/// affects the result, so a well-typed message is read only once.
+pub(crate) fn decode_part<M: Name, Part: Message + Default>(message: Bytes) -> Result<Part, DecodeError> {
+    Part::decode(message.clone()).or_else(|_| Part::decode(without_mistyped::<M>(message)))
+}
+
 /// Removes the mistyped fields of a serialized `M`, in linear time. A malformed message is returned unchanged.
 pub(crate) fn without_mistyped<M: Name>(message: Bytes) -> Bytes {
     if first_mistyped::<M>(&message).is_none() {
@@ -189,7 +195,7 @@ fn overwrite_varint(varint: &mut [u8], mut value: usize) {
 
 #[cfg(test)]
 mod tests {
-    use protos::wire::common::{Capabilities, ConfigUpdate};
+    use protos::wire::common::{Capabilities, ConfigUpdate, ConfigUpdateEnvelope};
     use protos::wire::protos::AnchorPeers;
 
     use super::*;
@@ -212,6 +218,12 @@ mod tests {
     }
 
     proptest::proptest! {
+        #[test]
+        fn part_is_decoded_as_without_mistyped_fields(bytes in proptest::collection::vec(0..0x14_u8, 0..8)) {
+            let part = decode_part::<ConfigUpdateEnvelope, ConfigUpdateEnvelope>(bytes.clone().into());
+            assert_eq!(part, decode::<ConfigUpdateEnvelope>(bytes.into()));
+        }
+
         #[test]
         fn changed_message_has_no_mistyped_field(bytes in proptest::collection::vec(0..0x24_u8, 0..12)) {
             let kept = without_mistyped::<ConfigUpdate>(bytes.clone().into());

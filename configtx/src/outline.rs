@@ -11,7 +11,7 @@ use prost::{DecodeError, Message};
 use protos::limits::{Field, contents, fields_with_maps};
 use protos::wire::common::{ConfigEnvelope, ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
 
-use crate::decode::without_mistyped;
+use crate::decode::{decode_part, without_mistyped};
 use crate::keys::ORDERER;
 use crate::tree::{Key, Kind, ROOT};
 
@@ -46,7 +46,7 @@ struct LastUpdate {
 
 /// Extracts the update from a serialized `common.ConfigEnvelope`.
 pub fn last_update(envelope: Bytes) -> Result<Option<Envelope>, DecodeError> {
-    Ok(LastUpdate::decode(without_mistyped::<ConfigEnvelope>(envelope))?.last_update)
+    Ok(decode_part::<ConfigEnvelope, LastUpdate>(envelope)?.last_update)
 }
 
 /// Returns a template that selects one value in the orderer group.

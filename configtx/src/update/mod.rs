@@ -24,7 +24,7 @@ use protos::wire::common::{
     Config, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, SignatureHeader,
 };
 
-use crate::decode::{decode, first_mistyped, without_mistyped};
+use crate::decode::{decode, decode_part, first_mistyped};
 use crate::identity::{AnyIdentity, MspManager};
 use crate::limits::SIGNATURES;
 use crate::policy::{Policy, PolicyTree, SignerName};
@@ -338,7 +338,7 @@ impl<'a> SignedMessage<'a> {
 }
 
 fn signed_part(envelope: &Bytes) -> Result<Bytes, UpdateError> {
-    let outline = EnvelopeOutline::decode(without_mistyped::<ConfigUpdateEnvelope>(envelope.clone()))
+    let outline = decode_part::<ConfigUpdateEnvelope, EnvelopeOutline>(envelope.clone())
         .map_err(undecodable("config update envelope"))?;
     Ok(outline.config_update)
 }
