@@ -195,7 +195,7 @@ fn overwrite_varint(varint: &mut [u8], mut value: usize) {
 
 #[cfg(test)]
 mod tests {
-    use protos::wire::common::{Capabilities, ConfigUpdate, ConfigUpdateEnvelope};
+    use protos::wire::common::{Capabilities, ConfigUpdate};
     use protos::wire::protos::AnchorPeers;
 
     use super::*;
@@ -218,12 +218,6 @@ mod tests {
     }
 
     proptest::proptest! {
-        #[test]
-        fn part_is_decoded_as_without_mistyped_fields(bytes in proptest::collection::vec(0..0x14_u8, 0..8)) {
-            let part = decode_part::<ConfigUpdateEnvelope, ConfigUpdateEnvelope>(bytes.clone().into());
-            assert_eq!(part, decode::<ConfigUpdateEnvelope>(bytes.into()));
-        }
-
         #[test]
         fn changed_message_has_no_mistyped_field(bytes in proptest::collection::vec(0..0x24_u8, 0..12)) {
             let kept = without_mistyped::<ConfigUpdate>(bytes.clone().into());

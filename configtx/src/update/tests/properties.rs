@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use protos::wire::common::{ConfigPolicy, ConfigValue, Policy};
+use prost::encoding::{bytes as bytes_field, uint64};
+use protos::wire::common::{ConfigEnvelope, ConfigPolicy, ConfigValue, Policy};
 
 use super::*;
 use crate::compute_update::compute_update;
+use crate::decode::without_mistyped;
 use crate::explain::{ElementChange, explain};
 use crate::identity::SigningIdentity;
 use crate::testing::{config_block, signed_bytes};
-use crate::validator;
+use crate::{outline, validator};
 
 fn name() -> impl Strategy<Value = String> {
     "[ab]"
@@ -211,5 +213,36 @@ fn seed_updates_are_accepted() {
     for update in accepted_updates() {
         let proposed = validator::propose_config_update(&current, sign_by_all(&update));
         assert!(proposed.is_ok(), "{}", proposed.unwrap_err());
+    }
+}
+
+/// Generates nested messages in which each field has a random wire type.
+fn message() -> impl Strategy<Value = Vec<u8>> {
+    vec(any::<u8>(), 0..2).prop_recursive(4, 32, 4, |nested| {
+        let number = (1..4_u32, any::<u64>()).prop_map(|(tag, value)| {
+            let mut field = Vec::new();
+            uint64::encode(tag, &value, &mut field);
+            field
+        });
+        let content = (1..4_u32, nested).prop_map(|(tag, content)| {
+            let mut field = Vec::new();
+            bytes_field::encode(tag, &content, &mut field);
+            field
+        });
+        vec(prop_oneof![1 => number, 3 => content], 0..4).prop_map(|fields| fields.concat())
+    })
+}
+
+proptest! {
+    #[test]
+    fn mistyped_fields_do_not_change_the_signed_part(envelope in message().prop_map(Bytes::from)) {
+        let well_typed = without_mistyped::<ConfigUpdateEnvelope>(envelope.clone());
+        prop_assert_eq!(signed_part(&envelope).ok(), signed_part(&well_typed).ok());
+    }
+
+    #[test]
+    fn mistyped_fields_do_not_change_the_last_update(envelope in message().prop_map(Bytes::from)) {
+        let well_typed = without_mistyped::<ConfigEnvelope>(envelope.clone());
+        prop_assert_eq!(outline::last_update(envelope), outline::last_update(well_typed));
     }
 }
