@@ -40,6 +40,8 @@ enum Shape {
     EmptyCopies,
     /// Empty copies that alternate with unknown fields.
     Alternating,
+    /// Alternating copies and then one with the wrong wire type, so that a strict decoder fails as late as possible.
+    MistypedLast,
     /// Copies with distinct keys that keep only the nested messages.
     Skeletons,
     /// Distinct whole copies next to a large first field, for costs that are the product of two sizes.
@@ -47,12 +49,13 @@ enum Shape {
 }
 
 impl Shape {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Skeletons,
         Self::CopiesAndBallast,
         Self::Long,
         Self::EmptyCopies,
         Self::Alternating,
+        Self::MistypedLast,
     ];
 
     fn inflate(self, field: Field<'_>, bytes: usize) -> Vec<u8> {
@@ -72,6 +75,10 @@ impl Shape {
             Self::Long => return element(number, &vec![1; bytes]),
             Self::EmptyCopies => repeat(empty),
             Self::Alternating => repeat([empty, varint(UNKNOWN, 0)].concat()),
+            Self::MistypedLast => {
+                let mistyped = field.content.map_or(element(number, &[]), |_| varint(number, 0));
+                return [Self::Alternating.inflate(field, bytes), mistyped].concat();
+            }
             Self::Skeletons => distinct(&skeleton(content, 3), 1),
             Self::CopiesAndBallast => distinct(content, UNKNOWN),
         };
