@@ -22,7 +22,7 @@ fn removed_member_cannot_vote_in_new_view() {
     use protos::wire::smartbftprotos::{Commit, NewView, PrePrepare, Prepare, Proposal, ViewData};
 
     use crate::bft::signature::sign_view_data;
-    use crate::bft::testing::{TestKeys, sign};
+    use crate::bft::testing::{TestKeys, genesis, sign};
 
     let mut world = World::running(1..=5);
     world.next_config = Some(config(1..=4));
@@ -61,7 +61,8 @@ fn removed_member_cannot_vote_in_new_view() {
         sign_view_data(&data, ConsenterId(id), &TestKeys(id)).unwrap()
     };
     let from_2 = nothing_after(world.node(4).tip().decision.proposal, 2);
-    let from_5 = nothing_after(Proposal::default(), 5);
+    // The parent of the last block is an acceptable decision, so only the signer makes this entry invalid.
+    let from_5 = nothing_after(genesis().proposal, 5);
     let signed_view_data = vec![from_2, from_4.unwrap(), from_5];
     for to in [3, 4] {
         let signed_view_data = signed_view_data.clone();
