@@ -82,8 +82,8 @@ pub fn decode<M: Name + Default>(message: Bytes) -> Result<M, DecodeError> {
     M::decode(without_mistyped::<M>(message))
 }
 
-/// Like [`decode`], for a `Part` that has some fields of `M`, and no maps. prost then fails on every mistyped field that
-/// affects the result, so a well-typed message is read only once.
+/// Like [`decode`], for a `Part` that has some fields of `M`, no maps, and no message field kept as raw bytes. prost then
+/// fails on every mistyped field that affects the result, so a well-typed message is read only once.
 pub(crate) fn decode_part<M: Name, Part: Message + Default>(message: Bytes) -> Result<Part, DecodeError> {
     Part::decode(message.clone()).or_else(|_| Part::decode(without_mistyped::<M>(message)))
 }

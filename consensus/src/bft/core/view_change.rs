@@ -182,7 +182,7 @@ impl ViewChanger {
         ctx: &mut Step<'_>,
     ) -> bool {
         // Between views, a member always joins a view change that f+1 other members request. If it relied on timeouts
-        // alone, it would never catch up with members that are ahead.
+        // alone, it would catch up only once the members that are ahead wait longer than it does.
         let may_join = config.speeds_up_view_change || !state.is_in_view();
         let joins = may_join && self.later_requests(config, ctx.now).count() > config.faulty_max();
         if joins || !state.is_in_view() {
