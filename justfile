@@ -1,7 +1,8 @@
 # `check` never writes to the sources; `fix` does.
 
 # The checks that a change must pass before review.
-check: format-check lint doc deny test
+check:
+    .ci/run
 
 # Formats the code and applies clippy's automatic fixes.
 fix:

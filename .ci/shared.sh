@@ -1,31 +1,84 @@
 # shellcheck shell=bash
-# Installers and suites for `.ci/run` and `.ci/long`. The working directory is the repository, and `pipefail` is set.
+# The suite runner and the installers of `.ci/run` and `.ci/long`. The working directory is the repository, `pipefail` is
+# set, and the script has read its arguments into `words` and `list`.
 
-# The exit status of a step that was skipped, wholly or in part, because a program or a registry is unavailable.
+# The exit status of a suite that was skipped, wholly or in part, because a program or a registry is unavailable.
 unavailable=3
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 
-# The third-party clients that need no build. `.ci/run` runs them, and `.ci/long` runs the others.
-quick_clients=(.js clients.sh listeners.sh metrics.sh participation tls.sh)
+# Each crate is built only once, so incremental compilation would only cost time and several GB.
+export CARGO_INCREMENTAL=0
 
-# CPU-bound steps run concurrently with tests that mostly wait.
-declare -A background_pids=()
+names=()
+declare -A commands=() in_background=() background_pids=() results=() durations=()
 logs=$(mktemp -d)
 
-# spawn NAME COMMAND...: starts a background step. `join NAME` waits for it and prints its output.
-spawn() {
-    local name=$1
-    shift
-    printf '\n== %s: started\n' "$name"
-    # A separate process group, so that all its processes can be killed when this script exits.
-    set -m
-    "$@" >"$logs/$name" 2>&1 &
-    set +m
-    background_pids[$name]=$!
+clean_up() {
+    local group
+    for group in "${background_pids[@]}"; do
+        kill -- "-$group" 2>/dev/null || true
+    done
+    rm -rf "$logs"
+}
+trap clean_up EXIT
+
+# add_suite NAME COMMAND [background]: adds the suite if the words select it. Spaces separate the command's arguments.
+# A background suite uses the CPU time that is left while the others wait.
+add_suite() {
+    ((${#words[@]} == 0)) || grep -qF -f <(printf '%s\n' "${words[@]}") <<<"$1" || return 0
+    names+=("$1")
+    commands[$1]=$2 in_background[$1]=${3:-}
 }
 
-join() {
+# Exits if a word selects no suite, or after printing the suites for --list.
+check_selection() {
+    local word name
+    for word in "${words[@]}"; do
+        [[ ${names[*]} == *"$word"* ]] || { echo "no suite matches '$word'; --list prints the names" >&2 && exit 2; }
+    done
+    [[ $list ]] || return 0
+    for name in "${names[@]}"; do
+        printf '%-22s %s\n' "$name" "${commands[$name]}"
+    done
+    exit 0
+}
+
+# record_result NAME COMMAND
+record_result() {
+    local command status=0
+    read -ra command <<<"$2"
+    "${command[@]}" || status=$?
+    case $status in
+    0) results[$1]=passed ;;
+    "$unavailable") results[$1]='NOT RUN' ;;
+    *) results[$1]=FAILED ;;
+    esac
+}
+
+# run_suite NAME: runs the suite, or waits for it if it has started in the background.
+run_suite() {
+    local started=$SECONDS
+    printf '\n== %s\n' "$1"
+    record_result "$1" "${commands[$1]}"
+    durations[$1]=$((SECONDS - started))
+    printf '== %s: %s, %d s\n' "$1" "${results[$1]}" "${durations[$1]}"
+}
+
+# start_in_background NAME
+start_in_background() {
+    local command
+    read -ra command <<<"${commands[$1]}"
+    printf '\n== %s: started\n' "$1"
+    # A separate process group, so that all its processes can be killed when this script exits.
+    set -m
+    { renice --priority 19 --pid "$BASHPID" >/dev/null && "${command[@]}"; } >"$logs/$1" 2>&1 </dev/null &
+    set +m
+    background_pids[$1]=$!
+    commands[$1]="wait_for_suite $1"
+}
+
+wait_for_suite() {
     local status=0
     wait "${background_pids[$1]}" || status=$?
     unset "background_pids[$1]"
@@ -33,13 +86,22 @@ join() {
     return "$status"
 }
 
-# The script must call this function when it exits.
-clean_up() {
-    local group
-    for group in ${background_pids[@]+"${background_pids[@]}"}; do
-        kill -- "-$group" 2>/dev/null || true
+# report SECONDS LABEL: prints the results and the total, and fails unless every suite has passed.
+report() {
+    local name
+    printf '\n== results at %s\n' "$(git describe --always --dirty)"
+    for name in "${names[@]}"; do
+        printf '%-7s %6d s  %s\n' "${results[$name]}" "${durations[$name]:-0}" "$name"
     done
-    rm -rf "$logs"
+    printf '%14d s  %s\n' "$1" "$2"
+    [[ ${results[*]} != *FAILED* ]] || return 1
+    [[ ${results[*]} != *'NOT RUN'* ]] || return "$unavailable"
+}
+
+# lacks MESSAGE
+lacks() {
+    echo "$1" >&2
+    return "$unavailable"
 }
 
 # install_package PROGRAM [PACKAGE]: installs a Debian package if its program is missing. Only root can do that.
@@ -72,6 +134,11 @@ install_page_tools() {
     install_package faketime && install_package jq && install_package openssl
 }
 
+set_up_root() {
+    ((EUID == 0)) || lacks "the suite needs root" || return
+    install_package ip iproute2 && install_package mkfs.ext4 e2fsprogs && install_page_tools || return "$unavailable"
+}
+
 # require_tests COMMAND...: runs a test command. Cargo succeeds if a filter matches no test, but this function fails.
 require_tests() {
     local log status=0
@@ -83,17 +150,4 @@ require_tests() {
     fi
     rm -f "$log"
     return "$status"
-}
-
-# s3_archive [ARGUMENT...]
-s3_archive() {
-    install_from_conda weed seaweedfs || return "$unavailable"
-    require_tests timeout 15m cargo suite s3 -- "$@"
-}
-
-long_cases() {
-    local word
-    for word in 10_000_blocks three_nodes_order_500 any_damaged 9_mb_block; do
-        require_tests timeout 15m cargo suite cluster "$word" || return 1
-    done
 }

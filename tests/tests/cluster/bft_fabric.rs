@@ -1,6 +1,6 @@
 //! BFT channels that Ordain nodes share with Hyperledger Fabric nodes or take over from them.
 //!
-//! `ORDAIN_OTHER` is the path of Fabric's orderer. These cases are skipped if the variable is not set.
+//! `ORDAIN_OTHER` is the path of Fabric's orderer, or of another release for the group `mixed`.
 
 use std::collections::BTreeSet;
 use std::fs;

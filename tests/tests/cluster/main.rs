@@ -47,8 +47,9 @@
 //! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Five long cases run only when a filter selects them: `10_000`, `500`, `any_damaged`, `9_mb`. Network partitions and
-//! throttled network devices are tested in the `root` suite.
+//! Three groups of cases run only with `-- --ignored GROUP::`. The cases of `long` take minutes each. Those of `mixed`
+//! need Fabric's orderer or another release in `ORDAIN_OTHER`, and those of `fabric_only` need Fabric's orderer there.
+//! Network partitions and throttled network devices are tested in the `root` suite.
 
 mod administrator;
 mod archive;
@@ -94,9 +95,7 @@ mod wiped;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use libtest_mimic::Arguments;
 use tests::cases;
-use tests::fixture::candidate::Program;
 use tests::fixture::cases::Suite;
 
 const SUITE: Suite = Suite {
@@ -110,19 +109,22 @@ fn main() -> ExitCode {
     if std::env::var_os("ORDAIN_DAMAGES").is_some() {
         suite.case_timeout = Duration::from_hours(1);
     }
-    let with_fabric = cases![
+    let mixed = cases![
         bft_fabric::mixed_cluster_rotates_leader_as_each_is_killed,
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
+        behind::snapshots_are_exchanged_with_fabric,
+        pruned::fabrics_orderer_catches_up_past_pruned_members,
+    ];
+    let mixed = mixed.map(|case| case.in_group("mixed"));
+    let fabric_only = cases![
         proofs::proofs_of_other_orderers_contain_the_whole_block,
         idempotent::mixed_raft_group_gives_receipts_under_either_leader,
         idempotent::mixed_bft_group_gives_receipts_under_either_leader,
-        behind::snapshots_are_exchanged_with_fabric,
         copied::wiped_member_elects_another_program_after_allow_vote,
-        pruned::fabrics_orderer_catches_up_past_pruned_members,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
     ];
-    let with_fabric = with_fabric.map(|case| case.only_if(Program::other().is_some()));
+    let fabric_only = fabric_only.map(|case| case.in_group("fabric_only"));
     let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
         bft::a_bft_member_10_000_blocks_behind_catches_up,
@@ -130,7 +132,7 @@ fn main() -> ExitCode {
         random_damage::any_damaged_file_of_bft_member_is_repaired_or_reported,
         many::three_nodes_order_500_channels_with_bounded_threads_sockets_and_memory,
     ];
-    let long = long.map(|case| case.only_if(Arguments::from_args().filter.is_some()));
+    let long = long.map(|case| case.in_group("long"));
     let cases = cases![
         administrator::bft_survives_and_removes_faulty_administrator,
         administrator::raft_survives_and_removes_faulty_administrator,
@@ -316,5 +318,5 @@ fn main() -> ExitCode {
         idempotent::copy_older_than_the_unpruned_blocks_is_not_ordered,
         sdk::submissions_are_ordered_and_read_once_despite_killed_nodes,
     ];
-    suite.run(&[&long[..], &cases, &with_fabric].concat())
+    suite.run(&[&long[..], &cases, &mixed, &fabric_only].concat())
 }

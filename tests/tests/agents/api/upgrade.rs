@@ -1,4 +1,4 @@
-//! Agents of 0.2.0 or 0.3.0 (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
+//! Agents of an older release (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
 
 use std::fs;
 use std::path::Path;
