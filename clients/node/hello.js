@@ -6,17 +6,15 @@ const { Client, Cursor } = require('ordain-client');
 async function main([connectionFile, text = 'hello']) {
   if (!connectionFile) throw new Error('usage: hello.js CONNECTION-FILE [TEXT]');
   const client = new Client(connectionFile);
-  const transaction = client.sign(text);
-  console.log(`submitting ${transaction.txId}`);
-  await client.submit(transaction);
-  console.log(`submitted ${transaction.txId}`);
+  const txId = await client.submit(text);
+  console.log(`submitted ${txId}`);
 
   // Stores the last printed transaction, so that the next run resumes after it.
-  const cursor = new Cursor(connectionFile.replace(/(\.[^./]*)?$/, '.cursor'));
+  const cursor = new Cursor(connectionFile.replace(/(\.[^./\\]*)?$/, '.cursor'));
   for await (const committed of client.follow(cursor)) {
     console.log(`block ${committed.block}: ${committed.data}`);
     cursor.save(committed);
-    if (committed.txId === transaction.txId) break;
+    if (committed.txId === txId) break;
   }
   client.close();
 }

@@ -8,17 +8,15 @@ from ordain_client import Client, Cursor
 
 def main(connection_file: str, text: str = "hello") -> None:
     with Client(connection_file) as client:
-        transaction = client.sign(text)
-        print("submitting", transaction.tx_id)
-        client.submit(transaction)
-        print("submitted", transaction.tx_id)
+        tx_id = client.submit(text)
+        print("submitted", tx_id)
 
         # Stores the last printed transaction, so that the next run resumes after it.
         cursor = Cursor(Path(connection_file).with_suffix(".cursor"))
         for committed in client.follow(cursor):
             print(f"block {committed.block}: {committed.data.decode(errors='replace')}")
             cursor.save(committed)
-            if committed.tx_id == transaction.tx_id:
+            if committed.tx_id == tx_id:
                 break
 
 

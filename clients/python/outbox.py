@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from ordain_client import Client, SignedTransaction
+from ordain_client import Client, RefusedError, SignedTransaction
 
 
 def create(path: Path, content: bytes) -> None:
@@ -18,18 +18,27 @@ def create(path: Path, content: bytes) -> None:
         os.link(file.name, path)
 
 
+def sync(directory: str) -> None:
+    with suppress(PermissionError):  # Windows cannot open a directory
+        descriptor = os.open(directory, os.O_RDONLY)
+        os.fsync(descriptor)
+        os.close(descriptor)
+
+
 def main(connection_file: str, outbox: str) -> None:
-    directory = os.open(outbox, os.O_RDONLY)
     with Client(connection_file) as client:
         for row in sorted(Path(outbox).glob("*.data")):
-            saved, done = row.with_suffix(".tx"), row.with_suffix(".receipt")
-            if done.exists():
+            saved, done, refused = map(row.with_suffix, (".tx", ".receipt", ".refused"))
+            if done.exists() or refused.exists():
                 continue
             if not saved.exists():
                 create(saved, client.prepare(row.read_bytes()).to_bytes())
-            os.fsync(directory)  # only a transaction that survives a power failure may be submitted
-            receipt = client.submit_with_receipt(SignedTransaction.from_bytes(saved.read_bytes()))
-            create(done, f"{receipt.block} {receipt.index}\n".encode())
+            sync(outbox)  # only a transaction that survives a power failure may be submitted
+            try:
+                receipt = client.submit_with_receipt(SignedTransaction.from_bytes(saved.read_bytes()))
+                create(done, f"{receipt.block} {receipt.index}\n".encode())
+            except RefusedError as error:  # any other error ends the run, so that no later row overtakes this one
+                create(refused, f"{error}\n".encode())
 
 
 if __name__ == "__main__":

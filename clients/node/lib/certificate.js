@@ -236,7 +236,8 @@ function readKey(key) {
  */
 function subject(pem) {
   try {
-    return new X509Certificate(pem).subject.split('\n').reverse().join(',');
+    // RFC 4514 has no spaces between the attributes of one component. A plus sign in a value is escaped.
+    return new X509Certificate(pem).subject.split('\n').reverse().join(',').replaceAll(' + ', '+');
   } catch {
     return '';
   }

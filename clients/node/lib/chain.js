@@ -3,6 +3,7 @@
 
 const { setTimeout: sleep } = require('node:timers/promises');
 const { faultyMax } = require('./config.js');
+const { Deadline, PAUSE } = require('./deadline.js');
 const { Discovery } = require('./discovery.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
@@ -14,29 +15,11 @@ const { Trust } = require('./trust.js');
 
 // All times are in milliseconds.
 
-/** Polling interval. */
-const PAUSE = 200;
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
 const STREAM = 60_000;
 /** Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB. */
 const RECENT_MAX = 8;
 const FOR_EVER = Number.MAX_SAFE_INTEGER;
-
-/**
- * Repeats `attempt` while it rejects with UnavailableError, for up to `patience`.
- * @template Result
- * @param {() => Promise<Result>} attempt
- * @param {number} patience
- */
-async function retry(attempt, patience) {
-  for (const deadline = performance.now() + patience; ; await sleep(PAUSE)) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (!(error instanceof UnavailableError) || performance.now() >= deadline) throw error;
-    }
-  }
-}
 
 /** The blocks of a channel. */
 class Chain {
@@ -121,11 +104,10 @@ class Chain {
     /** @type {Block | undefined} */
     let previous;
     for (let heard = performance.now(); number < until;) {
-      await this.discovery.poll();
       const { signer } = this;
       let isWaiting = false;
       try {
-        const { orderer, newest, isOrdering } = await this.#chooseReader();
+        const { orderer, newest, isOrdering } = await new Deadline(patience).wait(this.#chooseReader());
         if (number > newest.number + 1) {
           throw new UnavailableError(`block ${number} is not available yet: the newest block is ${newest.number}`);
         }
@@ -263,7 +245,7 @@ class Chain {
   /** Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is. */
   async #chooseReader() {
     try {
-      return { ...(await this.#survey()), isOrdering: true };
+      return { ...(await this.newest()), isOrdering: true };
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       return { ...(await this.#survey(true)), isOrdering: false };
@@ -326,4 +308,4 @@ function isNotFound(error) {
   return error instanceof RefusedError && error.status === Status.NOT_FOUND;
 }
 
-module.exports = { Chain, PAUSE, STREAM, ordererFault, retry };
+module.exports = { Chain, STREAM, ordererFault };

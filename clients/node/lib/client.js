@@ -2,15 +2,18 @@
 // A channel client that fails over between orderers.
 
 const { inspect, types } = require('node:util');
-const { Chain, retry } = require('./chain.js');
+const { Call } = require('./call.js');
+const { Chain } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
+const { Deadline } = require('./deadline.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
 const { sha256 } = require('./messages.js');
 const { fetchProof } = require('./prover.js');
 const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
-const { Call, Submitter } = require('./submission.js');
+const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
+const { Window } = require('./window.js');
 
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 
@@ -21,6 +24,8 @@ class Client {
   #chain;
   #submitter;
   #patience;
+  #submissions = new Window();
+  #reads = new Window();
 
   /**
    * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -48,11 +53,21 @@ class Client {
 
   /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
   async height() {
-    return (await retry(() => this.#chain.newest(), this.#patience)).newest.number + 1;
+    return (await this.#read((deadline) => deadline.retry(() => this.#chain.newest()))).newest.number + 1;
   }
 
   /**
-   * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
+   * @template Result
+   * @param {(deadline: Deadline) => Promise<Result>} work
+   */
+  #read(work) {
+    const deadline = new Deadline(this.#patience);
+    return this.#reads.run(deadline, () => work(deadline));
+  }
+
+  /**
+   * Signs a transaction offline.
+   * @deprecated Use `prepare` or `submit(data)`.
    * @param {string | Uint8Array} data
    * @returns {SignedTransaction}
    */
@@ -61,13 +76,13 @@ class Client {
   }
 
   /**
-   * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+   * Signs a transaction with the channel's height. Save the result to submit it again after a crash.
    * @param {string | Uint8Array} data
    * @returns {Promise<SignedTransaction>}
    */
   async prepare(data) {
     const bytes = toBytes(data);
-    await retry(() => this.#submitter.refreshHeight(), this.#patience);
+    await this.#read((deadline) => deadline.retry(this.#submitter.refreshHeight));
     const transaction = this.#submitter.sign(bytes);
     originOf(transaction).isShared = true;
     return transaction;
@@ -93,26 +108,36 @@ class Client {
   async submitWithReceipt(data, options = {}) {
     // `Array.map` passes an index.
     if (typeof options !== 'number') checkOptions(options, { signal: 'object' });
-    const transaction = isData(data) ? this.sign(data) : restore(data);
+    const input = isData(data) ? toBytes(data) : this.#restore(data);
+    const source = isData(input) ? () => this.#submitter.sign(input) : input;
+    const { length } = isData(input) ? input : input.data;
+    const call = new Call(source, new Deadline(this.#patience), options.signal);
+    return call.run(() => this.#submissions.run(call.deadline, () => this.#submit(call), length));
+  }
+
+  /** @param {SignedTransaction} data */
+  #restore(data) {
+    const transaction = restore(data);
     if (!transaction) throw wrongType('data', 'a string, a Uint8Array or a signed transaction', data);
     const channel = readChannelHeader(originOf(transaction).envelope).bytes(4).toString();
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }
-    const call = new Call(transaction, options.signal);
-    return call.unlessAborted(() => this.#submit(call, !isData(data)));
+    return transaction;
   }
 
-  /** @param {Call} call @param {boolean} isPresigned */
-  async #submit(call, isPresigned) {
+  /** @param {Call} call */
+  async #submit(call) {
+    call.check();
     const { discovery, signer } = this.#chain;
     try {
-      return await this.#submitter.submit(call, this.#patience);
+      return await this.#submitter.submit(call);
     } catch (error) {
       // Another certificate gives another ID, so a presigned transaction is never signed again.
-      if (!(error instanceof RefusedError) || isPresigned || !(await discovery.hasRenewed(signer))) throw error;
-      Object.assign(call, { transaction: this.sign(call.transaction.data), isRuledOut: false });
-      return this.#submitter.submit(call, this.#patience);
+      const maySignAgain = error instanceof RefusedError && !call.isPresigned && !call.mayBeOrdered;
+      if (!maySignAgain || !(await discovery.hasRenewed(signer))) throw error;
+      call.signAgain();
+      return this.#submitter.submit(call);
     }
   }
 
@@ -173,7 +198,8 @@ class Client {
     if (typeof position?.txId !== 'string') throw wrongType('position', 'a receipt or a transaction', position);
     const index = checkNumber('index', 'place' in position ? position.place.index : position.index);
     const receipt = { txId: position.txId, block: checkNumber('block', position.block), index };
-    return fetchProof(this.#chain, receipt, checkNumber('fromConfig', options.fromConfig ?? 0), this.#patience);
+    const start = checkNumber('fromConfig', options.fromConfig ?? 0);
+    return this.#read((deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline));
   }
 }
 

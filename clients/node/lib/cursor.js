@@ -35,7 +35,7 @@ class Cursor {
     try {
       this.place = JSON.parse(readFileSync(path, 'utf8'));
     } catch (error) {
-      if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw this.#wrong(error);
+      if (!hasCode(error, 'ENOENT')) throw this.#wrong(error);
       return;
     }
     const { channel, block, hash, index } = this.place ?? {};
@@ -57,7 +57,11 @@ class Cursor {
     });
     renameSync(aside, this.#path);
     // The rename is durable once the directory is synced.
-    synced(dirname(this.#path), 'r', () => {});
+    try {
+      synced(dirname(this.#path), 'r', () => {});
+    } catch (error) {
+      if (!hasCode(error, 'EPERM', 'EISDIR')) throw error; // Windows cannot sync a directory
+    }
     this.place = transaction.place;
   }
 
@@ -65,6 +69,11 @@ class Cursor {
   #wrong(reason) {
     return new FileError(`cursor ${this.#path}: ${reason}; to begin with the first transaction, delete it`);
   }
+}
+
+/** @param {unknown} error @param {...unknown} codes */
+function hasCode(error, ...codes) {
+  return error instanceof Error && 'code' in error && codes.includes(error.code);
 }
 
 /** @param {string} original @param {number} file */

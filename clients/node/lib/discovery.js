@@ -124,9 +124,14 @@ class Discovery {
     this.#selection.update(config, responding);
     this.#apply();
     const failed = isCurrent ? '' : candidates.filter((address) => !responding.includes(address)).join(', ');
-    for (const orderer of this.orderers) {
-      orderer.failoverError = failed && `; other endpoints of the channel have failed too: ${failed}`;
+    const unused = responding.find((address) => !this.#selection.used.includes(address));
+    let error = failed && `; other endpoints of the channel have failed too: ${failed}`;
+    if (error && unused && !config.hasMajority(responding)) {
+      error +=
+        `; ${unused} responds, but a majority of the endpoints does not; ` +
+        `if it is still a member, run ordain config fetch --refresh --orderer ${unused}`;
     }
+    for (const orderer of this.orderers) orderer.failoverError = error;
     await saving;
   }
 

@@ -1,6 +1,8 @@
 'use strict';
 // Error types, grouped by how an application can respond.
 
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+
 /** Base class of all errors in this package. */
 class ClientError extends Error {
   /** @param {string} message @param {ErrorOptions} [options] */
@@ -39,16 +41,27 @@ class ClosedError extends ClientError {
 /** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
 class AbortError extends ClientError {}
 
-/** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
+/** The transaction may have been ordered, or may still be. Submit `transaction` to find out. */
 class UnknownOutcomeError extends ClientError {
-  /** @param {string} txId @param {string} reason @param {ErrorOptions} [options] */
+  #transaction;
+
+  /**
+   * @param {string} txId @param {string} reason
+   * @param {ErrorOptions & { transaction?: SignedTransaction }} [options]
+   */
   constructor(txId, reason, options) {
     super(
       `it is not known whether transaction ${txId} is or will be in a block: ${reason}; ` +
-        'submit the same signed or saved transaction again, because submitting its data again can repeat it',
+        "submit this error's transaction or its saved bytes again, because submitting its data again can repeat it",
       options,
     );
     this.txId = txId;
+    this.#transaction = options?.transaction;
+  }
+
+  /** Can be saved, and submitted any number of times. Logging the error does not disclose it. */
+  get transaction() {
+    return /** @type {SignedTransaction} */ (this.#transaction);
   }
 }
 

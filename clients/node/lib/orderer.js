@@ -9,6 +9,7 @@ const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
+const { shared } = require('./window.js');
 
 // All times are in milliseconds.
 
@@ -47,6 +48,7 @@ class Orderer {
   #streams = new Set();
   #isClosed = false;
   #wasInMaintenance = false;
+  #sharedPing = shared(() => this.#checkHealth());
 
   /** @param {string} address @param {import('./connection-file.js').Connection} file */
   constructor(address, file) {
@@ -101,7 +103,10 @@ class Orderer {
   /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
   async ping(unlessHeardWithin = 0) {
     this.pingedAt = performance.now();
-    if (!this.isSuspect && this.pingedAt - this.#heardAt < unlessHeardWithin) return;
+    if (this.isSuspect || this.pingedAt - this.#heardAt >= unlessHeardWithin) await this.#sharedPing();
+  }
+
+  async #checkHealth() {
     try {
       await only(this.#call('/grpc.health.v1.Health/Check', Buffer.alloc(0), CONNECT));
     } catch (error) {

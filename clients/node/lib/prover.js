@@ -3,7 +3,8 @@
 
 const { randomBytes } = require('node:crypto');
 const { unpadded } = require('./certificate.js');
-const { STREAM, ordererFault, retry } = require('./chain.js');
+const { STREAM, ordererFault } = require('./chain.js');
+const { Deadline } = require('./deadline.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
 const { HeaderType, Message, Status, encode } = require('./messages.js');
@@ -26,15 +27,17 @@ const { HASH_BYTES, PROOF_BYTES_MAX, VerifiedConfig, verify, write } = require('
 /**
  * Tries each orderer as the source of the blocks, for up to `patience` while any is unavailable.
  * @param {Chain} chain @param {Receipt} receipt @param {number} fromConfig @param {number} patience
+ * @param {Deadline} deadline
  * @returns {Promise<Proof>}
  */
-async function fetchProof(chain, receipt, fromConfig, patience) {
-  if (fromConfig && fromConfig > (await retry(() => chain.newest(), patience)).newest.number) {
+async function fetchProof(chain, receipt, fromConfig, patience, deadline) {
+  if (fromConfig && fromConfig > (await deadline.retry(() => chain.newest())).newest.number) {
     throw new RefusedError(`config block ${fromConfig} does not exist`, { status: Status.NOT_FOUND });
   }
+  deadline.start = Infinity; // a long history may take any time, so each later step has its own timeout
   const genesis = await configBlock(chain, 0, patience);
   const start = fromConfig ? await configBlock(chain, fromConfig, patience) : genesis;
-  return retry(async () => {
+  return new Deadline(patience).retry(async () => {
     const errors = [];
     for (const source of suspectsLast(chain.orderers)) {
       try {
@@ -47,7 +50,7 @@ async function fetchProof(chain, receipt, fromConfig, patience) {
       }
     }
     throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
-  }, patience);
+  });
 }
 
 /** @param {Chain} chain @param {number} number @param {number} patience */

@@ -20,7 +20,7 @@ const SETTLE = 65_000;
  * @typedef {object} Origin
  * @property {Buffer} envelope The envelope, for the package's own use.
  * @property {number} height A height that the channel had reached at the time of signing.
- * @property {boolean} isShared False only for a result of `sign` that was not passed to `saveTransaction`.
+ * @property {boolean} isShared False during `submit(data)`, and for a result of `sign` before `saveTransaction`.
  * @property {boolean} isExposed Whether the application has read the envelope, and so may have saved it.
  * @property {boolean} areCopiesRejected Whether the current call has found only orderers that reject every saved
  * transaction.
@@ -74,6 +74,11 @@ function originOf(transaction) {
 function isShared(transaction) {
   const origin = originOf(transaction);
   return origin.isShared || (origin.isExposed && !origin.areCopiesRejected);
+}
+
+/** Whether a correct orderer may have ordered a copy, or may still do so. @param {SignedTransaction} transaction */
+function isInDoubt(transaction) {
+  return isShared(transaction) || transaction.holders.length > 0;
 }
 
 /** A height below which no block contains the transaction. @param {SignedTransaction} transaction */
@@ -177,6 +182,7 @@ module.exports = {
   absentBelow,
   createTransaction,
   hasContent,
+  isInDoubt,
   isSaved,
   isShared,
   loadTransaction,

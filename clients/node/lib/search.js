@@ -72,7 +72,7 @@ async function height(orderer, request) {
  *
  * Progress extends the deadline, because a new call would have to start from the saved height again.
  * @param {Chain} chain
- * @param {{ transaction: import('./transaction.js').SignedTransaction, deadline: number, check: () => void }} call
+ * @param {import('./call.js').Call} call
  * @param {number} end
  * @returns {Promise<import('./transaction.js').Receipt | undefined>}
  */
@@ -87,7 +87,7 @@ async function find(chain, call, end) {
     if (index >= 0) return { txId: transaction.txId, block: block.number, index };
     transaction.firstBlock = block.number + 1;
     const now = performance.now();
-    call.deadline += now - readAt;
+    call.deadline.start += now - readAt;
     readAt = now;
     call.check();
   }

@@ -6,16 +6,17 @@
 // copy that may be ordered is never resent, but searched for in the blocks.
 
 const { randomBytes } = require('node:crypto');
-const { setTimeout: sleep } = require('node:timers/promises');
-const { PAUSE } = require('./chain.js');
+const { Call, UndecidedError } = require('./call.js');
 const { faultyMax } = require('./config.js');
-const { AbortError, ClientError, RefusedError, UnavailableError, UnknownOutcomeError } = require('./errors.js');
+const { Deadline, PAUSE } = require('./deadline.js');
+const { RefusedError, UnavailableError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
 const { SLOW } = require('./orderer.js');
-const { SETTLE, absentBelow, createTransaction, isShared, originOf } = require('./saved.js');
+const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared, originOf } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
+const { shared } = require('./window.js');
 
 /** @typedef {import('./orderer.js').Orderer} Orderer */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -34,52 +35,9 @@ const JUST_NOW = 50;
 const { INVALID, ORDERED, RETRY, STALE, UNKNOWN, UNSUPPORTED } = Disposition;
 const NO_GUARANTEE =
   'the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel';
-
-/** One call that submits a transaction. */
-class Call {
-  deadline = Infinity;
-  /** Whether a quorum has refused the last copies under a config that also excludes pending ones. */
-  isRefusedByConfig = false;
-  /** Whether the blocks up to that config lack the transaction too. */
-  isRuledOut = false;
-  #signal;
-
-  /** @param {SignedTransaction} transaction @param {AbortSignal} [signal] */
-  constructor(transaction, signal) {
-    this.transaction = transaction;
-    this.#signal = signal;
-  }
-
-  /**
-   * Returns the result of `work`, or rejects as soon as the signal is aborted.
-   * @template Result
-   * @param {() => Promise<Result>} work
-   * @returns {Promise<Result>}
-   */
-  async unlessAborted(work) {
-    const signal = this.#signal;
-    this.check();
-    return new Promise((resolve, reject) => {
-      const abort = () => reject(this.#abortError());
-      signal?.addEventListener('abort', abort, { once: true });
-      work()
-        .then(resolve, reject)
-        .finally(() => signal?.removeEventListener('abort', abort));
-    });
-  }
-
-  /** Ends the work for an aborted call. */
-  check() {
-    if (this.#signal?.aborted) throw this.#abortError();
-  }
-
-  #abortError() {
-    const { txId } = this.transaction;
-    const options = { cause: this.#signal?.reason };
-    if (mayBeOrdered(this.transaction)) return new UnknownOutcomeError(txId, 'the submission was aborted', options);
-    return new AbortError(`the submission was aborted; transaction ${txId} will not be ordered`, options);
-  }
-}
+const EXPIRED_SIGNER =
+  "refused, because its signer's certificate has expired; only revoking that certificate decides the outcome, " +
+  'which also revokes a renewed one with the same serial number';
 
 /** Submits transactions, and shares its knowledge of the orderers between them. */
 class Submitter {
@@ -91,6 +49,7 @@ class Submitter {
   #heightUntil = 0;
   #plainUntil = 0;
   #hasWarned = false;
+  refreshHeight = shared(() => this.#refreshHeight());
 
   /** @param {import('./chain.js').Chain} chain */
   constructor(chain) {
@@ -108,7 +67,7 @@ class Submitter {
   }
 
   /** Learns a recent height and the header type for the next transactions. */
-  async refreshHeight() {
+  async #refreshHeight() {
     if (performance.now() < this.#heightUntil) return;
     const faulty = await this.#faulty();
     if (this.#chain.orderers.length <= 2 * faulty) throw new UnavailableError(NO_GUARANTEE);
@@ -117,42 +76,21 @@ class Submitter {
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       // A query needs an envelope. The real one must not leave the process before the application has saved it.
-      const probe = new Call(this.sign(Buffer.alloc(0)));
+      const probe = new Call(this.sign(Buffer.alloc(0)), new Deadline(0));
       const answers = await this.#round(probe, 'query', faulty);
       if (!this.#learnHeight(answers, faulty)) throw new UnavailableError(probe.transaction.doubt);
     }
   }
 
   /**
-   * Returns the position of the transaction, after sending it if necessary.
+   * Returns the position of the transaction, after sending it if necessary. `Call` interprets any error.
    * @param {Call} call
-   * @param {number} patience
    */
-  async submit(call, patience) {
-    const { transaction } = call;
-    call.deadline = performance.now() + patience;
-    try {
-      transaction.receipt = await this.#retry(call);
-    } catch (error) {
-      const isUnknown = mayBeOrdered(transaction) && !call.isRuledOut;
-      if (error instanceof UnknownOutcomeError || !(error instanceof ClientError) || !isUnknown) throw error;
-      throw new UnknownOutcomeError(transaction.txId, error.message);
-    } finally {
-      originOf(transaction).areCopiesRejected = false;
-    }
+  async submit(call) {
+    const { deadline, transaction } = call;
+    transaction.receipt = await deadline.retry(async () => transaction.receipt ?? this.#attempt(call));
     transaction.isOrdered = true;
     return transaction.receipt;
-  }
-
-  /** @param {Call} call */
-  async #retry(call) {
-    for (; ; await sleep(PAUSE)) {
-      try {
-        return call.transaction.receipt ?? (await this.#attempt(call));
-      } catch (error) {
-        if (!(error instanceof UnavailableError) || performance.now() >= call.deadline) throw error;
-      }
-    }
   }
 
   /** @param {Call} call */
@@ -171,7 +109,7 @@ class Submitter {
     if (transaction.holders.length) return this.#search(call);
     const receipt = await find(this.#chain, call, (await this.#chain.newest()).newest.number + 1);
     if (receipt) return receipt;
-    throw new UnknownOutcomeError(transaction.txId, NO_GUARANTEE);
+    throw new UndecidedError(NO_GUARANTEE);
   }
 
   /** Returns how many orderers may send false responses. */
@@ -224,20 +162,27 @@ class Submitter {
     if (ordered) {
       this.#height = Math.max(this.#height, ordered.block + 1);
       // The position of a shared transaction may be days old.
-      if (!isShared(transaction)) this.#remember(this.#height);
+      if (!isShared(transaction)) this.#remember(ordered.block + 1);
       return { txId: transaction.txId, block: ordered.block, index: ordered.index };
     }
-    const isForgotten = this.#learnHeight(answers, faulty);
+    const [stated, height] = [absentBelow(transaction), this.#learnHeight(answers, faulty)];
+    const isForgotten = reached(having(answers, STALE), faulty) >= stated;
     const unsupported = having(answers, UNSUPPORTED).length;
     if (unsupported && faulty && transaction.holders.length) {
       // An older BFT leader could order a second copy.
       transaction.pendingUntil = Date.now() + SETTLE;
     } else if (isForgotten && isInDoubt(transaction) && !(faulty && unsupported > faulty)) {
       return this.#search(call);
+    } else if (height && height < stated && isInDoubt(transaction)) {
+      throw new UnavailableError(
+        `its height ${stated} is above the channel's height ${height}, so the orderers are behind or the channel was ` +
+          'restored; no copy is ordered before the channel has reached that height',
+      );
     } else if (unsupported > faulty) {
       this.#plainUntil = performance.now() + CONFIG_TTL;
       // Programs that log or copy the result of `sign` must still be able to submit it to Fabric.
       const unrecognized = answers.filter((answer) => answer.isUnrecognized).length;
+      call.check();
       originOf(transaction).areCopiesRejected = unrecognized === this.#chain.orderers.length;
     } else {
       throw new UnavailableError(transaction.doubt);
@@ -254,11 +199,12 @@ class Submitter {
     const { transaction } = call;
     const hasHeight = isInDoubt(transaction) || performance.now() < this.#heightUntil;
     // A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
-    if (!hasHeight || (faulty && isShared(transaction) && !transaction.holders.length)) {
+    // After a restore, orderers up to 0.4.0 would order a copy below its height, where no later copy looks for it.
+    if (!hasHeight || isShared(transaction)) {
       const answers = await this.#round(call, 'query', faulty);
-      if (!this.#learnHeight(answers, faulty) || position(answers, faulty)) return answers;
+      if (this.#learnHeight(answers, faulty) < neededHeight(transaction) || position(answers, faulty)) return answers;
     }
-    stateHeight(transaction, this.#height);
+    stateHeight(transaction, Math.max(this.#height, 1));
     return this.#round(call, 'idempotent', faulty);
   }
 
@@ -269,26 +215,27 @@ class Submitter {
    * @param {number} faulty
    */
   async #resolveRefusal(call, refusal, faulty) {
-    const { txId } = call.transaction;
-    const reason = `an earlier copy may exist, and this one was ${refusal.message}`;
+    const cause = refusal.message.includes(Text.IDENTITY_EXPIRED) ? EXPIRED_SIGNER : refusal.message;
+    const reason = `an earlier copy may exist, and this one was ${cause}`;
     try {
       const end = await (call.isRefusedByConfig ? coveringHeight : reachedHeight)(this.#chain, faulty);
       const receipt = await find(this.#chain, call, end);
       if (receipt) return receipt;
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
-      throw new UnknownOutcomeError(txId, `${reason}; the blocks cannot be searched: ${error.message}`);
+      throw new UndecidedError(`${reason}; the blocks cannot be searched: ${error.message}`);
     }
-    if (!call.isRefusedByConfig) throw new UnknownOutcomeError(txId, reason, { cause: refusal });
+    if (!call.isRefusedByConfig) throw new UndecidedError(reason, { cause: refusal });
     call.isRuledOut = true;
     throw refusal;
   }
 
   /** @param {Answer[]} answers @param {number} faulty */
   #learnHeight(answers, faulty) {
-    const reached = having(answers, STALE).sort((a, b) => b.height - a.height)[faulty];
-    if (reached) this.#remember(reached.height);
-    return Boolean(reached);
+    // A position may be days old.
+    const recent = reached(having(answers, STALE), faulty);
+    if (recent) this.#remember(recent);
+    return reached(answers, faulty);
   }
 
   /** @param {number} height */
@@ -324,6 +271,9 @@ class Submitter {
     if (invalid.some(({ reason }) => reason.includes(Text.ONLY_TRANSACTIONS)) && this.#retype(transaction)) {
       throw new UnavailableError(transaction.doubt);
     }
+    if (mode === 'query' && isShared(transaction) && reached(answers, faulty) >= absentBelow(transaction)) {
+      return answers; // the responses to the copies decide
+    }
     const [common] = descending(invalid, ({ reason }) => invalid.filter((other) => other.reason === reason).length);
     // One BFT member must not prevent the search for a shared transaction.
     const accepted = answers.filter(({ status }) => status === Status.SUCCESS).length;
@@ -350,7 +300,7 @@ class Submitter {
     const receipt = await find(this.#chain, call, newest.number + 1);
     if (receipt) return receipt;
     if (transaction.pendingUntil && waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
-      throw new UnknownOutcomeError(transaction.txId, transaction.doubt);
+      throw new UndecidedError(transaction.doubt);
     }
     throw new UnavailableError(transaction.doubt);
   }
@@ -378,8 +328,7 @@ class Round {
     const delay = mode === 'query' ? SLOW : RESEND;
     return gather(orderers, (orderer) => this.#send(orderer), {
       isEnough: (answers) => this.#isEnough(answers),
-      isDone: (answers) =>
-        (mode === 'query' && having(answers, STALE).length > 2 * faulty) || Boolean(position(answers, faulty)),
+      isDone: (answers) => this.#isDone(answers),
       stagger: faulty ? 0 : delay,
     }).finally(() => (this.#isOver = true));
   }
@@ -387,8 +336,15 @@ class Round {
   /** @param {Answer[]} answers */
   #isEnough(answers) {
     if (this.faulty) return answers.length - having(answers, RETRY).length > 2 * this.faulty;
-    if (this.mode === 'idempotent' && isInDoubt(this.transaction)) return false;
+    if (this.mode !== 'plain' && isInDoubt(this.transaction)) return false;
     return having(answers, INVALID, this.mode === 'plain' ? UNKNOWN : UNSUPPORTED).length > 0;
+  }
+
+  /** @param {Answer[]} answers */
+  #isDone(answers) {
+    const isAnswered = this.mode === 'query' && having(answers, STALE).length > 2 * this.faulty;
+    const hasHeight = isAnswered && reached(answers, this.faulty) >= neededHeight(this.transaction);
+    return hasHeight || Boolean(position(answers, this.faulty));
   }
 
   /** @param {Orderer} orderer */
@@ -433,23 +389,30 @@ class Round {
   }
 }
 
-/** Whether a correct orderer may have ordered a copy, or may still do so. @param {SignedTransaction} transaction */
-function isInDoubt(transaction) {
-  return isShared(transaction) || transaction.holders.length > 0;
+/** The height that the channel must have before a copy is sent. @param {SignedTransaction} transaction */
+function neededHeight(transaction) {
+  return isInDoubt(transaction) ? absentBelow(transaction) : 1;
 }
 
-/** Also counts the copies that a faulty orderer may have kept. @param {SignedTransaction} transaction */
-function mayBeOrdered(transaction) {
-  return isInDoubt(transaction) || transaction.isOrdered || Boolean(transaction.hasEarlierCopy);
+/**
+ * The greatest height that more than `faulty` orderers have reached, or 0.
+ * @param {Answer[]} answers
+ * @param {number} faulty
+ */
+function reached(answers, faulty) {
+  const heights = having(answers, STALE, ORDERED).map((one) =>
+    one.disposition === STALE ? one.height : one.block + 1,
+  );
+  return descending(heights, Number)[faulty] ?? 0;
 }
 
 /**
  * Only a search of the blocks raises the height of a transaction in doubt.
  * @param {SignedTransaction} transaction
- * @param {number} reached
+ * @param {number} height
  */
-function stateHeight(transaction, reached) {
-  if (!isInDoubt(transaction)) transaction.firstBlock = reached;
+function stateHeight(transaction, height) {
+  if (!isInDoubt(transaction)) transaction.firstBlock = height;
 }
 
 /** @param {Answer[]} answers @param {...number} dispositions */
@@ -478,4 +441,4 @@ function descending(items, key) {
   return [...items].sort((a, b) => key(b) - key(a));
 }
 
-module.exports = { Call, Submitter };
+module.exports = { Submitter };

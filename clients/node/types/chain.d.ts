@@ -36,8 +36,6 @@ export class Chain {
     #private;
 }
 /** @typedef {import('./orderer.js').Orderer} Orderer */
-/** Polling interval. */
-export const PAUSE: 200;
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
 export const STREAM: 60000;
 /**
@@ -46,13 +44,6 @@ export const STREAM: 60000;
  * @returns {Error}
  */
 export function ordererFault(error: unknown): Error;
-/**
- * Repeats `attempt` while it rejects with UnavailableError, for up to `patience`.
- * @template Result
- * @param {() => Promise<Result>} attempt
- * @param {number} patience
- */
-export function retry<Result>(attempt: () => Promise<Result>, patience: number): Promise<Result>;
 import { Discovery } from "./discovery.js";
 import { Trust } from "./trust.js";
 import { Block } from "./messages.js";

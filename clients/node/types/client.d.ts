@@ -13,13 +13,14 @@ export class Client {
     /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
-     * Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks.
+     * Signs a transaction offline.
+     * @deprecated Use `prepare` or `submit(data)`.
      * @param {string | Uint8Array} data
      * @returns {SignedTransaction}
      */
     sign(data: string | Uint8Array): SignedTransaction;
     /**
-     * Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash.
+     * Signs a transaction with the channel's height. Save the result to submit it again after a crash.
      * @param {string | Uint8Array} data
      * @returns {Promise<SignedTransaction>}
      */

@@ -1,6 +1,8 @@
+export type SignedTransaction = import("./transaction.js").SignedTransaction;
 /** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
 export class AbortError extends ClientError {
 }
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** Base class of all errors in this package. */
 export class ClientError extends Error {
     /** @param {string} message @param {ErrorOptions} [options] */
@@ -25,11 +27,19 @@ export class RefusedError extends ClientError {
 /** No orderer is currently available. A submitted transaction was not ordered. Retry. */
 export class UnavailableError extends ClientError {
 }
-/** The transaction may have been ordered, or may still be. Resubmitting the same signed transaction is safe. */
+/** The transaction may have been ordered, or may still be. Submit `transaction` to find out. */
 export class UnknownOutcomeError extends ClientError {
-    /** @param {string} txId @param {string} reason @param {ErrorOptions} [options] */
-    constructor(txId: string, reason: string, options?: ErrorOptions);
+    /**
+     * @param {string} txId @param {string} reason
+     * @param {ErrorOptions & { transaction?: SignedTransaction }} [options]
+     */
+    constructor(txId: string, reason: string, options?: ErrorOptions & {
+        transaction?: SignedTransaction;
+    });
     txId: string;
+    /** Can be saved, and submitted any number of times. Logging the error does not disclose it. */
+    get transaction(): SignedTransaction;
+    #private;
 }
 /** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
 export class UntrustedError extends ClientError {

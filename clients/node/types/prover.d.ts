@@ -25,6 +25,8 @@ export type Proof = {
 /**
  * Tries each orderer as the source of the blocks, for up to `patience` while any is unavailable.
  * @param {Chain} chain @param {Receipt} receipt @param {number} fromConfig @param {number} patience
+ * @param {Deadline} deadline
  * @returns {Promise<Proof>}
  */
-export function fetchProof(chain: Chain, receipt: Receipt, fromConfig: number, patience: number): Promise<Proof>;
+export function fetchProof(chain: Chain, receipt: Receipt, fromConfig: number, patience: number, deadline: Deadline): Promise<Proof>;
+import { Deadline } from "./deadline.js";

@@ -12,7 +12,7 @@ export type Origin = {
      */
     height: number;
     /**
-     * False only for a result of `sign` that was not passed to `saveTransaction`.
+     * False during `submit(data)`, and for a result of `sign` before `saveTransaction`.
      */
     isShared: boolean;
     /**
@@ -43,6 +43,8 @@ export function createTransaction(envelope: Buffer, height: number, isShared: bo
  * @param {ReturnType<typeof readContent>} content
  */
 export function hasContent(entry: Buffer, { creator, nonce, data }: ReturnType<typeof readContent>): boolean;
+/** Whether a correct orderer may have ordered a copy, or may still do so. @param {SignedTransaction} transaction */
+export function isInDoubt(transaction: SignedTransaction): boolean;
 /** Whether the magic number and the checksum are correct. @param {Buffer} bytes */
 export function isSaved(bytes: Buffer): boolean;
 /** Whether another object or process may submit the transaction too. @param {SignedTransaction} transaction */

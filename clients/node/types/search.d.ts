@@ -10,15 +10,11 @@ export function coveringHeight(chain: Chain, faulty: number): Promise<number>;
  *
  * Progress extends the deadline, because a new call would have to start from the saved height again.
  * @param {Chain} chain
- * @param {{ transaction: import('./transaction.js').SignedTransaction, deadline: number, check: () => void }} call
+ * @param {import('./call.js').Call} call
  * @param {number} end
  * @returns {Promise<import('./transaction.js').Receipt | undefined>}
  */
-export function find(chain: Chain, call: {
-    transaction: import("./transaction.js").SignedTransaction;
-    deadline: number;
-    check: () => void;
-}, end: number): Promise<import("./transaction.js").Receipt | undefined>;
+export function find(chain: Chain, call: import("./call.js").Call, end: number): Promise<import("./transaction.js").Receipt | undefined>;
 /** @typedef {import('./chain.js').Chain} Chain */
 /**
  * The smallest number of orderers of which any two sets share a correct one.

@@ -1,9 +1,7 @@
 """Client library for submitting transactions to a channel and following committed transactions.
 
 with Client("connection.json") as client:
-    transaction = client.sign("hello")
-    print(transaction.tx_id)
-    client.submit(transaction)
+    print(client.submit("hello"))
 
     cursor = Cursor("seen.cursor")
     for committed in client.follow(cursor):

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable
-from contextlib import suppress
+from collections.abc import AsyncGenerator
 from pathlib import Path
-from typing import TypeVar
 
 from .client import Client, Until
 from .connection_file import ConnectionFile
@@ -16,24 +14,18 @@ from .gather import spawn
 from .prover import Proof
 from .transaction import Receipt, SignedTransaction, Transaction
 
-IN_FLIGHT_MAX = 256
-"""Further calls wait, because each call occupies a thread."""
-
-Result = TypeVar("Result")
-
 
 class AsyncClient:
     """Has the methods of `Client`.
 
     A cancelled submission stops sending. Its CancelledError, which is the `__cause__` of a TimeoutError from asyncio,
-    has the attributes `tx_id` and `may_be_ordered`.
+    has the attributes `tx_id`, `transaction` and `may_be_ordered`.
     """
 
     def __init__(self, connection_file: str | Path, *, patience: float = 180.0) -> None:
         self._file, self._patience = ConnectionFile.read(Path(connection_file)), patience
         self._client = Client(self._file, patience=patience)
         self._open = {self._client}
-        self._slots = asyncio.Semaphore(IN_FLIGHT_MAX)
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -47,16 +39,16 @@ class AsyncClient:
             self._open.pop().close()
 
     def sign(self, data: bytes | str) -> SignedTransaction:
-        """Signs a transaction without sending it."""
-        return self._client.sign(data)
+        """Deprecated: use `prepare` or `submit(data)`. Signs a transaction offline."""
+        return self._client._sign(data)
 
     async def prepare(self, data: bytes | str) -> SignedTransaction:
         """Signs a transaction with the channel's height, so that it can be saved."""
-        return await self._run(lambda: self._client.prepare(data))
+        return await self._client._prepare_job(data).run_async()
 
     async def height(self) -> int:
         """Returns the number of blocks in the channel."""
-        return await self._run(self._client.height)
+        return await self._client._height_job().run_async()
 
     async def submit(self, data: bytes | str | SignedTransaction) -> str:
         """Submits a transaction and returns its ID once it is in a block."""
@@ -65,11 +57,11 @@ class AsyncClient:
     async def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
         """Like `submit`, but also returns the block and the index of the transaction."""
         with self._client._new_call(data) as call:
-            return await self._run(lambda: self._client._submit(call, data))
+            return await self._client._submit_job(call).run_async()
 
     async def proof(self, position: Receipt | Transaction, *, from_config: int = 0) -> Proof:
         """Fetches a proof as `Client.proof` does."""
-        return await self._run(lambda: self._client.proof(position, from_config=from_config))
+        return await self._client._proof_job(position, from_config).run_async()
 
     async def follow(
         self, start: int | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
@@ -92,16 +84,3 @@ class AsyncClient:
                         yield transaction
             finally:
                 self._open.discard(reader)
-
-    async def _run(self, call: Callable[[], Result]) -> Result:
-        await self._slots.acquire()
-        loop = asyncio.get_running_loop()
-
-        def release(_: object) -> None:
-            with suppress(RuntimeError):  # the loop may have been closed
-                loop.call_soon_threadsafe(self._slots.release)
-
-        result = spawn(call)
-        # The thread keeps its slot after a cancellation.
-        result.add_done_callback(release)
-        return await asyncio.wrap_future(result)

@@ -3,44 +3,30 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from concurrent.futures import wait
 from contextlib import suppress
 from functools import lru_cache
-from typing import TypeVar
 
 from .config import faulty_max
 from .connection_file import ConnectionFile
+from .deadline import PAUSE, Deadline
 from .discovery import Discovery
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
-from .gather import gather
+from .gather import gather, spawn
 from .messages import Block, Status
 from .orderer import CONNECT, SILENCE, IdleError, Orderer, only_block, seek
 from .signer import Signer
 from .trust import Trust
 
-PAUSE = 0.2
-"""Polling interval, in seconds."""
 FOR_EVER = 2**64 - 1
 STREAM = 60.0
 """Seconds until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE."""
 RECENT_MAX = 8
 """Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB."""
-
-Result = TypeVar("Result")
-
-
-def retry(attempt: Callable[[], Result], patience: float) -> Result:
-    """Repeats `attempt` while it raises UnavailableError, for up to `patience` seconds."""
-    deadline = time.monotonic() + patience
-    while True:
-        try:
-            return attempt()
-        except UnavailableError:
-            if time.monotonic() >= deadline:
-                raise
-            time.sleep(PAUSE)
 
 
 class Chain:
@@ -54,7 +40,8 @@ class Chain:
         self._avoided_until: dict[Orderer, float] = {}
         self._undelivered: dict[Orderer, int] = {}
         """The block at which an orderer's last stream has failed or timed out."""
-        self._lock = threading.Lock()
+        self._locks: dict[int, threading.Lock] = {}
+        """By process ID, because a survey does not continue in a forked child."""
         self._newest_at = -math.inf
         self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
 
@@ -78,7 +65,7 @@ class Chain:
         """Returns the most advanced orderer and its newest header, as of at most `age_max` seconds ago."""
         self.discovery.poll()
         now = time.monotonic()
-        with self._lock:
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
             if now - self._newest_at >= (0 if isinstance(self._newest, UnavailableError) else age_max):
                 started = time.monotonic()
                 try:
@@ -100,10 +87,9 @@ class Chain:
         previous: Block | None = None
         heard = time.monotonic()
         while number < until:
-            self.discovery.poll()
             is_waiting, signer = False, self.signer
             try:
-                orderer, newest, is_ordering = self._choose_reader()
+                orderer, newest, is_ordering = self._choose_reader_within(patience)
                 if number > newest.number + 1:
                     raise UnavailableError(f"block {number} is not available yet: the newest block is {newest.number}")
                 last = min(newest.number, until - 1) if number <= newest.number else FOR_EVER
@@ -192,10 +178,16 @@ class Chain:
     def _fetch(self, orderer: Orderer, number: int) -> Block:
         return only_block(orderer.deliver(seek(self.signer, number, number, best_effort=True), SILENCE))
 
+    def _choose_reader_within(self, patience: float) -> tuple[Orderer, Block, bool]:
+        deadline, choice = Deadline(patience), spawn(self._choose_reader)
+        while not choice.done():
+            wait([choice], deadline.next_wait())
+        return choice.result()
+
     def _choose_reader(self) -> tuple[Orderer, Block, bool]:
         """Returns an orderer, its newest block, and whether it is ordering the channel. Prefers one that is."""
         try:
-            return *self._survey(), True
+            return *self.newest(), True
         except UnavailableError:
             return *self._survey(best_effort=True), False
 

@@ -4,28 +4,33 @@ from __future__ import annotations
 
 import atexit
 import operator
+import os
+import warnings
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
 from typing import Literal, SupportsIndex, TypeVar
 
 from .call import Call
-from .chain import FOR_EVER, Chain, retry
+from .chain import FOR_EVER, Chain
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place
+from .deadline import Deadline
 from .errors import RefusedError, UntrustedError
 from .messages import Block
 from .prover import Proof, fetch_proof
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
-from .transaction import Receipt, SignedTransaction, Transaction, transactions
+from .transaction import Receipt, SignedTransaction, Transaction, current_process, transactions
+from .window import Job, Window
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
 
 REPEATS_WINDOW = 200_000
 """How many transaction IDs `drop_repeats` remembers."""
 
+Result = TypeVar("Result")
 AnyClient = TypeVar("AnyClient", bound="Client")
 Until = int | Literal["end"] | None
 
@@ -54,6 +59,7 @@ class Client:
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
+        self._windows: dict[tuple[int, str], Window] = {}
         # gRPC can deadlock if a channel is still open when the interpreter shuts down.
         atexit.register(self.close)
 
@@ -70,50 +76,77 @@ class Client:
 
     def height(self) -> int:
         """Returns the number of blocks in the channel. Following from this number delivers only new transactions."""
-        return retry(self._chain.newest, self._patience)[1].number + 1
+        return self._height_job().run()
+
+    def _height_job(self) -> Job[int]:
+        return self._read_job(lambda deadline: deadline.retry(self._chain.newest)[1].number + 1)
+
+    def _read_job(self, work: Callable[[Deadline], Result]) -> Job[Result]:
+        deadline = Deadline(self._patience)
+        return Job(self._window("reads"), deadline, lambda: work(deadline))
+
+    def _window(self, kind: str) -> Window:
+        """A forked child gets new windows, because it must not run its parent's jobs."""
+        return self._windows.setdefault((os.getpid(), kind), Window())
 
     def sign(self, data: bytes | str) -> SignedTransaction:
-        """Signs a transaction offline. Saving it is safe, but `prepare` avoids a later search of old blocks."""
-        return self._submitter.sign(_to_bytes(data))
+        """Deprecated: use `prepare` or `submit(data)`. Signs a transaction offline."""
+        return self._sign(data)
+
+    def _sign(self, data: bytes | str) -> SignedTransaction:
+        warnings.warn("sign() is deprecated; use prepare() or submit(data)", DeprecationWarning, stacklevel=3)
+        transaction = self._submitter.sign(_to_bytes(data))
+        transaction._origin.owner = current_process()
+        return transaction
 
     def prepare(self, data: bytes | str) -> SignedTransaction:
-        """Like `sign`, but first reads the channel's height. Save the result to submit it again after a crash."""
-        data = _to_bytes(data)
-        retry(self._submitter.refresh_height, self._patience)
-        transaction = self._submitter.sign(data)
-        transaction._origin.owner = None
-        return transaction
+        """Signs a transaction with the channel's height. Save the result to submit it again after a crash."""
+        return self._prepare_job(data).run()
+
+    def _prepare_job(self, data: bytes | str) -> Job[SignedTransaction]:
+        content = _to_bytes(data)
+
+        def prepare(deadline: Deadline) -> SignedTransaction:
+            deadline.retry(self._submitter.refresh_height)
+            return self._submitter.sign(content)
+
+        return self._read_job(prepare)
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
         """Submits a transaction and returns its ID once it is in a block. It is ordered only once.
 
-        Concurrent calls are ordered in any order. An interrupt stops the sending, and gets the attributes `tx_id` and
-        `may_be_ordered`.
+        Concurrent calls are ordered in any order. An interrupt stops the sending, and gets the attributes `tx_id`,
+        `transaction` and `may_be_ordered`.
         """
         return self.submit_with_receipt(data).tx_id
 
     def submit_with_receipt(self, data: bytes | str | SignedTransaction) -> Receipt:
         """Like `submit`, but also returns the block and the index of the transaction."""
         with self._new_call(data) as call:
-            return self._submit(call, data)
+            return self._submit_job(call).run()
 
     def _new_call(self, data: bytes | str | SignedTransaction) -> Call:
         signer = self._chain.signer
-        transaction = data if isinstance(data, SignedTransaction) else self.sign(data)
-        channel = read_channel_header(transaction._envelope).text(4)
+        if not isinstance(data, SignedTransaction):
+            data = self._submitter.sign(_to_bytes(data), is_private=True)
+        channel = read_channel_header(data._envelope).text(4)
         if channel != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
-        return Call(transaction, signer)
+        return Call(data, signer, Deadline(self._patience))
 
-    def _submit(self, call: Call, data: bytes | str | SignedTransaction) -> Receipt:
+    def _submit_job(self, call: Call) -> Job[Receipt]:
+        return Job(self._window("submissions"), call.deadline, lambda: self._submit(call), len(call.transaction.data))
+
+    def _submit(self, call: Call) -> Receipt:
         try:
-            return self._submitter.submit(call, self._patience)
+            return self._submitter.submit(call)
         except RefusedError:
             # Another certificate gives another ID, so a presigned transaction is never signed again.
-            if isinstance(data, SignedTransaction) or not self._chain.discovery.has_renewed(call.signer):
+            may_sign_again = call.transaction._origin.is_private and not call.may_be_ordered
+            if not may_sign_again or not self._chain.discovery.has_renewed(call.signer):
                 raise
-        call.transaction, call.is_ruled_out = self.sign(call.transaction.data), False
-        return self._submitter.submit(call, self._patience)
+        call.transaction, call.is_ruled_out = self._submitter.sign(call.transaction.data, is_private=True), False
+        return self._submitter.submit(call)
 
     def follow(
         self, start: int | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
@@ -137,11 +170,15 @@ class Client:
         The proof starts at config block `from_config`, which its verifiers must trust. Check `proven.discloses_block`
         before you share it.
         """
+        return self._proof_job(position, from_config).run()
+
+    def _proof_job(self, position: Receipt | Transaction, from_config: int) -> Job[Proof]:
         if not isinstance(position, Receipt | Transaction):
             raise TypeError(f"position must be a Receipt or a Transaction, not {type(position).__name__}")
         index = position.index if isinstance(position, Receipt) else position.place.index
         receipt = Receipt(position.tx_id, _block_number(position.block, "block"), _block_number(index, "index"))
-        return fetch_proof(self._chain, receipt, _block_number(from_config, "from_config"), self._patience)
+        start = _block_number(from_config, "from_config")
+        return self._read_job(lambda deadline: fetch_proof(self._chain, receipt, start, self._patience, deadline))
 
     def _batches(self, start: int | Cursor, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
         """Validates the arguments immediately, and returns the transactions block by block."""

@@ -29,6 +29,8 @@ class Place:
 
 def copy_owner(original: Path, file: int) -> None:
     """Gives an open file the owner of the file that it replaces."""
+    if not hasattr(os, "fchown"):  # Windows
+        return
     with suppress(OSError):  # The original may not exist, and only root may give a file away.
         old = original.stat()
         os.fchown(file, old.st_uid, old.st_gid)
@@ -64,9 +66,10 @@ class Cursor:
             os.fsync(file.fileno())
         aside.replace(self._path)
         # The rename is durable once the directory is synced.
-        folder = os.open(self._path.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        with suppress(PermissionError):  # Windows cannot open a directory
+            folder = os.open(self._path.parent, os.O_RDONLY)
+            try:
+                os.fsync(folder)
+            finally:
+                os.close(folder)
         self.place = transaction.place

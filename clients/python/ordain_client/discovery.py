@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 import time
 from collections.abc import Callable
@@ -50,7 +51,9 @@ class Discovery:
         """The newest config that this client has verified."""
         self._newer_config = newer_config
         self._first: Future[None] | None = None
-        self._first_until = self._due = -math.inf
+        self._first_until = -math.inf
+        self._due: dict[int, float] = {}
+        """By process ID, because a check does not continue in a forked child."""
         self._is_closed = False
         self._lock = threading.Lock()
 
@@ -64,8 +67,8 @@ class Discovery:
     def poll(self) -> None:
         """Starts a check in the background if one is due."""
         with self._lock:
-            if time.monotonic() >= self._due and not self._is_closed:
-                self._due = math.inf
+            if time.monotonic() >= self._due.get(os.getpid(), -math.inf) and not self._is_closed:
+                self._due[os.getpid()] = math.inf
                 check = spawn(self._check)
                 if not self._first:
                     self._first, self._first_until = check, time.monotonic() + INTERVAL
@@ -88,7 +91,7 @@ class Discovery:
                     self._learn(self._config_file)
                 spawn(self._try_other_cas)
         finally:
-            self._due = time.monotonic() + INTERVAL
+            self._due[os.getpid()] = time.monotonic() + INTERVAL
 
     def _learn(self, config_file: ConfigFile) -> None:
         saved, is_current = config_file.read(), False
@@ -109,8 +112,15 @@ class Discovery:
         self._selection.update(config, responding)
         self._apply()
         failed = "" if is_current else ", ".join(one for one in candidates if one not in responding)
+        error = failed and f"; other endpoints of the channel have failed too: {failed}"
+        unused = next((one for one in responding if one not in self._selection.used), None)
+        if error and unused and not config.has_majority(responding):
+            error += (
+                f"; {unused} responds, but a majority of the endpoints does not; "
+                f"if it is still a member, run ordain config fetch --refresh --orderer {unused}"
+            )
         for orderer in list(self.orderers):
-            orderer.failover_error = failed and f"; other endpoints of the channel have failed too: {failed}"
+            orderer.failover_error = error
         # A failure only postpones the saving until the next check.
         wait([saving])
 

@@ -1,5 +1,12 @@
 """Error types, grouped by how an application can respond."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .transaction import SignedTransaction
+
 
 class ClientError(Exception):
     """Base class of all errors in this package."""
@@ -34,12 +41,15 @@ class ClosedError(ClientError):
 
 
 class UnknownOutcomeError(ClientError):
-    """The transaction may have been ordered, or may still be. Resubmitting it as a SignedTransaction is safe."""
+    """The transaction may have been ordered, or may still be. Submit `transaction` to find out."""
+
+    transaction: SignedTransaction
+    """Can be saved, and submitted any number of times."""
 
     def __init__(self, tx_id: str, reason: str) -> None:
         super().__init__(
             f"it is not known whether transaction {tx_id} is or will be in a block: {reason}; "
-            "submit the same signed or saved transaction again, because submitting its data again can repeat it"
+            "submit this error's transaction or its saved bytes again, because submitting its data again can repeat it"
         )
         self.tx_id = tx_id
         self._reason = reason

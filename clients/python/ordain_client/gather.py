@@ -11,6 +11,7 @@ from functools import partial
 from typing import TypeVar
 
 from .orderer import CONNECT, SLOW, Orderer
+from .window import settle
 
 Result = TypeVar("Result")
 
@@ -19,14 +20,7 @@ def spawn(work: Callable[[], Result]) -> Future[Result]:
     """Runs `work` on a thread that does not delay the program's exit."""
     future: Future[Result] = Future()
     future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except Exception as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
+    threading.Thread(target=settle, args=(future, work), daemon=True).start()
     return future
 
 

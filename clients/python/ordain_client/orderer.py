@@ -15,6 +15,7 @@ from .errors import ClientError, ClosedError, RefusedError, UnavailableError, Un
 from .messages import Block, HeaderType, Message, Status, encode, status_name
 from .signer import Signer
 from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, Answer, Disposition
+from .window import Shared
 
 CONNECT = 5.0
 """Timeout in seconds for connecting, and for requests that need no consensus."""
@@ -46,6 +47,7 @@ class Orderer:
         self._file = file
         self._is_closed = self._was_in_maintenance = False
         self._lock = threading.Lock()
+        self._shared_ping = Shared(self._check_health)
         self._connection = self._connect()
         self._previous: grpc.Channel | None = None
 
@@ -81,8 +83,10 @@ class Orderer:
     def ping(self, unless_heard_within: float = 0.0) -> None:
         """Raises unless the orderer responds. Without this, a message that was never sent looks like a lost one."""
         self.pinged_at = time.monotonic()
-        if not self.is_suspect and self.pinged_at - self._heard_at < unless_heard_within:
-            return
+        if self.is_suspect or self.pinged_at - self._heard_at >= unless_heard_within:
+            self._shared_ping()
+
+    def _check_health(self) -> None:
         try:
             next(self._call("/grpc.health.v1.Health/Check", b"", CONNECT), None)
         except grpc.RpcError as error:

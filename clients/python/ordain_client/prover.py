@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import secrets
 import time
 from collections.abc import Iterator
@@ -9,7 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from .certificate import unpadded
-from .chain import STREAM, Chain, retry
+from .chain import STREAM, Chain
+from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather
 from .messages import Block, HeaderType, Message, Status, encode
@@ -29,10 +31,11 @@ class Proof:
     proven: Proven
 
 
-def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: float) -> Proof:
+def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: float, deadline: Deadline) -> Proof:
     """Tries each orderer as the source of the blocks, for up to `patience` seconds while any is unavailable."""
-    if from_config and from_config >= retry(chain.newest, patience)[1].number + 1:
+    if from_config and from_config >= deadline.retry(chain.newest)[1].number + 1:
         raise RefusedError(f"config block {from_config} does not exist", status=Status.NOT_FOUND)
+    deadline.start = math.inf  # a long history may take any time, so each later step has its own timeout
     (genesis,) = chain.blocks(0, 1, patience)
     (start,) = chain.blocks(from_config, from_config + 1, patience) if from_config else (genesis,)
     if not start.is_config():
@@ -49,7 +52,7 @@ def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: floa
                 errors.append(UntrustedError(f"the blocks of {source.address} give no valid proof: {error}"))
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
-    return retry(attempt, patience)
+    return Deadline(patience).retry(attempt)
 
 
 def _check_size(size: int) -> None:

@@ -66,7 +66,7 @@ def find(chain: Chain, call: Call, end: int) -> Receipt | None:
                 return Receipt(transaction.tx_id, block.number, index)
         transaction.first_block = block.number + 1
         now = time.monotonic()
-        call.deadline += now - read_at
+        call.deadline.start += now - read_at
         read_at = now
         call.check()
     if transaction.absent_below < end:

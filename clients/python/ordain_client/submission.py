@@ -8,7 +8,6 @@ may be ordered is never resent, but searched for in the blocks.
 from __future__ import annotations
 
 import math
-import os
 import secrets
 import time
 import warnings
@@ -16,17 +15,19 @@ from collections import Counter
 from collections.abc import Iterable
 from enum import Enum
 
-from .call import Call
-from .chain import PAUSE, Chain
+from .call import Call, UndecidedError
+from .chain import Chain
 from .config import faulty_max
-from .errors import ClientError, RefusedError, UnavailableError, UnknownOutcomeError
+from .deadline import PAUSE, Deadline
+from .errors import RefusedError, UnavailableError
 from .gather import gather
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
 from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
 from .search import covering_height, find, overlapping_quorum, reached_height
-from .statuses import ONLY_TRANSACTIONS, Answer, Disposition
+from .statuses import IDENTITY_EXPIRED, ONLY_TRANSACTIONS, Answer, Disposition
 from .transaction import Origin, Receipt, SignedTransaction
+from .window import Shared
 
 CONFIG_TTL = 10.0
 """Lifetime of the knowledge of the consensus type, and that orderers take only plain copies."""
@@ -38,6 +39,10 @@ JUST_NOW = 0.05
 """An orderer that has responded this recently gets an idempotent copy without a ping."""
 
 NO_GUARANTEE = "the orderers lack idempotent submission, or the connection file lists too few members of a BFT channel"
+EXPIRED_SIGNER = (
+    "refused, because its signer's certificate has expired; only revoking that certificate decides the outcome, "
+    "which also revokes a renewed one with the same serial number"
+)
 
 Mode = Enum("Mode", ["QUERY", "IDEMPOTENT", "PLAIN"])
 
@@ -51,18 +56,19 @@ class Submitter:
         self._preferred = chain.orderers[0]
         self._height = 0
         self._height_until = self._plain_until = -math.inf
+        self.refresh_height = Shared(self._refresh_height)
 
-    def sign(self, data: bytes) -> SignedTransaction:
+    def sign(self, data: bytes, *, is_private: bool = False) -> SignedTransaction:
         """Signs a new transaction. Any height that the channel has already reached is true for it."""
         is_bft = self._needs_endorser_type or self._chain.trust.is_bft
         kind = HeaderType.ENDORSER_TRANSACTION if is_bft else HeaderType.MESSAGE
         nonce, signer, height = secrets.token_bytes(24), self._chain.signer, self._height
         envelope = signer.envelope(kind, data, nonce)
         transaction = SignedTransaction(signer.tx_id(nonce), data, nonce, kind, envelope)
-        transaction._origin = Origin(os.getpid(), max(height, 1))
+        transaction._origin = Origin(height=max(height, 1), is_private=is_private)
         return transaction
 
-    def refresh_height(self) -> None:
+    def _refresh_height(self) -> None:
         """Learns a recent height and the header type for the next transactions."""
         if time.monotonic() < self._height_until:
             return
@@ -73,35 +79,16 @@ class Submitter:
             self._remember(reached_height(self._chain, faulty))
         except RefusedError:
             # A query needs an envelope. The real one must not leave the process before the application has saved it.
-            probe = Call(self.sign(b""), self._chain.signer)
+            probe = Call(self.sign(b"", is_private=True), self._chain.signer, Deadline(0))
             if not self._learn_height(self._round(probe, Mode.QUERY, faulty), faulty):
                 raise UnavailableError(probe.transaction.doubt) from None
 
-    def submit(self, call: Call, patience: float) -> Receipt:
-        """Returns the position of the transaction, after sending it if necessary."""
+    def submit(self, call: Call) -> Receipt:
+        """Returns the position of the transaction, after sending it if necessary. `Call` interprets any error."""
         transaction = call.transaction
-        call.deadline = time.monotonic() + patience
-        try:
-            transaction.receipt = self._retry(call)
-        except UnknownOutcomeError:
-            raise
-        except ClientError as error:
-            if transaction.may_be_ordered and not call.is_ruled_out:
-                raise UnknownOutcomeError(transaction.tx_id, str(error)) from error
-            raise
-        finally:
-            transaction._origin.are_copies_rejected = False
+        transaction.receipt = call.deadline.retry(lambda: transaction.receipt or self._attempt(call))
         transaction.is_ordered = True
         return transaction.receipt
-
-    def _retry(self, call: Call) -> Receipt:
-        while True:
-            try:
-                return call.transaction.receipt or self._attempt(call)
-            except UnavailableError:
-                if time.monotonic() >= call.deadline:
-                    raise
-                time.sleep(PAUSE)
 
     def _attempt(self, call: Call) -> Receipt:
         call.check()
@@ -121,7 +108,7 @@ class Submitter:
             return self._search(call)
         if receipt := find(self._chain, call, self._chain.newest()[1].number + 1):
             return receipt
-        raise UnknownOutcomeError(transaction.tx_id, NO_GUARANTEE)
+        raise UndecidedError(NO_GUARANTEE)
 
     def _faulty(self) -> int:
         """Returns how many orderers may send false responses."""
@@ -160,20 +147,28 @@ class Submitter:
             self._height = max(self._height, position[0] + 1)
             # The position of a shared transaction may be days old.
             if not transaction.is_shared:
-                self._remember(self._height)
+                self._remember(position[0] + 1)
             return Receipt(transaction.tx_id, *position)
-        is_forgotten = self._learn_height(answers, faulty)
+        stated, reached = transaction.absent_below, self._learn_height(answers, faulty)
+        is_forgotten = _reached(_having(answers, Disposition.STALE), faulty) >= stated
         unsupported = len(_having(answers, Disposition.UNSUPPORTED))
         if unsupported and faulty and transaction.holders:
             # An older BFT leader could order a second copy.
             transaction.pending_until = time.monotonic() + SETTLE
         elif is_forgotten and _is_in_doubt(transaction) and not (faulty and unsupported > faulty):
             return self._search(call)
+        elif 0 < reached < stated and _is_in_doubt(transaction):
+            raise UnavailableError(
+                f"its height {stated} is above the channel's height {reached}, so the orderers are behind or the "
+                "channel was restored; no copy is ordered before the channel has reached that height"
+            )
         elif unsupported > faulty:
             self._plain_until = time.monotonic() + CONFIG_TTL
             # Programs that log or pickle the result of `sign` must still be able to submit it to Fabric.
             unrecognized = sum(answer.is_unrecognized for answer in answers)
-            transaction._origin.are_copies_rejected = unrecognized == len(self._chain.orderers)
+            with COPIES:
+                call.check()
+                transaction._origin.are_copies_rejected = unrecognized == len(self._chain.orderers)
         else:
             raise UnavailableError(transaction.doubt)
         return None
@@ -183,35 +178,35 @@ class Submitter:
         transaction = call.transaction
         has_height = _is_in_doubt(transaction) or time.monotonic() < self._height_until
         # A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
-        if not has_height or (faulty and transaction.is_shared and not transaction.holders):
+        # After a restore, orderers up to 0.4.0 would order a copy below its height, where no later copy looks for it.
+        if not has_height or transaction.is_shared:
             answers = self._round(call, Mode.QUERY, faulty)
-            has_height = self._learn_height(answers, faulty)
-            if not has_height or _position(answers, faulty):
+            if self._learn_height(answers, faulty) < _needed_height(transaction) or _position(answers, faulty):
                 return answers
-        _state_height(transaction, self._height)
+        _state_height(transaction, max(self._height, 1))
         return self._round(call, Mode.IDEMPOTENT, faulty)
 
     def _resolve_refusal(self, call: Call, refusal: RefusedError, faulty: int) -> Receipt:
         """Returns the position of an earlier copy. The refusal is definite only if no such copy can exist."""
-        transaction = call.transaction
-        reason = f"an earlier copy may exist, and this one was {refusal}"
+        cause = EXPIRED_SIGNER if IDENTITY_EXPIRED in str(refusal) else refusal
+        reason = f"an earlier copy may exist, and this one was {cause}"
         try:
             end = (covering_height if call.is_refused_by_config else reached_height)(self._chain, faulty)
             receipt = find(self._chain, call, end)
         except RefusedError as error:
-            raise UnknownOutcomeError(transaction.tx_id, f"{reason}; the blocks cannot be searched: {error}") from error
+            raise UndecidedError(f"{reason}; the blocks cannot be searched: {error}") from error
         if receipt:
             return receipt
         if not call.is_refused_by_config:
-            raise UnknownOutcomeError(transaction.tx_id, reason) from refusal
+            raise UndecidedError(reason) from refusal
         call.is_ruled_out = True
         raise refusal
 
-    def _learn_height(self, answers: list[Answer], faulty: int) -> bool:
-        heights = sorted((answer.height for answer in _having(answers, Disposition.STALE)), reverse=True)
-        if len(heights) > faulty:
-            self._remember(heights[faulty])
-        return len(heights) > faulty
+    def _learn_height(self, answers: list[Answer], faulty: int) -> int:
+        # A position may be days old.
+        if recent := _reached(_having(answers, Disposition.STALE), faulty):
+            self._remember(recent)
+        return _reached(answers, faulty)
 
     def _remember(self, height: int) -> None:
         self._height, self._height_until = height, time.monotonic() + HEIGHT_TTL
@@ -235,6 +230,8 @@ class Submitter:
         invalid = _having(answers, Disposition.INVALID)
         if any(ONLY_TRANSACTIONS in answer.reason for answer in invalid) and self._retype(transaction):
             raise UnavailableError(transaction.doubt)
+        if mode is Mode.QUERY and transaction.is_shared and _reached(answers, faulty) >= transaction.absent_below:
+            return answers  # the responses to the copies decide
         if sum(answer.lacks_channel for answer in answers) == len(orderers):
             invalid = answers
         # One BFT member must not prevent the search for a shared transaction.
@@ -261,7 +258,7 @@ class Submitter:
         if receipt := find(self._chain, call, newest.number + 1):
             return receipt
         if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
-            raise UnknownOutcomeError(transaction.tx_id, transaction.doubt)
+            raise UndecidedError(transaction.doubt)
         raise UnavailableError(transaction.doubt)
 
 
@@ -285,13 +282,14 @@ class Round:
     def _is_enough(self, answers: list[Answer]) -> bool:
         if self._faulty:
             return len(answers) - len(_having(answers, Disposition.RETRY)) > 2 * self._faulty
-        if self._mode is Mode.IDEMPOTENT and _is_in_doubt(self._transaction):
+        if self._mode is not Mode.PLAIN and _is_in_doubt(self._transaction):
             return False
         final = Disposition.UNKNOWN if self._mode is Mode.PLAIN else Disposition.UNSUPPORTED
         return bool(_having(answers, Disposition.INVALID, final))
 
     def _is_done(self, answers: list[Answer]) -> bool:
-        has_height = self._mode is Mode.QUERY and len(_having(answers, Disposition.STALE)) > 2 * self._faulty
+        is_answered = self._mode is Mode.QUERY and len(_having(answers, Disposition.STALE)) > 2 * self._faulty
+        has_height = is_answered and _reached(answers, self._faulty) >= _needed_height(self._transaction)
         return has_height or _position(answers, self._faulty) is not None
 
     def _send(self, orderer: Orderer) -> Answer:
@@ -341,6 +339,18 @@ def _state_height(transaction: SignedTransaction, reached: int) -> None:
     with COPIES:
         if not _is_in_doubt(transaction):
             transaction.first_block = reached
+
+
+def _needed_height(transaction: SignedTransaction) -> int:
+    """The height that the channel must have before a copy is sent."""
+    return transaction.absent_below if _is_in_doubt(transaction) else 1
+
+
+def _reached(answers: list[Answer], faulty: int) -> int:
+    """The greatest height that more than `faulty` orderers have reached, or 0."""
+    heights = [answer.height for answer in _having(answers, Disposition.STALE)]
+    heights += [answer.position[0] + 1 for answer in _having(answers, Disposition.ORDERED)]
+    return sorted(heights)[-1 - faulty] if len(heights) > faulty else 0
 
 
 def _having(answers: Iterable[Answer], *dispositions: Disposition) -> list[Answer]:

@@ -18,6 +18,23 @@ from .signer import transaction_id
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
+_forks = 0
+
+
+def _count_fork() -> None:
+    global _forks
+    COPIES.acquire()  # otherwise a child could inherit the lock from a thread that it lacks
+    _forks += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_count_fork, after_in_parent=COPIES.release, after_in_child=COPIES.release)
+
+
+def current_process() -> tuple[int, int]:
+    """Returns a value that a fork changes in both processes."""
+    return os.getpid(), _forks
+
 
 @dataclass(frozen=True)
 class Receipt:
@@ -32,22 +49,28 @@ class Receipt:
 class Origin:
     """Whether other objects may exist for a signed transaction. Copies do not inherit it."""
 
-    owner: int | None = None
+    owner: tuple[int, int] | None = None
     """The process that got the object from `sign`. None for a copy, and after `prepare` or `to_bytes`."""
     height: int = 1
     """A height that the channel had reached at the time of signing."""
+    is_private: bool = False
+    """Whether the object belongs to a running `submit(data)`, so that nothing else can submit it."""
     is_exposed: bool = False
     """Whether the application has read the envelope, and so may have saved it."""
     are_copies_rejected: bool = False
     """Whether the current call has found only orderers that reject every saved transaction."""
+
+    def end_call(self) -> None:
+        """A private transaction becomes a prepared one, because an error may pass it to the caller."""
+        self.is_private = self.are_copies_rejected = False
 
 
 @dataclass
 class SignedTransaction:
     """A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
 
-    It can be saved with `to_bytes`, pickled, copied, or rebuilt from its fields. From then on, the original and each
-    copy are in doubt. Reading `envelope` counts as saving.
+    It can be saved with `to_bytes`, pickled, copied, or rebuilt from its fields. None of these affects a result of
+    `prepare`. A result of `sign` is in doubt from then on, and also after a fork or a read of `envelope`.
     """
 
     # A slot keeps the origin out of `vars()`.
@@ -96,7 +119,9 @@ class SignedTransaction:
     def is_shared(self) -> bool:
         """Whether another object or process may submit the transaction too."""
         origin = self._origin
-        return origin.owner != os.getpid() or (origin.is_exposed and not origin.are_copies_rejected)
+        if origin.is_private:
+            return False
+        return origin.owner != current_process() or (origin.is_exposed and not origin.are_copies_rejected)
 
     @property
     def may_be_ordered(self) -> bool:

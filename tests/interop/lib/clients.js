@@ -17,7 +17,7 @@ async function submitAll(client, signed) {
 
 async function main([connectionFile, count]) {
   const client = new Client(connectionFile);
-  const signed = Array.from({ length: Number(count) }, (_, number) => client.sign(`node-${number}`));
+  const signed = await Promise.all(Array.from({ length: Number(count) }, (_, at) => client.prepare(`node-${at}`)));
   for (const { txId, data } of signed) console.log(`signed ${txId} ${data}`);
   const [first] = signed;
   const expected = new Set(signed.map(({ txId }) => txId));

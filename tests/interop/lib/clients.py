@@ -11,7 +11,7 @@ from ordain_client import Client
 
 def main(connection_file: str, count: str) -> None:
     client = Client(connection_file)
-    signed = [client.sign(f"python-{number}") for number in range(int(count))]
+    signed = [client.prepare(f"python-{number}") for number in range(int(count))]
     for transaction in signed:
         print("signed", transaction.tx_id, transaction.data.decode())
     with ThreadPoolExecutor(8) as threads:

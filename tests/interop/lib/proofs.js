@@ -3,6 +3,7 @@
 
 const { json } = require('node:stream/consumers');
 const { InvalidProofError, verifyProof } = require('../../../clients/node/lib/index.js');
+const { subject } = require('../../../clients/node/lib/certificate.js');
 const { ChannelConfig } = require('../../../clients/node/lib/config.js');
 const { Block, Message } = require('../../../clients/node/lib/messages.js');
 const { Organisations } = require('../../../clients/node/lib/msp.js');
@@ -44,7 +45,7 @@ function signer(envelope, genesis) {
   return found?.mspId ? [found.mspId, found.signer.split(',')[0]] : null;
 }
 
-const run = { proven, produces, signer }[process.argv[2]];
+const run = { proven, produces, signer, subject }[process.argv[2]];
 json(process.stdin).then((calls) => {
   console.log(JSON.stringify(calls.map((call) => run(...call.map((argument) => Buffer.from(argument, 'hex'))))));
 });

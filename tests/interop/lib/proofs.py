@@ -6,17 +6,20 @@ import unittest
 import warnings
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, replace
+from datetime import datetime, timezone
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from cryptography.hazmat.primitives import hashes
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import (
     decode_dss_signature,
     encode_dss_signature,
 )
 from ordain_client import InvalidProofError, verify_proof
+from ordain_client.certificate import subject
 from ordain_client.config import ChannelConfig
 from ordain_client.messages import Block, HeaderType, Message, encode
 from ordain_client.msp import GROUPS, POLICIES, VALUES, Organisations, child, children
@@ -276,6 +279,12 @@ class Verdicts(unittest.TestCase):
             identity = Identity(encode({1: "Org1MSP", 2: pem}), user(1, "User1").key)
             envelope = Signer("raft-three", identity, b"").envelope(HeaderType.MESSAGE, b"x", b"nonce")
             self.check(signer, [(name, (envelope, genesis), expected)])
+
+    def test_units_in_one_name_component_are_spelled_alike(self) -> None:
+        text, key = r"CN=a \+ b,OU=org1+OU=client", ec.generate_private_key(ec.SECP256R1())
+        name, now = x509.Name.from_rfc4514_string(text), datetime.now(timezone.utc)
+        certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now, now).sign(key, hashes.SHA256())
+        self.check(subject, [(text, (certificate.public_bytes(serialization.Encoding.PEM),), text)])
 
     def test_mirrored_ecdsa_signature_is_rejected(self) -> None:
         proof, genesis = stored(CASES[0])

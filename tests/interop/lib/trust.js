@@ -3,19 +3,27 @@
 
 const assert = require('node:assert/strict');
 const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
+const { createRequire } = require('node:module');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
+const { Readable } = require('node:stream');
+const { setImmediate: nextTurn } = require('node:timers/promises');
+const { inspect } = require('node:util');
 const { test } = require('node:test');
-const { Client, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
+const { Client, UnavailableError, RefusedError, UnknownOutcomeError } = require('../../../clients/node/lib/index.js');
 const { Block, Message, bftConsenters, encode, sha256 } = require('../../../clients/node/lib/messages.js');
 const { ChannelConfig } = require('../../../clients/node/lib/config.js');
 const { ConfigFile } = require('../../../clients/node/lib/config-file.js');
+const { Deadline } = require('../../../clients/node/lib/deadline.js');
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
 const { loadTransaction, saveTransaction } = require('../../../clients/node/lib/saved.js');
 const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
 const { Trust } = require('../../../clients/node/lib/trust.js');
+const { Window } = require('../../../clients/node/lib/window.js');
+
+const { ping } = Orderer.prototype;
 
 function chain(name) {
   const folder = join(__dirname, '../../vectors/ecdsa/chain', name);
@@ -239,13 +247,13 @@ const [PAUSED, LOST] = [new Answer(Disposition.RETRY, 'paused'), new Answer(Disp
 const ordered = (block) => Answer.read(encode({ 1: 200, 12: Disposition.ORDERED, 13: block }), true);
 const stale = (height) => Answer.read(encode({ 1: 503, 12: Disposition.STALE, 15: height }), true);
 
-function clientWith(length = 1, changes = {}) {
+function clientWith(length = 1, changes = {}, patience = 600_000) {
   const orderers = Array.from({ length }, (_, port) => ({ address: `127.0.0.1:${port}` }));
   const folder = mkdtempSync(join(tmpdir(), 'trust-'));
   const settings = { channel: 'bft-four', identity: { msp_id: 'Org1MSP', msp }, orderers, ...changes };
   try {
     writeFileSync(join(folder, 'connection.json'), JSON.stringify(settings));
-    return new Client(join(folder, 'connection.json'), { patience: 500 });
+    return new Client(join(folder, 'connection.json'), { patience });
   } finally {
     rmSync(folder, { recursive: true });
   }
@@ -254,12 +262,17 @@ function clientWith(length = 1, changes = {}) {
 /** Four BFT or fewer Raft members, which are silent without an answer. No connection is opened. */
 function members(answers, isOld = false) {
   const copies = [];
+  // A call times out after four attempts.
+  Deadline.prototype.hasPassed = function () {
+    this.attempts = (this.attempts ?? 0) + 1;
+    return this.attempts > 3;
+  };
   Orderer.prototype.ping = async () => {};
   Orderer.prototype.deliver = () => (answers.length === 4 ? bft : raft).slice(0, 1);
   Orderer.prototype.submit = async function (request, isIdempotent) {
     const [member, height] = [Number(this.address.at(-1)), new Message(request).number(14)];
     if (isIdempotent && isOld) return Answer.read(encode({ 1: 400 }), true);
-    if (isIdempotent && !height && answers[member]) return stale(1 + copies.length);
+    if (isIdempotent && !height && answers[member]) return stale(1 + 5 * copies.length);
     copies.push({ member, height });
     return answers[member] ?? new Promise(() => {});
   };
@@ -328,9 +341,8 @@ test('the shared vector is loaded and saved unchanged', async () => {
   const loaded = loadTransaction(vector);
   assert.equal(loaded.data.toString(), 'invoice 17');
   assert.deepEqual(saveTransaction(loaded), vector);
-  const { client, copies } = members([ordered(5)]);
-  await client.submit(loaded);
-  assert.equal(copies[0].height, 2 ** 32 + 2);
+  const { client } = members([ordered(5)]);
+  await assert.rejects(client.submit(loaded), new RegExp(`its height ${2 ** 32 + 2} is above`));
   for (const index of vector.keys()) {
     assert.throws(() => loadTransaction(vector.subarray(0, index)), /corrupt/);
     assert.throws(() => loadTransaction(vector.map((byte, at) => byte ^ Number(at === index))), /corrupt/);
@@ -432,6 +444,126 @@ test('an aborted submission sends no copy, and reports whether it has sent one',
   const late = new AbortController();
   Orderer.prototype.submit = async (request) => (new Message(request).number(14) ? (late.abort(), LOST) : stale(1));
   await assert.rejects(client.submit('z', { signal: late.signal }), UnknownOutcomeError);
+});
+
+test('an unknown outcome carries a prepared transaction, which logging does not disclose', async () => {
+  const lossy = members([LOST]).client;
+  const error = await lossy.submit('x').catch((error) => error);
+  assert.doesNotMatch(inspect(error) + JSON.stringify(error), /nonce/);
+  for (const transaction of [DUPLICATORS[0](error.transaction), error.transaction]) {
+    const { client, copies } = members([ordered(5)]);
+    await client.submit('raises the known height');
+    assert.deepEqual([await client.submit(transaction), copies[1].height], [error.txId, 1]);
+  }
+});
+
+test('an expired signer is not advised to renew', async () => {
+  const { client } = members([new Answer(Disposition.INVALID, Text.IDENTITY_EXPIRED, 400)]);
+  await assert.rejects(client.submit(await client.prepare('x')), /only revoking/);
+});
+
+for (const { name, nodes, saved_height: firstBlock, ...expected } of require('../../vectors/saved/submissions.json')) {
+  test(name, async () => {
+    const [{ client }, heights] = [members(nodes.map(() => LOST)), new Set()];
+    Orderer.prototype.submit = async function (request, isIdempotent) {
+      assert.ok(isIdempotent);
+      const height = new Message(request).number(14);
+      const script = nodes[this.address.at(-1)][height ? 'copy' : 'query'];
+      const [kind, number] = (script.length > 1 ? script.shift() : script[0]).split(' ');
+      if (height) heights.add(height);
+      if (number) return { stale, ordered }[kind](Number(number));
+      return { lost: LOST, down: PAUSED, unrecognized: Answer.read(encode({ 1: 400 }), true) }[kind];
+    };
+    const data = firstBlock ? Object.assign(await client.prepare('x'), { firstBlock }) : 'x';
+    const outcome = await client.submitWithReceipt(data).then(
+      ({ block }) => `ordered ${block}`,
+      (error) => (/^UnknownOutcomeError.*is above the channel's height/.test(error) ? 'ahead' : error),
+    );
+    assert.deepEqual([outcome, [...heights]], [expected.outcome, expected.copies]);
+  });
+}
+
+test('submissions in flight are bounded in number and bytes', async () => {
+  for (const [length, size, expected] of [
+    [300, 1, 256],
+    [5, 16 << 20, 4],
+  ]) {
+    const { client, copies } = members([ordered(5)]);
+    let [inFlight, most] = [0, 0];
+    Orderer.prototype.ping = async () => {
+      most = Math.max(most, ++inFlight);
+      await nextTurn();
+      inFlight -= 1;
+    };
+    await Promise.all(Array.from({ length }, () => client.submit(Buffer.alloc(size))));
+    assert.deepEqual([most, copies.length], [expected, length]);
+  }
+});
+
+test('only an advancing queue postpones the timeout', async () => {
+  const window = new Window();
+  const overdue = () => Object.assign(new Deadline(600_000), { start: performance.now() - 600_001 });
+  const fill = () => window.run(new Deadline(Infinity), nextTurn, 64 << 20);
+  await Promise.all([fill(), assert.rejects(window.run(overdue(), assert.fail), UnavailableError)]);
+  await Promise.all([fill(), window.run(overdue(), nextTurn)]);
+});
+
+test('calls time out while a request never ends', async (context) => {
+  const untilTestEnds = new Promise((resolve) => context.after(() => resolve(raft[0])));
+  context.mock.method(Orderer.prototype, 'block', () => untilTestEnds);
+  const client = clientWith(1, {}, 10);
+  await assert.rejects(client.submit('x'), UnavailableError);
+  await assert.rejects(client.submit({ ...client.sign('x') }), UnknownOutcomeError);
+  await assert.rejects(client.prepare('x'), UnavailableError);
+  await assert.rejects(client.height(), UnavailableError);
+  await assert.rejects(client.proof({ txId: '', block: 1, index: 0 }), UnavailableError);
+  await assert.rejects(client.follow().next(), UnavailableError);
+});
+
+test('no copy follows a timeout', async () => {
+  const { copies } = members([ordered(5)]);
+  Orderer.prototype.ping = () => timedOut;
+  const timedOut = assert.rejects(clientWith(1, {}, 100).submit('x'), UnavailableError);
+  await timedOut;
+  await nextTurn();
+  assert.deepEqual(copies, []);
+});
+
+test('zero patience allows one attempt', async () => {
+  members([ordered(5)]);
+  assert.equal((await clientWith(1, {}, 0).submitWithReceipt('x')).block, 5);
+});
+
+const requireInPackage = createRequire(require.resolve('../../../clients/node/lib/index.js'));
+
+test('concurrent calls share a health check', async (context) => {
+  const respond = () => Object.assign(Readable.from([Buffer.of(0)]), { cancel() {} });
+  const request = context.mock.method(
+    requireInPackage('@grpc/grpc-js').Client.prototype,
+    'makeServerStreamRequest',
+    respond,
+  );
+  const orderer = new Orderer('127.0.0.1:0', {});
+  for (const expected of [1, 2]) {
+    await Promise.all([ping.call(orderer), ping.call(orderer)]);
+    assert.equal(request.mock.callCount(), expected);
+  }
+});
+
+test('a cursor needs no directory sync, but reports an I/O error', (context) => {
+  const [fs, folder] = [require('node:fs'), mkdtempSync(join(tmpdir(), 'trust-'))];
+  context.after(() => rmSync(folder, { recursive: true }));
+  let code = 'EPERM';
+  context.mock.method(fs, 'fsyncSync', (file) => {
+    if (fs.fstatSync(file).isDirectory()) throw Object.assign(new Error(code), { code });
+  });
+  delete require.cache[requireInPackage.resolve('./cursor.js')];
+  const { Cursor } = requireInPackage('./cursor.js');
+  const [file, place] = [join(folder, 'cursor'), { channel: 'a', block: 1, hash: 'ab', index: 0 }];
+  new Cursor(file).save({ place });
+  assert.deepEqual(new Cursor(file).place, place);
+  code = 'EIO';
+  assert.throws(() => new Cursor(file).save({ place }), /EIO/);
 });
 
 test('follow returns signer and time, and drops repeats', async (context) => {

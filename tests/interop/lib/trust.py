@@ -4,21 +4,28 @@ import asyncio
 import copy
 import hashlib
 import json
+import os
 import pickle
 import threading
 import unittest
+import warnings
+from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile, TemporaryDirectory
+from typing import Any
 from unittest.mock import patch
 
 from ordain_client import (
     AsyncClient,
     Client,
     ClosedError,
+    Cursor,
     FileError,
+    Receipt,
     RefusedError,
     SignedTransaction,
     UnavailableError,
@@ -30,13 +37,17 @@ from ordain_client.chain import Chain
 from ordain_client.config import ChannelConfig
 from ordain_client.config_file import ConfigFile
 from ordain_client.connection_file import ConnectionFile
+from ordain_client.deadline import Deadline
 from ordain_client.discovery import Discovery
 from ordain_client.endpoints import Endpoints, Selection
+from ordain_client.gather import spawn
 from ordain_client.messages import Block, Message, bft_consenters, encode
 from ordain_client.orderer import Orderer
 from ordain_client.signer import Signer, read_identity
 from ordain_client.statuses import Answer, Disposition
+from ordain_client.transaction import transactions
 from ordain_client.trust import Trust
+from ordain_client.window import Job, Window
 
 
 def chain(name: str) -> list[Block]:
@@ -274,7 +285,7 @@ def ordered(block: int) -> Answer:
     return Answer(Disposition.ORDERED, "", 200, (block, 0))
 
 
-def client_with(count: int = 1, **changes: object) -> Client:
+def client_with(count: int = 1, patience: float = 600, **changes: object) -> Client:
     connection = {
         "channel": "bft-four",
         "identity": {"msp_id": "Org1MSP", "msp": str(MSP)},
@@ -282,35 +293,48 @@ def client_with(count: int = 1, **changes: object) -> Client:
     }
     with NamedTemporaryFile("w") as file:
         print(json.dumps(connection | changes), file=file, flush=True)
-        return Client(file.name, patience=0.5)
+        return Client(file.name, patience=patience)
 
 
 @contextmanager
 def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Client, list[tuple[int, int]]]]:
     """Yields a client of four BFT or fewer Raft members, and the member and stated height of each copy that it sends.
 
-    A member without an answer is silent. No connection is opened.
+    A member without an answer is silent. A call times out after four attempts. No connection is opened.
     """
     copies: list[tuple[int, int]] = []
+    attempts: Counter[Deadline] = Counter()
+
+    def has_passed(deadline: Deadline) -> bool:
+        attempts[deadline] += 1
+        return attempts[deadline] > 3
 
     def submit(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
         member, height = int(orderer.address[-1]), Message(request).number(14)
         if is_idempotent and is_old:
             return Answer.read(encode({1: 400}), True)
         if is_idempotent and not height and answers[member]:
-            return Answer(Disposition.STALE, "", height=1 + len(copies))
+            return Answer(Disposition.STALE, "", height=1 + 5 * len(copies))
         copies.append((member, height))
         if not answers[member]:
             threading.Event().wait()
         return answers[member] or LOST
 
     with (
+        patch.object(Deadline, "has_passed", has_passed),
+        patch("ordain_client.deadline.PAUSE", 0),
         patch.object(Orderer, "submit", submit),
         patch.object(Orderer, "ping", lambda *_: None),
         patch.object(Orderer, "deliver", lambda *_, **__: iter((BFT if len(answers) == 4 else RAFT)[:1])),
         client_with(len(answers)) as client,
     ):
         yield client, copies
+
+
+def asynchronous(client: Client) -> AsyncClient:
+    wrapper = AsyncClient.__new__(AsyncClient)
+    wrapper._client = client
+    return wrapper
 
 
 DUPLICATORS: list[Callable[[SignedTransaction], SignedTransaction]] = [
@@ -486,13 +510,127 @@ class SavedTest(unittest.TestCase):
             task.cancel()
             await task
             may_continue.set()
-            await client._slots.acquire()  # the thread has ended
+            await client.submit("starts after the first thread has ended")
 
         with members(ordered(5)) as (client, copies), patch.object(Orderer, "ping", ping):
-            wrapper = AsyncClient.__new__(AsyncClient)
-            wrapper._client, wrapper._slots = client, asyncio.Semaphore(1)
-            asyncio.run(cancel(wrapper))
-            self.assertEqual(copies, [])
+            with patch("ordain_client.window.IN_FLIGHT_MAX", 1):
+                asyncio.run(cancel(asynchronous(client)))
+            self.assertEqual(len(copies), 1)
+
+    def test_unknown_outcome_carries_a_prepared_transaction(self) -> None:
+        with members(LOST) as (client, _), self.assertRaises(UnknownOutcomeError) as caught:
+            client.submit("x")
+        for error in (pickle.loads(pickle.dumps(caught.exception)), caught.exception):
+            with members(ordered(5)) as (client, copies):
+                client.submit("raises the known height")
+                self.assertEqual((client.submit(error.transaction), copies[1:]), (error.tx_id, [(0, 1)]))
+
+    def test_expired_signer_is_not_advised_to_renew(self) -> None:
+        with members(Answer(Disposition.INVALID, statuses.IDENTITY_EXPIRED, 400)) as (client, _):
+            self.assertRaisesRegex(UnknownOutcomeError, "only revoking", client.submit, client.prepare("x"))
+
+    def test_fork_marks_only_earlier_results_of_sign(self) -> None:
+        with members(ordered(5)) as (client, _):
+            signed, running = client.sign("x"), client._new_call("x").transaction
+            window = client._window("submissions")
+            if not (child := os.fork()):
+                os._exit(0 if signed.is_shared and client._window("submissions") is not window else 1)
+            self.assertEqual(os.waitpid(child, 0)[1], 0)
+            self.assertEqual([one.is_shared for one in (signed, running, client.sign("x"))], [True, False, False])
+
+    def test_shared_cases_send_the_expected_copies(self) -> None:
+        for case in json.loads((ROOT / "tests/vectors/saved/submissions.json").read_text()):
+            with self.subTest(case["name"]):
+                self.assertEqual(run_case(case), (case["outcome"], case["copies"]))
+
+
+def run_case(case: dict[str, Any]) -> tuple[str, list[int]]:
+    heights: list[int] = []
+
+    def submit(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
+        assert is_idempotent
+        height = Message(request).number(14)
+        script = case["nodes"][int(orderer.address[-1])]["copy" if height else "query"]
+        kind, _, number = (script.pop(0) if len(script) > 1 else script[0]).partition(" ")
+        heights.append(height)
+        if kind == "stale":
+            return Answer(Disposition.STALE, "", height=int(number))
+        others = {"lost": LOST, "down": PAUSED, "unrecognized": Answer.read(encode({1: 400}), True)}
+        return ordered(int(number)) if kind == "ordered" else others[kind]
+
+    with members(*[LOST] * len(case["nodes"])) as (client, _), patch.object(Orderer, "submit", submit):
+        saved = case["saved_height"] and replace(client.prepare("x"), first_block=case["saved_height"])
+        try:
+            outcome = f"ordered {client.submit_with_receipt(saved or 'x').block}"
+        except UnknownOutcomeError as error:
+            outcome = "ahead" if "is above the channel's height" in str(error) else str(error)
+    return outcome, list(dict.fromkeys(filter(None, heights)))
+
+
+class WindowTest(unittest.TestCase):
+    def test_submissions_in_flight_are_bounded_in_number_and_bytes(self) -> None:
+        for count, size, expected in [(300, 1, 256), (5, 16 << 20, 4)]:
+            receipt: Future[Receipt] = Future()
+            with client_with() as client, patch.object(Client, "_submit", lambda *_, one=receipt: one.result()):
+                call = client._new_call(bytes(size))
+                jobs = [client._submit_job(call) for _ in range(count)]
+                for job in jobs:
+                    job.window.admit(job)
+                self.assertEqual([job.future.running() for job in jobs].index(False), expected)
+                receipt.set_result(Receipt("", 5, 0))
+                self.assertEqual({job.future.result().block for job in jobs}, {5})
+
+    def test_only_an_advancing_queue_postpones_the_timeout(self) -> None:
+        window = Window()
+        job = Job(window, Deadline(600), lambda: "done")
+        job.deadline.start -= 601
+        self.assertRaises(UnavailableError, job._next_wait)
+        window._run(Job(window, Deadline(600), lambda: None))
+        self.assertGreater(job._next_wait(), 0)
+        self.assertEqual((job.run(), job.deadline.has_passed()), ("done", False))
+
+    def test_calls_time_out_while_a_request_never_ends(self) -> None:
+        with patch.object(Orderer, "_call", lambda *_, **__: threading.Event().wait()), client_with(1, 0.01) as client:
+            self.assertRaises(UnavailableError, client.submit, "x")
+            self.assertRaises(UnavailableError, asyncio.run, asynchronous(client).submit("x"))
+            self.assertRaises(UnknownOutcomeError, client.submit, copy.copy(client.sign("x")))
+            self.assertRaises(UnavailableError, client.prepare, "x")
+            self.assertRaises(UnavailableError, client.height)
+            self.assertRaises(UnavailableError, client.proof, Receipt("", 1, 0))
+            self.assertRaises(UnavailableError, next, client.follow())
+
+    def test_failed_thread_start_frees_its_place(self) -> None:
+        window = Window()
+        with patch.object(threading.Thread, "start", side_effect=RuntimeError):
+            self.assertRaises(RuntimeError, Job(window, Deadline(60), str, 64 << 20).run)
+        self.assertEqual(Job(window, Deadline(60), str).run(), "")
+
+    def test_forked_child_starts_its_own_discovery(self) -> None:
+        with client_with() as client, patch("ordain_client.discovery.spawn") as check:
+            for process in (1, 1, 2):
+                with patch("os.getpid", return_value=process):
+                    client._chain.discovery.poll()
+            self.assertEqual(check.call_count, 2)
+
+    def test_zero_patience_allows_one_attempt(self) -> None:
+        with members(ordered(5)), client_with(1, 0) as client:
+            self.assertEqual(client.submit_with_receipt("x").block, 5)
+
+    def test_concurrent_calls_share_a_health_check(self) -> None:
+        is_sent, may_respond = threading.Event(), threading.Event()
+
+        def respond(*_: object) -> Iterator[bytes]:
+            is_sent.set()
+            may_respond.wait(60)
+            yield b""
+
+        with patch.object(Orderer, "_call", side_effect=respond) as request, client_with() as client:
+            first = spawn(client._chain.orderers[0].ping)
+            is_sent.wait()
+            with patch.object(Future, "result", lambda _: may_respond.set()):
+                client._chain.orderers[0].ping()
+            first.result()
+            self.assertEqual(request.call_count, 1)
 
 
 class InterfaceTest(unittest.TestCase):
@@ -560,6 +698,21 @@ class InterfaceTest(unittest.TestCase):
         with self.assertWarnsRegex(UserWarning, "unknown field TLS"):
             client_with(TLS={}).close()
 
+    def test_only_sign_is_deprecated(self) -> None:
+        with members(ordered(5)) as (client, _), warnings.catch_warnings():
+            warnings.simplefilter("error")
+            client.submit("x")
+            client.submit(client.prepare("x"))
+            self.assertRaises(DeprecationWarning, client.sign, "x")
+
+    def test_cursor_needs_no_owner_and_no_directory_sync(self) -> None:
+        transaction = next(transactions("bft-four", BFT[1]))
+        with TemporaryDirectory() as folder, patch.dict(vars(os)), patch("os.open", side_effect=PermissionError):
+            del os.fchown
+            for _ in range(2):
+                Cursor(Path(folder, "cursor")).save(transaction)
+            self.assertEqual(Cursor(Path(folder, "cursor")).place, transaction.place)
+
     def test_errors_survive_pickling(self) -> None:
         for error in (UnknownOutcomeError("abc", "no response"), RefusedError("no", status=403)):
             loaded = pickle.loads(pickle.dumps(error))
@@ -571,4 +724,4 @@ class InterfaceTest(unittest.TestCase):
             self.assertIn(f'&str = "{text}";', source)
 
 
-unittest.main()
+unittest.main(warnings="ignore")

@@ -62,6 +62,11 @@ class Application:
         Process(self.network, [*program, self.file]).status()
         return self.content() != before
 
+    def fails_with(self, command: list[str], pattern: str) -> bool:
+        client = Process(self.network, [*command, self.file])
+        assert client.status() == 1, client
+        return bool(re.search(pattern, client.output()))
+
     def content(self) -> bytes:
         return self.saved.read_bytes() if self.saved.exists() else b""
 
@@ -133,13 +138,7 @@ def replaced_ca(network: Consortium) -> None:
         app.submit().kill()
     commands = [[ORDAIN, "deliver", "-c"], [ORDAIN, "config", "fetch", "--refresh", "-c"], *IMPATIENT]
     for command in commands:
-
-        def names_endpoint(command: list[str] = command) -> bool:
-            client = Process(network, [*command, unsaved.file])
-            assert client.status() == 1, client
-            return bool(re.search(FAILED.format(network.ports[1]), client.output()))
-
-        wait(names_endpoint, command.__str__)
+        wait(partial(unsaved.fails_with, command, FAILED.format(network.ports[1])), command.__str__)
 
     unsaved.saved.rmdir()
     network.succeed(f"config fetch --refresh -c unsaved.json --orderer 127.0.0.1:{network.ports[2]}")
@@ -176,6 +175,12 @@ def departed_node(network: Consortium) -> None:
     network.until_ordering()
     for app in apps:
         app.submit().kill()
+
+    for other in list(network.nodes.values())[1:]:
+        other.kill()
+    advice = f"config fetch --refresh --orderer 127.0.0.1:{network.ports[0]}"
+    for command in IMPATIENT:
+        wait(partial(apps[0].fails_with, command, advice), command.__str__)
 
 
 def other_history(network: Consortium) -> None:

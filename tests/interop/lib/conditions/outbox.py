@@ -141,6 +141,18 @@ def overflow(network: Network) -> list[Outbox]:
     return outboxes
 
 
+def refuse(network: Network) -> list[Outbox]:
+    """A refused row is recorded, and does not block the next one."""
+    network.succeed("config set-batch --absolute-bytes 200000 --preferred-bytes 100000 --yes")
+    outboxes = [Outbox(network, f"refusing{number}") for number in range(len(EXAMPLES))]
+    for outbox, example in zip(outboxes, EXAMPLES, strict=True):
+        outbox.add().write_bytes(bytes(300_000))
+        outbox.add()
+        finish([outbox.start(example)])
+        assert "exceeds maximum allowed" in outbox.rows.pop(0).with_suffix(".refused").read_text()
+    return outboxes
+
+
 def main(consensus: str, kills: str, *options: str) -> None:
     seed = int(os.environ.get("ORDAIN_SEED") or random.randrange(10**9))
     print(f"seed {seed}", flush=True)
@@ -150,6 +162,7 @@ def main(consensus: str, kills: str, *options: str) -> None:
         network = Network(folder, consensus, cleanup, segment_size="64 MB")
         outboxes = [crash(network, int(kills)), *(overflow(network) if "overflow" in options else [])]
         network.until_ordering()
+        outboxes += refuse(network)
         transactions = chain(network)
         for outbox in outboxes:
             outbox.check(transactions)

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import re
+import shutil
 import sys
 import time
 from datetime import datetime, timedelta, timezone
@@ -12,7 +13,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from network import Network, Process
+from network import ORDERER, Network, Process
 
 HERE = Path(__file__).resolve().parent
 LIBRARIES = [[os.environ["INTEROP_SDK"]], [sys.executable, str(HERE / "driver.py")], ["node", str(HERE / "driver.js")]]
@@ -185,6 +186,41 @@ def saved_unreadable(network: Network) -> None:
     assert b"" not in [data for data, position in chain(network) if position != "0 0"], "a probe was ordered"
 
 
+def restore(network: Network, backup: str) -> None:
+    def import_ledger(node: int, *options: str) -> Process:
+        command = Process(network, [ORDERER, "ledger", "import", f"../{backup}", *options], f"orderer{node + 1}")
+        assert command.status() == 0, command
+        return command
+
+    for node, process in network.nodes.items():
+        process.kill()
+        shutil.rmtree(network.folder / f"orderer{node + 1}/data")
+    stopped_at = import_ledger(0, "--dry-run").expect(r"--all-stopped-at (\S+@\S+)")[0]
+    for node in network.nodes:
+        import_ledger(node, "--genesis", "../genesis.block", "--all-stopped-at", stopped_at)
+    network.restart_all()
+
+
+def saved_restored(network: Network) -> None:
+    def add_blocks() -> None:
+        for _ in range(8):
+            network.until_ordering()
+
+    network.succeed("backup -o backup.blocks")
+    add_blocks()
+    saved = prepare(network, "row")
+    restore(network, "backup.blocks")
+    network.until_ordering()
+    processes = start_resubmitting(network, saved)
+    time.sleep(2)  # lets the clients meet the lower height
+    assert b"row" not in dict(chain(network))
+    add_blocks()
+    outcomes = [outcome for process in processes for outcome in process.expect(OUTCOME, len(saved))]
+    network.restart_all()
+    assert resubmit(network, saved) == outcomes
+    assert_ordered_once(network, "row", outcomes)
+
+
 def cancelled(network: Network) -> None:
     writers = drivers(network, "submit")
     for writer in writers:
@@ -238,6 +274,7 @@ ROWS = [
     saved_expired,
     saved_pruned,
     saved_unreadable,
+    saved_restored,
     cancelled,
     positions,
     broadcast_retries,

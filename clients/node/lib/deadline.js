@@ -1,0 +1,70 @@
+'use strict';
+// The timeout of a call. All times are in milliseconds.
+
+const { setTimeout: sleep } = require('node:timers/promises');
+const { UnavailableError } = require('./errors.js');
+
+/** Polling interval. */
+const PAUSE = 200;
+/** The longest single wait, because timers accept no infinite delay. */
+const WAIT_MAX = 60_000;
+
+/** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
+class Deadline {
+  start = performance.now();
+  #patience;
+  /** @type {UnavailableError | undefined} */
+  #error;
+
+  /** @param {number} patience */
+  constructor(patience) {
+    this.#patience = patience;
+  }
+
+  /** Whether it is too late for another attempt. */
+  hasPassed() {
+    return performance.now() >= this.start + this.#patience;
+  }
+
+  /**
+   * Repeats `attempt` while it rejects with UnavailableError.
+   * @template Result
+   * @param {() => Promise<Result>} attempt
+   */
+  async retry(attempt) {
+    for (; ; await sleep(PAUSE)) {
+      try {
+        return await attempt();
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || this.hasPassed()) throw error;
+        this.#error = error;
+      }
+    }
+  }
+
+  /**
+   * Waits for a result. Rejects with the last attempt's error if no time is left.
+   * @template Result
+   * @param {Promise<Result>} result
+   * @returns {Promise<Result>}
+   */
+  wait(result, progressAt = () => -Infinity) {
+    return new Promise((resolve, reject) => {
+      /** @type {NodeJS.Timeout | undefined} */
+      let timer;
+      const check = () => {
+        const left = Math.max(this.start, progressAt()) + (this.#patience || Infinity) - performance.now();
+        if (left > 0) timer = setTimeout(check, Math.min(left, WAIT_MAX));
+        else reject(this.#error ?? this.#timeoutError());
+      };
+      check();
+      result.then(resolve, reject).finally(() => clearTimeout(timer));
+    });
+  }
+
+  #timeoutError() {
+    return new UnavailableError(`no result within ${this.#patience} ms; check the nodes with ordain status`);
+  }
+}
+
+module.exports = { Deadline, PAUSE };

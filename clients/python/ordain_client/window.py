@@ -1,0 +1,120 @@
+"""Bounds the work that a client has in flight."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from .deadline import Deadline
+from .errors import RefusedError
+
+IN_FLIGHT_MAX = 256
+"""Each call occupies a thread, and a stream to an orderer."""
+IN_FLIGHT_BYTES_MAX = 64 << 20
+"""Each request holds a copy of its data. The call that reaches this limit still starts."""
+
+Result = TypeVar("Result")
+
+
+class Window:
+    """Runs jobs on threads, in the order of their arrival."""
+
+    def __init__(self) -> None:
+        self.progress_at = -math.inf
+        """When a job has last ended with a final outcome. Jobs do not time out in a queue that advances this way."""
+        self._waiting: deque[Job[Any]] = deque()
+        self._count = self._bytes = 0
+        self._lock = threading.Lock()
+
+    def admit(self, *jobs: Job[Any]) -> None:
+        """Appends jobs to the queue, and starts those that fit."""
+        with self._lock:
+            self._waiting.extend(jobs)
+            while self._waiting and self._count < IN_FLIGHT_MAX and self._bytes < IN_FLIGHT_BYTES_MAX:
+                job = self._waiting.popleft()
+                job.deadline.start = max(job.deadline.start, self.progress_at)
+                if job.future.set_running_or_notify_cancel():
+                    self._start(job)
+
+    def _start(self, job: Job[Any]) -> None:
+        try:
+            self._count, self._bytes = self._count + 1, self._bytes + job.size
+            threading.Thread(target=self._run, args=(job,), daemon=True).start()
+        except RuntimeError as error:  # the process has too many threads
+            self._count, self._bytes = self._count - 1, self._bytes - job.size
+            job.future.set_exception(error)
+
+    def _run(self, job: Job[Any]) -> None:
+        settle(job.future, job.work)
+        with self._lock:
+            self._count, self._bytes = self._count - 1, self._bytes - job.size
+            if isinstance(job.future.exception(), RefusedError | None):
+                self.progress_at = time.monotonic()
+        self.admit()
+
+
+@dataclass
+class Job(Generic[Result]):
+    """The work of one call. Once started, it keeps its place in the window even if the caller stops waiting."""
+
+    window: Window
+    deadline: Deadline
+    work: Callable[[], Result]
+    size: int = 0
+    future: Future[Result] = field(default_factory=Future)
+
+    def run(self) -> Result:
+        """Waits for the result until the deadline."""
+        try:
+            self.window.admit(self)
+            while not self.future.done():
+                wait([self.future], self._next_wait())
+            return self.future.result()
+        finally:
+            self.future.cancel()
+
+    async def run_async(self) -> Result:
+        """Like `run`, for asyncio."""
+        awaitable = asyncio.wrap_future(self.future)
+        try:
+            self.window.admit(self)
+            while not self.future.done():
+                await asyncio.wait([awaitable], timeout=self._next_wait())
+            return await awaitable
+        finally:
+            awaitable.cancel()
+
+    def _next_wait(self) -> float:
+        return self.deadline.next_wait(-math.inf if self.future.running() else self.window.progress_at)
+
+
+class Shared:
+    """Work for which concurrent callers share one run."""
+
+    def __init__(self, work: Callable[[], None]) -> None:
+        self._work = work
+        self._runs: dict[int, Future[None]] = {}
+        """By process ID, because a run does not continue in a forked child."""
+
+    def __call__(self) -> None:
+        own: Future[None] = Future()
+        if (run := self._runs.setdefault(os.getpid(), own)) is own:
+            settle(own, self._work)
+            del self._runs[os.getpid()]
+        run.result()
+
+
+def settle(future: Future[Result], work: Callable[[], Result]) -> None:
+    """Stores the result or the exception of `work`."""
+    try:
+        future.set_result(work())
+    except BaseException as error:
+        future.set_exception(error)
