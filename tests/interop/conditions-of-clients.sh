@@ -14,5 +14,7 @@ works "failover on Raft" "$python" -B lib/conditions/failover.py etcdraft
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || works "failover on BFT" "$python" -B lib/conditions/failover.py bft replaced_ca
 works "the table on Raft" "$python" -B lib/conditions/table.py etcdraft "${raft[@]}"
 works "the table on BFT" "$python" -B lib/conditions/table.py bft "${bft[@]}"
+works "revocation lists on BFT" "$python" -B lib/conditions/revocation.py bft
+[[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || works "revocation lists on Raft" "$python" -B lib/conditions/revocation.py etcdraft
 works "a consortium on Raft" "$python" -B lib/conditions/consortium.py etcdraft
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || works "a consortium on BFT" "$python" -B lib/conditions/consortium.py bft

@@ -7,7 +7,7 @@ const { Identity, Msp, Organisations, messages, unlessMalformed } = require('./m
 
 /** @typedef {import('./messages.js').Block} Block */
 
-/** A block may have this many signatures, or four per consenter. */
+/** A block or statement may have this many signatures, or four per consenter. */
 const SIGNATURES_MAX_FLOOR = 64;
 /** Prefix of a nonce that identifies the view of its signature. */
 const MADE_FOR = Buffer.from('for view');
@@ -20,8 +20,13 @@ function faultyMax(members) {
   return Math.floor(Math.max(members - 1, 0) / 3);
 }
 
-/** A consenter whose organisation's settings are unknown. All organisations have agreed on its key. */
-class OpaqueConsenter extends Identity {
+/** An identity that ignores the settings of its MSP. The constructor throws a RangeError if it is malformed. */
+class BareIdentity extends Identity {
+  /** @param {Buffer | string} mspId @param {Buffer} pem */
+  constructor(mspId, pem) {
+    super(new Msp(new Message(encode({ 1: mspId })), []), new Certificate(pem), true);
+  }
+
   /** @override @param {Buffer} message @param {Buffer} signature */
   hasSigned(message, signature) {
     return ['sha256', 'sha3-256'].some((hash) => this.certificate.hasSigned(message, signature, hash));
@@ -30,6 +35,9 @@ class OpaqueConsenter extends Identity {
 
 /** The config in a config block. The constructor throws a RangeError if the block is malformed. */
 class ChannelConfig {
+  /** @type {Map<number, Identity | undefined>} */
+  #listed = new Map();
+
   /** @param {Block} block */
   constructor(block) {
     if (!block.isConfig()) throw new RangeError(`block ${block.number} is not a config block`);
@@ -38,21 +46,21 @@ class ChannelConfig {
     this.organisations = new Organisations(this.root);
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     this.consenters = new Map(bftEntries(block).map((entry) => [entry.uint32(1), entry]));
+    this.signaturesMax = Math.max(SIGNATURES_MAX_FLOOR, 4 * this.consenters.size);
   }
 
   /**
-   * The identity of a BFT consenter, unless its organisation has made it invalid.
+   * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
    * @param {number} id
    * @returns {Identity | undefined}
    */
   consenter(id) {
     const entry = this.consenters.get(id);
-    if (!entry) return undefined;
-    if (this.organisations.unverified.size && this.organisations.isOpaque(entry.bytes(4).toString())) {
-      const msp = new Msp(new Message(encode({ 1: entry.bytes(4) })), []);
-      return unlessMalformed(() => new OpaqueConsenter(msp, new Certificate(entry.bytes(5)), true));
+    if (entry && !this.#listed.has(id)) {
+      const consenter = unlessMalformed(() => new BareIdentity(entry.bytes(4), entry.bytes(5)));
+      this.#listed.set(id, consenter);
     }
-    return this.organisations.member(encode({ 1: entry.bytes(4), 2: entry.bytes(5) }));
+    return this.#listed.get(id);
   }
 
   /**
@@ -61,7 +69,7 @@ class ChannelConfig {
    */
   hasSigned(block) {
     const signatures = block.metadata.all(2);
-    if (signatures.length > Math.max(SIGNATURES_MAX_FLOOR, 4 * this.consenters.size)) return false;
+    if (signatures.length > this.signaturesMax) return false;
     if (this.consenters.size) return this.#hasQuorum(block);
     return messages(block.metadata, 2).some((signature) => {
       const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(1), block.headerBytes()]);
@@ -91,4 +99,4 @@ class ChannelConfig {
   }
 }
 
-module.exports = { ChannelConfig, faultyMax };
+module.exports = { BareIdentity, ChannelConfig, faultyMax };

@@ -56,11 +56,18 @@ function isOrganisation(group) {
   return children(group, VALUES).has('MSP');
 }
 
-/** @param {Message} group @returns {Message[]} */
-function organisations(group) {
-  return [...children(group, GROUPS).values()].flatMap((inner) =>
-    isOrganisation(inner) ? inner : organisations(inner),
-  );
+/**
+ * The group itself if it is an organisation's, or else those below it.
+ * @param {Message} group
+ * @returns {Message[]}
+ */
+function organisationGroups(group) {
+  return isOrganisation(group) ? [group] : [...children(group, GROUPS).values()].flatMap(organisationGroups);
+}
+
+/** Empty unless the group is an organisation's. @param {Message} group */
+function mspIdOf(group) {
+  return child(group, VALUES, 'MSP').message(2).message(2).bytes(1).toString();
 }
 
 /**
@@ -182,25 +189,29 @@ class Organisations {
   /** @type {Map<string, Msp>} */
   #msps = new Map();
   /** @type {Set<string>} */
-  #ids = new Set();
-  /** @type {Set<string>} */
   #orderers = new Set();
   /** @type {Map<string, Identity | undefined>} */
   #identities = new Map();
 
-  /** @param {Message} root The channel group. @param {Set<Message>} unverified These groups have no members. */
-  constructor(root, unverified = new Set()) {
+  /**
+   * The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
+   * @param {Message} root The channel group. @param {Set<Message>} unverified @param {Set<string>} barred
+   */
+  constructor(root, unverified = new Set(), barred = new Set()) {
     this.unverified = unverified;
+    this.barred = barred;
     const capabilities = [...children(child(root, VALUES, 'Capabilities').message(2), 1).keys()];
-    const orderers = organisations(child(root, GROUPS, 'Orderer'));
-    for (const group of organisations(root)) {
-      const value = child(group, VALUES, 'MSP').message(2);
-      const id = value.message(2).bytes(1).toString();
-      this.#ids.add(id);
-      if (value.uint32(1) !== 0 || unverified.has(group)) continue;
+    const orderers = organisationGroups(child(root, GROUPS, 'Orderer'));
+    const [definitions, conflicts] = [new Map(), new Set()];
+    for (const group of organisationGroups(root).filter((one) => !unverified.has(one))) {
+      const [value, id] = [child(group, VALUES, 'MSP').message(2), mspIdOf(group)];
+      if (definitions.has(id) && !definitions.get(id).equals(value.bytes(2))) conflicts.add(id);
+      definitions.set(id, value.bytes(2));
+      if (value.uint32(1) !== 0) continue;
       if (!this.#msps.has(id)) this.#msps.set(id, new Msp(value.message(2), capabilities));
       if (orderers.includes(group)) this.#orderers.add(id);
     }
+    for (const id of [...barred, ...conflicts]) this.#msps.delete(id);
   }
 
   /**
@@ -247,14 +258,6 @@ class Organisations {
   }
 
   /**
-   * Whether an organisation has this ID, but uses Idemix or is unverified.
-   * @param {string} mspId
-   */
-  isOpaque(mspId) {
-    return this.#ids.has(mspId) && !this.#msps.has(mspId);
-  }
-
-  /**
    * Returns the valid identity that has signed an envelope.
    * @param {Message} envelope
    */
@@ -265,6 +268,7 @@ class Organisations {
 }
 
 module.exports = {
+  ADMIN,
   EMPTY,
   GROUPS,
   Identity,
@@ -277,5 +281,7 @@ module.exports = {
   children,
   isOrganisation,
   messages,
+  mspIdOf,
+  organisationGroups,
   unlessMalformed,
 };

@@ -5,6 +5,7 @@ const { isDeepStrictEqual } = require('node:util');
 const { Certificate } = require('./certificate.js');
 const { Message } = require('./messages.js');
 const {
+  ADMIN,
   EMPTY,
   GROUPS,
   POLICIES,
@@ -13,6 +14,8 @@ const {
   children,
   isOrganisation,
   messages,
+  mspIdOf,
+  organisationGroups,
   unlessMalformed,
 } = require('./msp.js');
 
@@ -22,7 +25,7 @@ const NOMINAL = 0;
 const COMBINED_DEPTH_MAX = 64;
 
 /**
- * An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify.
+ * An identity whose signature is verified, or the MSP ID that a signer claims.
  * @typedef {import('./msp.js').Identity | string} Signer
  */
 
@@ -137,8 +140,9 @@ class Signers {
 /**
  * A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
  *
- * This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
- * organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
+ * An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
+ * authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
+ * also needs one verified administrator.
  */
 class Update {
   #update;
@@ -146,6 +150,7 @@ class Update {
   #organisations;
   #certain;
   #possible;
+  #outside;
   /** Whether `produces` has found a new version. */
   changesConfig = false;
   /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
@@ -156,10 +161,12 @@ class Update {
     this.#update = envelope.message(1);
     this.#root = root;
     this.#organisations = organisations;
-    /** @type {Map<string, Signer>} */
+    /** The MSP IDs whose groups an unverified change has altered or removed. No other group may take them. */
+    this.barred = new Set(organisations.barred);
+    /** @type {Map<string, import('./msp.js').Identity>} */
     const verified = new Map();
     /** @type {Set<string>} */
-    const opaque = new Set();
+    const claimed = new Set();
     for (const signature of messages(envelope, 2)) {
       const creator = signature.message(1).bytes(1);
       const signer = organisations.identity(creator);
@@ -167,10 +174,12 @@ class Update {
         verified.set(`${signer.certificate.signed.toString('hex')} ${signer.msp.id}`, signer);
       }
       const mspId = unlessMalformed(() => new Message(creator).bytes(1).toString());
-      if (mspId !== undefined && organisations.isOpaque(mspId)) opaque.add(mspId);
+      if (mspId !== undefined) claimed.add(mspId);
     }
     this.#certain = new Signers([...verified.values()], organisations.unverified);
-    this.#possible = new Signers([...verified.values(), ...opaque], new Set(), true);
+    this.#possible = new Signers([...claimed], new Set(), true);
+    const hasAdmin = [...verified.values()].some((signer) => signer.hasRole(ADMIN));
+    this.#outside = hasAdmin ? this.#possible : new Signers([...verified.values()], new Set());
   }
 
   /**
@@ -196,10 +205,14 @@ class Update {
   /** @param {Signers} signers @param {Element} element @returns {boolean} */
   #produces(signers, element) {
     const { kind, old, result } = element;
-    if (kind !== GROUPS || !old || !isOrganisation(old)) return this.#compare(signers, element);
-    if (!this.#organisations.unverified.has(old) && this.#compare(signers, element)) return true;
+    if (kind !== GROUPS || (!old && signers === this.#certain)) return this.#compare(signers, element);
+    const wasVerified = (/** @type {Message} */ group) => !this.#organisations.unverified.has(group);
+    const mayStayVerified = old && wasVerified(old) && mspIdOf(old) === mspIdOf(result);
+    if (mayStayVerified && this.#compare(this.#certain, element)) return true;
     this.unverified.add(result);
-    return isOrganisation(result) && this.#compare(this.#possible, element);
+    for (const group of replaced(old ?? EMPTY, result).filter(wasVerified)) this.barred.add(mspIdOf(group));
+    const keepsKind = !old || isOrganisation(old) === isOrganisation(result);
+    return keepsKind && this.#compare(isOrganisation(result) ? this.#possible : this.#outside, element);
   }
 
   /** @param {Signers} signers @param {Element} element @returns {boolean} */
@@ -223,6 +236,15 @@ class Update {
       });
     });
   }
+}
+
+/**
+ * The organisations' groups that a change of this one group alters or removes.
+ * @param {Message} old @param {Message} result
+ */
+function replaced(old, result) {
+  const removed = [...children(old, GROUPS)].filter(([name]) => !children(result, GROUPS).has(name));
+  return isOrganisation(old) ? [old] : removed.flatMap(([, inner]) => organisationGroups(inner));
 }
 
 /** @param {number} kind */

@@ -2,7 +2,7 @@
 // Offline verification of the proofs that `ordain proof` writes (docs/spec/proofs.md).
 
 const { Certificate, subject, unpadded } = require('./certificate.js');
-const { ChannelConfig, faultyMax } = require('./config.js');
+const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
 const { ClientError } = require('./errors.js');
 const { Block, Message, encode, sha256 } = require('./messages.js');
 const { GROUPS, ORDERER, Organisations, child, messages } = require('./msp.js');
@@ -163,7 +163,7 @@ function configBlock(record) {
 class VerifiedConfig {
   #envelope;
   #sequence;
-  /** False if one orderer's key could have made the config without any administrator. */
+  /** False for a Raft or solo config whose update changes nothing. */
   mayEndProof = true;
 
   /** @param {Message} record */
@@ -191,7 +191,10 @@ class VerifiedConfig {
     check(isNext && next.config.channel === channel, `${name} is out of order`);
     const update = new Update(next.#envelope.embedded(2).message(1).message(2), root, organisations);
     check(update.produces(channel, next.config.root), `${name} lacks an authorised update`);
-    next.config.organisations = new Organisations(next.config.root, update.unverified);
+    // Otherwise one Raft organisation could invent the consenters of a BFT config.
+    const isUnverified = update.unverified.has(child(next.config.root, GROUPS, 'Orderer'));
+    check(this.isBft || !(next.isBft && isUnverified), `${name} is an unverified migration to BFT`);
+    next.config.organisations = new Organisations(next.config.root, update.unverified, update.barred);
     next.mayEndProof = update.changesConfig || this.isBft;
     return next;
   }
@@ -231,12 +234,24 @@ class VerifiedConfig {
 
   /** @param {string} statement @param {Message[]} signatures */
   statementWitnesses(statement, signatures) {
-    const witnesses = this.#witnesses(signatures, 'the statement', (identity, signature) =>
+    check(signatures.length <= this.config.signaturesMax, 'the statement has too many signatures');
+    const counted = signatures.filter((one) => !this.#isIgnored(statement, one.bytes(1), one.bytes(2)));
+    const witnesses = this.#witnesses(counted, 'the statement', (identity, signature) =>
       this.statementSigner(statement, identity, signature),
     );
     const [found, needed] = [witnesses.orderers.length, this.statementsNeeded];
     check(found >= needed, `the statement has ${found} of the ${needed} required signatures`);
     return witnesses;
+  }
+
+  /**
+   * A Raft node that only this package rejects must not void the other statements.
+   * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+   */
+  #isIgnored(statement, identity, signature) {
+    if (this.isBft || this.statementSigner(statement, identity, signature)) return false;
+    const bare = new BareIdentity('', new Message(identity).bytes(2));
+    return Boolean(ifSigned(bare, signedText(statement, identity), signature));
   }
 
   /**
@@ -256,7 +271,7 @@ class VerifiedConfig {
   statementSigner(statement, identity, signature) {
     const orderer = this.isBft ? this.#consenterWithKey(identity) : this.#node(identity);
     if (orderer && !this.isBft && !this.#maySignBlocks([orderer])) return undefined;
-    return ifSigned(orderer, Buffer.from(`${statement}signer ${sha256(identity).toString('hex')}\n`), signature);
+    return ifSigned(orderer, signedText(statement, identity), signature);
   }
 
   /**
@@ -280,8 +295,7 @@ class VerifiedConfig {
 
   /** @param {Identity[]} orderers */
   #maySignBlocks(orderers) {
-    const { organisations, root } = this.config;
-    return new Signers(orderers, organisations.unverified).satisfy(child(root, GROUPS, 'Orderer'), 'BlockValidation');
+    return new Signers(orderers, new Set()).satisfy(child(this.config.root, GROUPS, 'Orderer'), 'BlockValidation');
   }
 
   /**
@@ -298,9 +312,14 @@ class VerifiedConfig {
       check(signer && !orderers.has(signer.certificate.key), reason);
       orderers.set(signer.certificate.key, signer);
     }
-    check(orderers.size, `${name} has no signature`);
+    check(orderers.size, `${name} has no signature of an orderer`);
     return { orderers: [...orderers.values()], isBft: this.isBft };
   }
+}
+
+/** @param {string} statement @param {Buffer} identity */
+function signedText(statement, identity) {
+  return Buffer.from(`${statement}signer ${sha256(identity).toString('hex')}\n`);
 }
 
 /** @param {Identity | undefined} orderer @param {Buffer} message @param {Buffer} signature */
@@ -401,7 +420,7 @@ function verifyTransaction(envelope, { block, config }) {
   check(
     signer,
     `no X.509 member of config block ${block.number} has signed the transaction; ` +
-      'an organisation that uses Idemix needs `ordain verify`',
+      'an organisation that is unverified or uses Idemix needs `ordain verify`',
   );
   const txId = transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1));
   return { txId, signer: named(signer), data: payload.bytes(2), time: statedTime(channelHeader) };

@@ -4,6 +4,7 @@
 const { randomBytes } = require('node:crypto');
 const { unpadded } = require('./certificate.js');
 const { STREAM, ordererFault } = require('./chain.js');
+const { ChannelConfig } = require('./config.js');
 const { Deadline } = require('./deadline.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
@@ -39,14 +40,17 @@ async function fetchProof(chain, receipt, fromConfig, patience, deadline) {
   const start = fromConfig ? await configBlock(chain, fromConfig, patience) : genesis;
   return new Deadline(patience).retry(async () => {
     const errors = [];
-    for (const source of suspectsLast(chain.orderers)) {
+    const sources = suspectsLast(chain.orderers).map((source) => ({ source, isStrict: true }));
+    for (const { source, isStrict } of sources) {
       try {
-        return await new Prover(chain, source, Math.max(patience, STREAM)).prove(receipt, genesis, start);
+        return await new Prover(chain, source, Math.max(patience, STREAM), isStrict).prove(receipt, genesis, start);
       } catch (error) {
         const message = `the blocks of ${source.address} give no valid proof`;
         errors.push(
           error instanceof RangeError ? new UntrustedError(`${message}: ${error.message}`) : ordererFault(error),
         );
+        // A quorum may need a consenter that only this package rejects.
+        if (error instanceof RangeError && isStrict && chain.trust.isBft) sources.push({ source, isStrict: false });
       }
     }
     throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];
@@ -71,6 +75,24 @@ function checkSize(size) {
 /** @param {Block} block */
 function record(block) {
   return encode({ 3: block.number, 4: block.previousHash, 5: Buffer.concat(block.entries) });
+}
+
+class StrictConfig extends ChannelConfig {
+  /** @override @param {number} id */
+  consenter(id) {
+    const entry = this.consenters.get(id);
+    return entry && this.organisations.member(encode({ 1: entry.bytes(4), 2: entry.bytes(5) }));
+  }
+}
+
+/**
+ * Omits invalid consenters, because `ordain verify` rejects a proof that has the signature of one.
+ * @param {VerifiedConfig} config
+ */
+function strict(config) {
+  const { block, isBft } = config;
+  if (!isBft) return config;
+  return Object.assign(new VerifiedConfig(new Message(record(block))), { config: new StrictConfig(block) });
 }
 
 /**
@@ -98,12 +120,14 @@ class Prover {
   #chain;
   #source;
   #timeout;
+  #isStrict;
 
-  /** @param {Chain} chain @param {Orderer} source @param {number} timeout */
-  constructor(chain, source, timeout) {
+  /** @param {Chain} chain @param {Orderer} source @param {number} timeout @param {boolean} isStrict */
+  constructor(chain, source, timeout, isStrict) {
     this.#chain = chain;
     this.#source = source;
     this.#timeout = timeout;
+    this.#isStrict = isStrict;
   }
 
   /** @param {Receipt} receipt @param {Block} genesis @param {Block} start */
@@ -115,7 +139,7 @@ class Prover {
     const { records, last } = await this.#configs(start, newest);
     /** @type {Buffer[]} */
     const parts = [...records.map((one) => encode({ 1: one })), encode({ 2: number, 3: index, 4: entry })];
-    const statements = await this.#statements(new Message(Buffer.concat(parts)), genesis, last);
+    const statements = await this.#statements(new Message(Buffer.concat(parts)), genesis, strict(last));
     if (statements.length) {
       parts.push(...statements, encode({ 7: start.number ? genesis.hash() : '' }));
     } else {
@@ -162,7 +186,7 @@ class Prover {
     const records = [record(start)];
     let last = new VerifiedConfig(new Message(record(start)));
     for (const block of await this.#configBlocks(start, newest)) {
-      const next = Buffer.concat([signed(block, last), record(block)]);
+      const next = Buffer.concat([signed(block, this.#isStrict ? strict(last) : last), record(block)]);
       last = last.successor(new Message(next));
       records.push(next);
     }
@@ -211,7 +235,8 @@ class Prover {
     for await (const header of this.#source.deliver(seek(this.#chain.signer, first, end, true, true), this.#timeout)) {
       if (number > end) break;
       header.dataHash.copy(dataHashes, (number - first) * HASH_BYTES, 0, HASH_BYTES);
-      if (number === end && number > last.block.number) parts.push(signed(header, last));
+      if (number === end && number > last.block.number)
+        parts.push(signed(header, this.#isStrict ? strict(last) : last));
       number += 1;
     }
     return Buffer.concat([...parts, encode({ 3: dataHashes, 5: first > start.number ? '' : block.previousHash })]);

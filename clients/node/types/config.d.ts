@@ -1,4 +1,9 @@
 export type Block = import("./messages.js").Block;
+/** An identity that ignores the settings of its MSP. The constructor throws a RangeError if it is malformed. */
+export class BareIdentity extends Identity {
+    /** @param {Buffer | string} mspId @param {Buffer} pem */
+    constructor(mspId: Buffer | string, pem: Buffer);
+}
 /** The config in a config block. The constructor throws a RangeError if the block is malformed. */
 export class ChannelConfig {
     /** @param {Block} block */
@@ -8,8 +13,9 @@ export class ChannelConfig {
     organisations: Organisations;
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     consenters: Map<number, Message>;
+    signaturesMax: number;
     /**
-     * The identity of a BFT consenter, unless its organisation has made it invalid.
+     * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
      * @param {number} id
      * @returns {Identity | undefined}
      */
@@ -26,6 +32,6 @@ export class ChannelConfig {
  * @param {number} members
  */
 export function faultyMax(members: number): number;
+import { Identity } from "./msp.js";
 import { Message } from "./messages.js";
 import { Organisations } from "./msp.js";
-import { Identity } from "./msp.js";

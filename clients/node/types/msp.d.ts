@@ -1,3 +1,4 @@
+export const ADMIN: number;
 export const EMPTY: Message;
 export const GROUPS: number;
 /** A certificate, and the organisation that it claims. */
@@ -38,9 +39,13 @@ export class Msp {
 export const ORDERER: number;
 /** The organisations of a config. */
 export class Organisations {
-    /** @param {Message} root The channel group. @param {Set<Message>} unverified These groups have no members. */
-    constructor(root: Message, unverified?: Set<Message>);
+    /**
+     * The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
+     * @param {Message} root The channel group. @param {Set<Message>} unverified @param {Set<string>} barred
+     */
+    constructor(root: Message, unverified?: Set<Message>, barred?: Set<string>);
     unverified: Set<Message>;
+    barred: Set<string>;
     /**
      * Reads an X.509 identity of the channel, which may be invalid.
      * @param {Buffer} serialized
@@ -56,11 +61,6 @@ export class Organisations {
      * @param {Buffer} serialized
      */
     orderer(serialized: Buffer): Identity | undefined;
-    /**
-     * Whether an organisation has this ID, but uses Idemix or is unverified.
-     * @param {string} mspId
-     */
-    isOpaque(mspId: string): boolean;
     /**
      * Returns the valid identity that has signed an envelope.
      * @param {Message} envelope
@@ -90,6 +90,14 @@ export function isOrganisation(group: Message): boolean;
  * @param {Message} message @param {number} field
  */
 export function messages(message: Message, field: number): Message[];
+/** Empty unless the group is an organisation's. @param {Message} group */
+export function mspIdOf(group: Message): string;
+/**
+ * The group itself if it is an organisation's, or else those below it.
+ * @param {Message} group
+ * @returns {Message[]}
+ */
+export function organisationGroups(group: Message): Message[];
 /**
  * Returns undefined if `read` finds its input malformed.
  * @template Result

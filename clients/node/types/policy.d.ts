@@ -1,5 +1,5 @@
 /**
- * An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify.
+ * An identity whose signature is verified, or the MSP ID that a signer claims.
  */
 export type Signer = import("./msp.js").Identity | string;
 /** Evaluates policies for distinct signers. */
@@ -21,8 +21,9 @@ export class Signers {
 /**
  * A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
  *
- * This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
- * organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
+ * An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
+ * authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
+ * also needs one verified administrator.
  */
 export class Update {
     /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
@@ -31,6 +32,8 @@ export class Update {
     changesConfig: boolean;
     /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
     unverified: Set<Message>;
+    /** The MSP IDs whose groups an unverified change has altered or removed. No other group may take them. */
+    barred: Set<string>;
     /**
      * Whether the update is authorised for the channel, and results in `newRoot`.
      * @param {string} channel @param {Message} newRoot

@@ -80,7 +80,7 @@ export const PROOF_BYTES_MAX: number;
 export class VerifiedConfig {
     /** @param {Message} record */
     constructor(record: Message);
-    /** False if one orderer's key could have made the config without any administrator. */
+    /** False for a Raft or solo config whose update changes nothing. */
     mayEndProof: boolean;
     block: Block;
     config: ChannelConfig;

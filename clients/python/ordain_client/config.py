@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import cached_property
 
 from cryptography.hazmat.primitives import hashes
 
@@ -11,7 +12,7 @@ from .messages import Block, Message, bft_entries, channel_group, encode
 from .msp import Identity, Msp, Organisations
 
 SIGNATURES_MAX_FLOOR = 64
-"""A block may have this many signatures, or four per consenter."""
+"""A block or statement may have this many signatures, or four per consenter."""
 MADE_FOR = b"for view"
 """Prefix of a nonce that identifies the view of its signature."""
 
@@ -21,8 +22,11 @@ def faulty_max(members: int) -> int:
     return max(members - 1, 0) // 3
 
 
-class _OpaqueConsenter(Identity):
-    """A consenter whose organisation's settings are unknown. All organisations have agreed on its key."""
+class BareIdentity(Identity):
+    """An identity that ignores the settings of its MSP. Raises ValueError if the certificate is malformed."""
+
+    def __init__(self, msp_id: bytes, pem: bytes) -> None:
+        super().__init__(Msp(Message(encode({1: msp_id})), frozenset()), Certificate(pem), is_valid=True)
 
     def has_signed(self, message: bytes, signature: bytes) -> bool:
         return any(self.certificate.has_signed(message, signature, one) for one in (hashes.SHA256(), hashes.SHA3_256()))
@@ -39,21 +43,24 @@ class ChannelConfig:
         self.organisations = Organisations(self.root)
         self.consenters = {entry.uint32(1): entry for entry in bft_entries(block)}
         """Each `common.Consenter` by id; empty unless the channel is of type BFT."""
+        self.signatures_max = max(SIGNATURES_MAX_FLOOR, 4 * len(self.consenters))
 
     def consenter(self, consenter_id: int) -> Identity | None:
-        """The identity of a BFT consenter, unless its organisation has made it invalid."""
-        if not (entry := self.consenters.get(consenter_id)):
-            return None
-        if self.organisations.unverified and self.organisations.is_opaque(entry.bytes(4)):
+        """A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP."""
+        return self._listed.get(consenter_id)
+
+    @cached_property
+    def _listed(self) -> dict[int, Identity]:
+        listed: dict[int, Identity] = {}
+        for consenter_id, entry in self.consenters.items():
             with suppress(ValueError):
-                msp = Msp(Message(encode({1: entry.bytes(4)})), frozenset())
-                return _OpaqueConsenter(msp, Certificate(entry.bytes(5)), is_valid=True)
-        return self.organisations.member(encode({1: entry.bytes(4), 2: entry.bytes(5)}))
+                listed[consenter_id] = BareIdentity(entry.bytes(4), entry.bytes(5))
+        return listed
 
     def has_signed(self, block: Block) -> bool:
         """Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer."""
         signatures = block.metadata.all(2)
-        if len(signatures) > max(SIGNATURES_MAX_FLOOR, 4 * len(self.consenters)):
+        if len(signatures) > self.signatures_max:
             return False
         if self.consenters:
             return self._has_quorum(block)

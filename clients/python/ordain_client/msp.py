@@ -44,9 +44,16 @@ def is_organisation(group: Message) -> bool:
     return b"MSP" in children(group, VALUES)
 
 
-def _organisations(group: Message) -> Iterator[Message]:
-    for inner in children(group, GROUPS).values():
-        yield from [inner] if is_organisation(inner) else _organisations(inner)
+def organisation_groups(group: Message) -> list[Message]:
+    """The group itself if it is an organisation's, or else those below it."""
+    if is_organisation(group):
+        return [group]
+    return [one for inner in children(group, GROUPS).values() for one in organisation_groups(inner)]
+
+
+def msp_id(group: Message) -> bytes:
+    """Empty unless the group is an organisation's."""
+    return child(group, VALUES, b"MSP").message(2).message(2).bytes(1)
 
 
 def _certificates(pems: list[bytes]) -> Iterator[Certificate]:
@@ -133,24 +140,30 @@ class Identity:
 
 
 class Organisations:
-    """The organisations of the config with the channel group `root`. The `unverified` groups have no members."""
+    """The organisations of the config with the channel group `root`.
 
-    def __init__(self, root: Message, unverified: Set[Message] = frozenset()) -> None:
-        self.unverified = unverified
+    The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
+    """
+
+    def __init__(self, root: Message, unverified: Set[Message] = frozenset(), barred: Set[bytes] = frozenset()) -> None:
+        self.unverified, self.barred = unverified, barred
         self._msps: dict[bytes, Msp] = {}
-        self._ids: set[bytes] = set()
         self._orderers: set[Msp] = set()
         self._read_cached = lru_cache(IDENTITIES_MAX)(self._read)
         capabilities = children(child(root, VALUES, b"Capabilities").message(2), 1).keys()
-        orderers = set(_organisations(child(root, GROUPS, b"Orderer")))
-        for group in _organisations(root):
-            value = child(group, VALUES, b"MSP").message(2)
-            config = value.message(2)
-            self._ids.add(config.bytes(1))
-            if value.uint32(1) == 0 and group not in unverified:
-                msp = self._msps.setdefault(config.bytes(1), Msp(config, capabilities))
+        orderers = set(organisation_groups(child(root, GROUPS, b"Orderer")))
+        definitions: dict[bytes, bytes] = {}
+        conflicts: set[bytes] = set()
+        for group in (one for one in organisation_groups(root) if one not in unverified):
+            value, name = child(group, VALUES, b"MSP").message(2), msp_id(group)
+            if definitions.setdefault(name, value.bytes(2)) != value.bytes(2):
+                conflicts.add(name)
+            if value.uint32(1) == 0:
+                msp = self._msps.setdefault(name, Msp(value.message(2), capabilities))
                 if group in orderers:
                     self._orderers.add(msp)
+        for name in (*barred, *conflicts):
+            self._msps.pop(name, None)
 
     def identity(self, serialized: bytes) -> Identity | None:
         """Reads an X.509 identity of the channel, which may be invalid."""
@@ -173,10 +186,6 @@ class Organisations:
         """Returns a valid identity of an orderer organisation."""
         member = self.member(serialized)
         return member if member and member.msp in self._orderers else None
-
-    def is_opaque(self, msp_id: bytes) -> bool:
-        """Whether an organisation has this ID, but uses Idemix or is unverified."""
-        return msp_id in self._ids and msp_id not in self._msps
 
     def signer(self, envelope: Message) -> Identity | None:
         """Returns the valid identity that has signed an envelope."""

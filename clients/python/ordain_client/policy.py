@@ -9,7 +9,20 @@ from functools import cache
 
 from .certificate import Certificate
 from .messages import Message
-from .msp import EMPTY, GROUPS, POLICIES, VALUES, Identity, Organisations, child, children, is_organisation
+from .msp import (
+    ADMIN,
+    EMPTY,
+    GROUPS,
+    POLICIES,
+    VALUES,
+    Identity,
+    Organisations,
+    child,
+    children,
+    is_organisation,
+    msp_id,
+    organisation_groups,
+)
 
 SIGNATURE_POLICY, IMPLICIT_POLICY = 1, 3
 BY_ROLE, BY_UNIT, BY_IDENTITY, BY_ANONYMITY, COMBINED = range(5)
@@ -17,7 +30,7 @@ NOMINAL = 0
 COMBINED_DEPTH_MAX = 64
 
 Signer = Identity | str
-"""An identity whose signature is verified, or the MSP ID of a signer that this package cannot verify."""
+"""An identity whose signature is verified, or the MSP ID that a signer claims."""
 
 
 def _matches(signer: Signer, principal: bytes, depth: int = 0) -> bool:
@@ -112,8 +125,9 @@ class Signers:
 class Update:
     """A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
 
-    This package cannot verify Idemix, and accepts a few certificates that orderers reject. A change to one
-    organisation's group that the orderers may therefore have authorised is accepted, and makes that group unverified.
+    An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
+    authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
+    also needs one verified administrator.
     """
 
     def __init__(self, envelope: Message, root: Message, organisations: Organisations) -> None:
@@ -122,18 +136,21 @@ class Update:
         """Whether `produces` has found a new version."""
         self.unverified: set[Message] = set()
         """The unverified groups that `produces` has found in the new config."""
+        self.barred = set(organisations.barred)
+        """The MSP IDs whose groups an unverified change has altered or removed. No other group may take them."""
         verified: dict[tuple[str, bytes], Identity] = {}
-        opaque: set[str] = set()
+        claimed: set[str] = set()
         for signature in map(Message, envelope.all(2)):
             creator = signature.message(1).bytes(1)
             signer = organisations.identity(creator)
             if signer and signer.has_signed(signature.bytes(1) + envelope.bytes(1), signature.bytes(2)):
                 verified.setdefault((signer.msp.id, signer.certificate.signed), signer)
             with suppress(ValueError):
-                if organisations.is_opaque(Message(creator).bytes(1)):
-                    opaque.add(Message(creator).text(1))
+                claimed.add(Message(creator).text(1))
         self._certain = Signers(list(verified.values()), organisations.unverified)
-        self._possible = Signers([*verified.values(), *opaque], frozenset(), may_reuse=True)
+        self._possible = Signers(list(claimed), frozenset(), may_reuse=True)
+        has_admin = any(signer.has_role(ADMIN) for signer in verified.values())
+        self._outside = self._possible if has_admin else Signers(list(verified.values()), frozenset())
 
     def produces(self, channel: str, new_root: Message) -> bool:
         """Whether the update is authorised for the channel, and results in `new_root`."""
@@ -146,12 +163,18 @@ class Update:
     def _produces(
         self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
     ) -> bool:
-        if kind != GROUPS or not old or not is_organisation(old):
-            return self._compare(signers, kind, parent, old, written, new)
-        if old not in self._organisations.unverified and self._compare(signers, kind, parent, old, written, new):
+        element = (kind, parent, old, written, new)
+        if kind != GROUPS or (not old and signers is self._certain):
+            return self._compare(signers, *element)
+        may_stay_verified = old and old not in self._organisations.unverified and msp_id(old) == msp_id(new)
+        if may_stay_verified and self._compare(self._certain, *element):
             return True
         self.unverified.add(new)
-        return is_organisation(new) and self._compare(self._possible, kind, parent, old, written, new)
+        self.barred.update(
+            msp_id(one) for one in _replaced(old or EMPTY, new) if one not in self._organisations.unverified
+        )
+        keeps_kind = not old or is_organisation(old) == is_organisation(new)
+        return keeps_kind and self._compare(self._possible if is_organisation(new) else self._outside, *element)
 
     def _compare(
         self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
@@ -172,6 +195,12 @@ class Update:
                 if not self._produces(signers, inner, old or EMPTY, before.get(name), writes.get(name), element):
                     return False
         return True
+
+
+def _replaced(old: Message, new: Message) -> list[Message]:
+    """The organisations' groups that a change of this one group alters or removes."""
+    removed = (inner for name, inner in children(old, GROUPS).items() if name not in children(new, GROUPS))
+    return [old] if is_organisation(old) else [one for inner in removed for one in organisation_groups(inner)]
 
 
 def _inner_kinds(kind: int) -> list[int]:

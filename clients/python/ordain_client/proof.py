@@ -9,7 +9,7 @@ from datetime import datetime
 from hashlib import sha256
 
 from .certificate import Certificate, subject, unpadded
-from .config import ChannelConfig, faulty_max
+from .config import BareIdentity, ChannelConfig, faulty_max
 from .errors import ClientError
 from .messages import Block, Message, encode
 from .msp import GROUPS, ORDERER, Identity, Organisations, child
@@ -174,7 +174,7 @@ class VerifiedConfig:
         self.witnesses = _Witnesses([], self.is_bft)
         """The orderers that signed the block."""
         self.may_end_proof = True
-        """False if one orderer's key could have made the config without any administrator."""
+        """False for a Raft or solo config whose update changes nothing."""
         self._envelope = record.message(5).message(1).message(2)
         self._sequence = self._envelope.embedded(1).number(1)
 
@@ -187,7 +187,10 @@ class VerifiedConfig:
         _require(is_next and new.config.channel == channel, f"{name} is out of order")
         update = Update(new._envelope.embedded(2).message(1).message(2), self.config.root, self.config.organisations)
         _require(update.produces(channel, new.config.root), f"{name} lacks an authorised update")
-        new.config.organisations = Organisations(new.config.root, update.unverified)
+        # Otherwise one Raft organisation could invent the consenters of a BFT config.
+        is_unverified = child(new.config.root, GROUPS, b"Orderer") in update.unverified
+        _require(self.is_bft or not (new.is_bft and is_unverified), f"{name} is an unverified migration to BFT")
+        new.config.organisations = Organisations(new.config.root, update.unverified, update.barred)
         new.may_end_proof = update.changes_config or self.is_bft
         return new
 
@@ -218,8 +221,15 @@ class VerifiedConfig:
         )
 
     def statement_witnesses(self, statement: str, signatures: list[bytes]) -> _Witnesses:
-        """Verifies the signatures of a statement."""
-        signers = (self.statement_signer(statement, one.bytes(1), one.bytes(2)) for one in map(Message, signatures))
+        """Verifies the signatures of a statement. A Raft node that only this package rejects must not void the rest."""
+        _require(len(signatures) <= self.config.signatures_max, "the statement has too many signatures")
+        signers = []
+        for one in map(Message, signatures):
+            identity, signature = one.bytes(1), one.bytes(2)
+            signer = self.statement_signer(statement, identity, signature)
+            bare = BareIdentity(b"", Message(identity).bytes(2))
+            if signer or self.is_bft or not _if_signed(bare, _signed_text(statement, identity), signature):
+                signers.append(signer)
         witnesses = self._witnesses(signers, "the statement")
         found, needed = len(witnesses.orderers), self.statements_needed
         _require(found >= needed, f"the statement has {found} of the {needed} required signatures")
@@ -242,7 +252,7 @@ class VerifiedConfig:
             orderer = self._node(identity)
             if orderer and not self._may_sign_blocks([orderer]):
                 return None
-        return _if_signed(orderer, f"{statement}signer {sha256(identity).hexdigest()}\n".encode(), signature)
+        return _if_signed(orderer, _signed_text(statement, identity), signature)
 
     def _node(self, identity: bytes) -> Identity | None:
         """Returns a member of an orderer organisation, unless its MSP shows that it is not an orderer."""
@@ -250,7 +260,7 @@ class VerifiedConfig:
         return member if member and (member.has_role(ORDERER) or ORDERER not in member.msp.node_units) else None
 
     def _may_sign_blocks(self, orderers: list[Identity]) -> bool:
-        signers = Signers(orderers, self.config.organisations.unverified)
+        signers = Signers(orderers, frozenset())
         return signers.satisfy(child(self.config.root, GROUPS, b"Orderer"), b"BlockValidation")
 
     def _witnesses(self, signers: Iterable[Identity | None], name: str) -> _Witnesses:
@@ -259,8 +269,12 @@ class VerifiedConfig:
             if not signer or signer.certificate.key in orderers:
                 raise ValueError(f"a signature of {name} is repeated, wrong, or not from an orderer")
             orderers[signer.certificate.key] = signer
-        _require(orderers, f"{name} has no signature")
+        _require(orderers, f"{name} has no signature of an orderer")
         return _Witnesses(list(orderers.values()), self.is_bft)
+
+
+def _signed_text(statement: str, identity: bytes) -> bytes:
+    return f"{statement}signer {sha256(identity).hexdigest()}\n".encode()
 
 
 def _if_signed(orderer: Identity | None, message: bytes, signature: bytes) -> Identity | None:
@@ -284,7 +298,7 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
     if not (signer := ordered_under.config.organisations.signer(file.message(4))):
         raise ValueError(
             f"no X.509 member of config block {ordered_under.block.number} has signed the transaction; "
-            "an organisation that uses Idemix needs `ordain verify`"
+            "an organisation that is unverified or uses Idemix needs `ordain verify`"
         )
     roles = [orderer.has_role(ORDERER) for orderer in witnesses.orderers]
     return Proven(

@@ -7,14 +7,17 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from copy import copy
 from dataclasses import dataclass, field
 
 from .certificate import unpadded
 from .chain import STREAM, Chain
+from .config import ChannelConfig
 from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather
 from .messages import Block, HeaderType, Message, Status, encode
+from .msp import Identity
 from .orderer import SILENCE, Orderer, only_block, seek
 from .proof import HASH_BYTES, INVALID, PROOF_BYTES_MAX, Proven, VerifiedConfig, verify, write
 from .transaction import Receipt
@@ -43,13 +46,17 @@ def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: floa
 
     def attempt() -> Proof:
         errors: list[ClientError] = []
-        for source in sorted(chain.orderers, key=lambda orderer: orderer.is_suspect):
+        sources = [(source, True) for source in sorted(chain.orderers, key=lambda orderer: orderer.is_suspect)]
+        while sources:
+            source, is_strict = sources.pop(0)
             try:
-                return _Prover(chain, source, max(patience, STREAM)).prove(receipt, genesis, start)
+                return _Prover(chain, source, max(patience, STREAM), is_strict).prove(receipt, genesis, start)
             except NODE_ERRORS as error:
                 errors.append(error)
             except INVALID as error:
                 errors.append(UntrustedError(f"the blocks of {source.address} give no valid proof: {error}"))
+                if is_strict and chain.trust.is_bft:  # a quorum may need a consenter that only this package rejects
+                    sources.append((source, False))
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
     return Deadline(patience).retry(attempt)
@@ -65,8 +72,23 @@ def _record(block: Block) -> bytes:
     return encode({3: block.number, 4: block.previous_hash, 5: b"".join(block.entries)})
 
 
-def _signed(block: Block, config: VerifiedConfig) -> bytes:
+class _StrictConfig(ChannelConfig):
+    def consenter(self, consenter_id: int) -> Identity | None:
+        entry = self.consenters.get(consenter_id)
+        return self.organisations.member(encode({1: entry.bytes(4), 2: entry.bytes(5)})) if entry else None
+
+
+def _strict(config: VerifiedConfig) -> VerifiedConfig:
+    """Omits invalid consenters, because `ordain verify` rejects a proof that has the signature of one."""
+    strict = copy(config)
+    if config.is_bft:
+        strict.config = _StrictConfig(config.block)
+    return strict
+
+
+def _signed(block: Block, config: VerifiedConfig, is_strict: bool) -> bytes:
     """Encodes the value of a block's metadata, and those of its signatures that a proof may contain."""
+    config = _strict(config) if is_strict else config
     if not config.config.has_signed(block):  # This also limits the number of signatures.
         raise ValueError(f"block {block.number} lacks valid signatures")
     value, valid = block.metadata.bytes(1), dict[bytes, bytes]()
@@ -82,8 +104,8 @@ def _signed(block: Block, config: VerifiedConfig) -> bytes:
 class _Prover:
     """One attempt. The source is not trusted."""
 
-    def __init__(self, chain: Chain, source: Orderer, timeout: float) -> None:
-        self._chain, self._source, self._timeout = chain, source, timeout
+    def __init__(self, chain: Chain, source: Orderer, timeout: float, is_strict: bool) -> None:
+        self._chain, self._source, self._timeout, self._is_strict = chain, source, timeout, is_strict
 
     def prove(self, receipt: Receipt, genesis: Block, start: Block) -> Proof:
         newest, block = self._block(None), self._block(receipt.block)
@@ -91,7 +113,7 @@ class _Prover:
             raise RefusedError(f"block {receipt.block} has no envelope {receipt.index}", status=Status.NOT_FOUND)
         configs, last = self._configs(start, newest)
         body = configs + encode({2: receipt.block, 3: receipt.index, 4: block.entries[receipt.index]})
-        if statements := self._statements(Message(body), genesis, last):
+        if statements := self._statements(Message(body), genesis, _strict(last)):
             body += statements + encode({7: genesis.hash() if start.number else b""})
         else:
             # A block after the last config has the signatures of the current orderers.
@@ -125,7 +147,7 @@ class _Prover:
     def _configs(self, start: Block, newest: Block) -> tuple[bytes, VerifiedConfig]:
         records, last = [_record(start)], VerifiedConfig(Message(_record(start)))
         for block in reversed(list(self._config_blocks(start, newest))):
-            records.append(_signed(block, last) + _record(block))
+            records.append(_signed(block, last, self._is_strict) + _record(block))
             last = last.successor(Message(records[-1]))
         if any(number > last.block.number for _, number in self._chain.trust.config_claims()):
             raise UnavailableError(f"{self._source.address} lacks the current config")
@@ -168,7 +190,7 @@ class _Prover:
         for number, header in zip(range(first, end + 1), self._source.deliver(request, self._timeout), strict=True):
             data_hashes += header.data_hash[:HASH_BYTES]
             if number == end and number > last.block.number:
-                signed = _signed(header, last)
+                signed = _signed(header, last, self._is_strict)
         others = b"".join(encode({4: entry}) for at, entry in enumerate(block.entries) if at != index)
         link = b"" if first > start.number else block.previous_hash
         return signed + encode({3: bytes(data_hashes)}) + others + encode({5: link})

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, replace
 from datetime import datetime, timezone
 from hashlib import sha256
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -62,7 +63,10 @@ WITHOUT_SIGNER = {
 """Envelopes that Fabric rejects because of their creator or signature."""
 ABOUT_UPDATES = ("principal-", "rule-", "orphan-", "no-orderer-ou")
 CRYPTO = VECTORS / "ecdsa/crypto"
-NODE = read_identity("OrdererMSP", CRYPTO / "ordererOrganizations/ord.vec.test/orderers/o1.ord.vec.test/msp")
+NODES = [read_identity("OrdererMSP", one) for one in sorted(CRYPTO.glob("*/ord.vec.test/orderers/o[123].*/msp"))]
+NODE = NODES[0]
+ORDERER_ADMIN = read_identity("OrdererMSP", next(CRYPTO.glob("*/ord.vec.test/users/Admin*/msp")))
+OPEN_POLICY = encode({1: 1, 2: encode({2: encode({2: b""})})})
 
 
 def user(org: int, name: str) -> Identity:
@@ -108,55 +112,84 @@ class Sha3Identity(Identity):
         return encode_dss_signature(r, min(s, CURVE_ORDERS["secp256r1"] - s))
 
 
+def entry(kind: int, name: bytes, element: bytes) -> bytes:
+    return encode({kind: encode({1: name, 2: element})})
+
+
+def last_group(group: bytes, name: bytes) -> bytes:
+    """A later entry of a map replaces the earlier one."""
+    return [one.bytes(2) for one in map(Message, Message(group).all(GROUPS)) if one.bytes(1) == name][-1]
+
+
+def claiming(org: int) -> Identity:
+    """A signer that the packages cannot validate."""
+    return Identity(encode({1: f"Org{org}MSP", 2: "credential"}), NODE.key)
+
+
 class History:
-    """A Raft proof about Org1MSP, to which one node appends the updates of application organisations."""
+    """Proofs about Org1MSP, after the updates that one Raft node or a BFT quorum appends to a genesis block."""
 
-    def __init__(self) -> None:
-        proof, self.genesis = stored(CASES[0])
-        self._file = Message(proof.removeprefix(MAGIC))
-        self._configs = self._file.all(1)
+    def __init__(self, is_bft: bool = False) -> None:
+        case = next(case for case in CASES if case["name"] == "fabric-bft-block") if is_bft else CASES[0]
+        proof, self.genesis = stored(case)
+        self._configs = Message(proof.removeprefix(MAGIC)).all(1)[:1]
         self._root = Message(self._configs[0]).message(5).message(1).message(2).message(1).bytes(2)
+        self.author = user(1, "User1")
+        self._nodes = {encode({1: NODE.creator}): NODE}
+        if is_bft:
+            self._nodes = {encode({1: number}): node for number, node in enumerate(NODES, 1)}
 
-    def _group(self, org: int) -> tuple[bytes, bytes, bytes]:
-        """The application group, and the name and group of an organisation."""
+    def application(self) -> bytes:
+        return last_group(self._root, b"Application")
 
-        def last(group: bytes, name: bytes) -> bytes:
-            return [one.bytes(2) for one in map(Message, Message(group).all(GROUPS)) if one.bytes(1) == name][-1]
-
-        application = last(self._root, b"Application")
-        (name,) = (name for name in children(Message(application), GROUPS) if str(org).encode() in name)
-        return application, name, last(application, name)
+    def group(self, org: int) -> tuple[bytes, bytes]:
+        """The name and group of an organisation."""
+        (name,) = (name for name in children(Message(self.application()), GROUPS) if str(org).encode() in name)
+        return name, last_group(self.application(), name)
 
     def element(self, org: int, kind: int, name: bytes) -> Message:
-        return child(Message(self._group(org)[2]), kind, name)
+        return child(Message(self.group(org)[1]), kind, name)
 
     def update(self, by: Identity, org: int, kind: int, name: bytes, content: bytes) -> tuple[bytes, bytes]:
         """Replaces a value or policy, and returns the proof that ends at that config."""
-
-        def entry(kind: int, name: bytes, element: bytes) -> bytes:
-            return encode({kind: encode({1: name, 2: element})})
-
-        application, org_name, group = self._group(org)
+        org_name, group = self.group(org)
         new = entry(kind, name, encode({1: self.element(org, kind, name).number(1) + 1, 2: content, 3: "Admins"}))
-        # A later entry of a map replaces the earlier one.
-        self._root += entry(GROUPS, b"Application", application + entry(GROUPS, org_name, group + new))
-        update = encode({1: "bft-four", 3: entry(GROUPS, b"Application", entry(GROUPS, org_name, new))})
-        header = encode({1: by.creator})
-        signed = encode({1: update, 2: encode({1: header, 2: by.sign(header + update)})})
+        return self._append([by], self.application() + entry(GROUPS, org_name, group + new))
+
+    def set_organisations(self, by: list[Identity], *groups: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
+        old = Message(self.application())
+        kept = [encode({kind: one}) for kind in (VALUES, POLICIES) for one in old.all(kind)]
+        parts = [encode({1: old.number(1) + 1, 5: "Admins"}), *kept, *(entry(GROUPS, *group) for group in groups)]
+        return self._append(by, b"".join(parts))
+
+    def orderer(self) -> bytes:
+        return last_group(self._root, b"Orderer")
+
+    def extend_orderer(self, by: list[Identity], entries: bytes) -> tuple[bytes, bytes]:
+        version = encode({1: Message(self.orderer()).number(1) + 1})
+        return self._append(by, self.orderer() + version + entries, b"Orderer")
+
+    def _append(self, by: list[Identity], group: bytes, name: bytes = b"Application") -> tuple[bytes, bytes]:
+        written = entry(GROUPS, name, group)
+        self._root += written
+        update = encode({1: "bft-four", 3: written})
+        signed = encode({1: update}) + signatures({encode({1: one.creator}): one for one in by}, update)
         config = {1: encode({1: len(self._configs), 2: self._root}), 2: encode({1: encode({2: signed})})}
         envelope = Signer("bft-four", NODE, b"").envelope(HeaderType.CONFIG, encode(config), b"")
-        record = encode({3: len(self._configs) + 1, 4: bytes(32), 5: envelope})
-        last, header = VerifiedConfig(Message(record)), encode({1: NODE.creator})
-        self._configs.append(
-            record + encode({2: encode({1: header, 2: NODE.sign(header + last.block.header_bytes())})})
-        )
-        statement = f"{last.statement(self._file, self.genesis)}signer {sha256(NODE.creator).hexdigest()}\n"
-        rest: dict[int, int | bytes] = {
-            2: 1,
-            4: self._file.bytes(4),
-            5: encode({1: NODE.creator, 2: NODE.sign(statement.encode())}),
-        }
-        return write(Message(b"".join(encode({1: one}) for one in self._configs) + encode(rest))), self.genesis
+        record = encode({3: len(self._configs), 4: bytes(32), 5: envelope})
+        last = VerifiedConfig(Message(record))
+        self._configs.append(record + signatures(self._nodes, last.block.header_bytes()))
+        transaction = Signer("bft-four", self.author, b"").envelope(HeaderType.MESSAGE, b"x", b"nonce")
+        file = b"".join(encode({1: one}) for one in self._configs) + encode({2: len(self._configs), 4: transaction})
+        for node in self._nodes.values():
+            statement = f"{last.statement(Message(file), self.genesis)}signer {sha256(node.creator).hexdigest()}\n"
+            file += encode({5: encode({1: node.creator, 2: node.sign(statement.encode())})})
+        return write(Message(file)), self.genesis
+
+
+def signatures(signers: Mapping[bytes, Identity], content: bytes) -> bytes:
+    """Each signer signs its header and the content."""
+    return b"".join(encode({2: encode({1: header, 2: one.sign(header + content)})}) for header, one in signers.items())
 
 
 def stored(case: Mapping[str, str]) -> tuple[bytes, bytes]:
@@ -229,30 +262,98 @@ class Verdicts(unittest.TestCase):
         self.check(proven, [*verdicts])
 
     def test_organisation_can_sign_with_sha3(self) -> None:
-        history, admin = History(), user(2, "Admin")
-        msp = history.element(2, VALUES, b"MSP").message(2).bytes(2) + encode({8: encode({1: "SHA3"})})
-        change = (2, VALUES, b"MSP", encode({2: msp}))
-        self.check_histories([
-            ("selects SHA3", history.update(admin, *change), True),
-            ("signs with SHA3", history.update(Sha3Identity(admin.creator, admin.key), *change), True),
-            ("signs with SHA2", history.update(admin, *change), False),
-        ])  # fmt: skip
+        admin = user(2, "Admin")
+        for signing, is_verified in [(Sha3Identity(admin.creator, admin.key), True), (admin, False)]:
+            history = History()
+            moved = (b"New", history.group(1)[1])
+            msp = history.element(2, VALUES, b"MSP").message(2).bytes(2) + encode({8: encode({1: "SHA3"})})
+            self.check_histories([
+                ("selects SHA3", history.update(admin, 2, VALUES, b"MSP", encode({2: msp})), True),
+                ("signs", history.set_organisations([user(1, "Admin"), signing], moved), is_verified),
+            ])  # fmt: skip
 
     def test_idemix_signature_affects_only_its_organisation(self) -> None:
-        history, anonymous = History(), Identity(encode({1: "Org2MSP", 2: "credential"}), NODE.key)
-        idemix, open_policy = (
-            encode({1: 1, 2: encode({1: "Org2MSP"})}),
-            encode({1: 1, 2: encode({2: encode({2: b""})})}),
-        )
+        history, anonymous, idemix = History(), claiming(2), encode({1: 1, 2: encode({1: "Org2MSP"})})
         foreign_msp = history.element(1, VALUES, b"MSP").bytes(2)
         self.check_histories([
-            ("before Idemix", History().update(anonymous, 2, POLICIES, b"Admins", open_policy), False),
             ("selects Idemix", history.update(user(2, "Admin"), 2, VALUES, b"MSP", idemix), True),
-            ("signs with Idemix", history.update(anonymous, 2, POLICIES, b"Admins", open_policy), True),
+            ("signs with Idemix", history.update(anonymous, 2, POLICIES, b"Admins", OPEN_POLICY), True),
             ("returns to X.509", history.update(anonymous, 2, VALUES, b"MSP", foreign_msp), True),
-            ("other member", history.update(user(1, "Admin"), 1, POLICIES, b"Readers", open_policy), True),
-            ("changes another", history.update(anonymous, 1, POLICIES, b"Admins", open_policy), False),
+            ("other member", history.update(user(1, "Admin"), 1, POLICIES, b"Readers", OPEN_POLICY), True),
+            ("changes another", history.update(anonymous, 1, POLICIES, b"Admins", OPEN_POLICY), False),
         ])  # fmt: skip
+
+    def test_rejected_signer_ends_only_the_proofs_of_its_organisation(self) -> None:
+        for is_bft, org in product((False, True), (1, 2)):
+            signers = {
+                "unreadable certificate": claiming(org),
+                "invalid certificate": Identity(NODE.creator + encode({1: f"Org{org}MSP"}), NODE.key),
+                "other role": user(org, "User1"),
+                "invalid signature": Identity(user(org, "Admin").creator, NODE.key),
+            }
+            change = (org, POLICIES, b"Admins", OPEN_POLICY)
+            self.check_histories(
+                [(name, History(is_bft).update(by, *change), org == 2) for name, by in signers.items()]
+            )
+
+    def test_rejected_signer_completes_a_majority_with_a_verified_administrator(self) -> None:
+        for is_bft in (False, True):
+            history, admin = History(is_bft), user(1, "Admin")
+            self.check_histories([
+                ("no majority", History(is_bft).set_organisations([admin], history.group(1)), False),
+                ("only claims", History(is_bft).set_organisations([claiming(1), claiming(2)], history.group(1)), False),
+                ("majority", history.set_organisations([admin, claiming(2)], history.group(1)), True),
+                ("later update", history.update(admin, 1, POLICIES, b"Readers", OPEN_POLICY), True),
+            ])  # fmt: skip
+
+    def test_statement_of_a_rejected_signer_is_ignored_on_raft(self) -> None:
+        (proof, genesis), other = stored(CASES[0]), user(2, "User1")
+        file = Message(proof.removeprefix(MAGIC))
+        text = f"{VerifiedConfig(file.message(1)).statement(file, genesis)}signer {sha256(other.creator).hexdigest()}\n"
+        for signed, count, expected in [(text, 1, CASES[0]["proven"]), (text, 64, None), ("another text", 1, None)]:
+            surplus = encode({5: encode({1: other.creator, 2: other.sign(signed.encode())})})
+            self.check(proven, [(signed, (proof + count * surplus, genesis), expected)])
+
+    def test_no_group_can_take_the_msp_id_of_another(self) -> None:
+        for own, victim in [(1, 2), (2, 1)]:
+            for before, how in product(("unchanged", "unverified", "removed"), ("renamed", "added")):
+                history, admin, name = History(), user(own, "Admin"), encode({1: f"Org{victim}MSP"})
+                history.author = Identity(admin.creator + name, admin.key)
+                msp = encode({2: history.element(own, VALUES, b"MSP").message(2).bytes(2) + name})
+                if before == "unverified":
+                    history.update(claiming(victim), victim, VALUES, b"MSP", msp)
+                if before == "removed":
+                    history.set_organisations([admin, claiming(victim)], history.group(own))
+                if how == "renamed":
+                    proof = history.update(admin, own, VALUES, b"MSP", msp)
+                else:
+                    group = entry(GROUPS, b"New", entry(VALUES, b"MSP", encode({2: msp})))
+                    history.extend_orderer([ORDERER_ADMIN], group)
+                    proof = history.update(admin, own, POLICIES, b"Readers", OPEN_POLICY)
+                self.assertRaisesRegex(InvalidProofError, "no X.509 member", verify_proof, *proof)
+                self.check(proven, [(f"{before}, {how}", proof, None)])
+
+    def test_migration_to_bft_needs_verified_signers(self) -> None:
+        consenter = encode({1: 1, 4: "OrdererMSP", 5: Message(NODE.creator).bytes(2)})
+        migration = b"".join(
+            entry(VALUES, name, encode({1: 1, 2: encode({1: content})}))
+            for name, content in [(b"ConsensusType", b"BFT"), (b"Orderers", consenter)]
+        )
+        self.check_histories([
+            ("verified", History().extend_orderer([ORDERER_ADMIN], migration), True),
+            ("unverified", History().extend_orderer([user(1, "Admin"), NODE], migration), False),
+            ("no migration", History().extend_orderer([user(1, "Admin"), NODE], b""), True),
+        ])  # fmt: skip
+
+    def test_bft_quorum_cannot_replace_an_organisation(self) -> None:
+        for first, is_verified in [(user(1, "Admin"), True), (claiming(1), False)]:
+            history, majority = History(is_bft=True), [first, user(2, "Admin")]
+            replacement, other = (b"New", history.group(1)[1]), history.group(2)
+            history.set_organisations(majority, other)
+            self.check_histories([
+                ("in one update", History(is_bft=True).set_organisations(majority, other, replacement), is_verified),
+                ("after its removal", history.set_organisations([user(2, "Admin")], other, replacement), is_verified),
+            ])  # fmt: skip
 
     def test_signers_get_the_verdicts_of_fabric(self) -> None:
         for folder in [VECTORS / "ecdsa", VECTORS / "ed25519"]:
