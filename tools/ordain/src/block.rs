@@ -9,10 +9,10 @@ use protos::BlockNumber;
 use protos::wire::common::Block;
 use sdk::blocks::BlockSource;
 
-use super::connect::{ConnectionArgs, choose};
-use super::deliver::failover::on_any_node;
-use super::files::{self, Output};
-use super::{Failure, decode};
+use crate::connect::{ConnectionArgs, choose};
+use crate::failover::on_any_node;
+use crate::files::{self, Output};
+use crate::{Failure, decode};
 
 /// Timeout for fetching a block. The node may have to read the block from its archive.
 const FETCH_TIMEOUT: Duration = Duration::from_mins(1);

@@ -12,8 +12,8 @@ use prost::Message as _;
 use protos::der::{OBJECT_IDENTIFIER, Reader, SEQUENCE};
 use protos::wire::msp::SerializedIdentity;
 
-use crate::crypto::files_below;
-use crate::{Failure, files, output};
+use crate::files::{self, files_below};
+use crate::{Failure, output};
 
 /// A file with one of these extensions must contain a certificate.
 const EXTENSIONS: [&str; 6] = ["pem", "crt", "cer", "der", "p7b", "p7c"];
@@ -194,4 +194,9 @@ pub(crate) fn single(
         issuing.extend(parents);
     }
     Ok(issuing)
+}
+
+/// Returns the files in `paths`, and the `.pem` and `.crt` files in its directories.
+pub(crate) fn certificate_files(paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+    files_below(paths, |file| has_extension(file, &["pem", "crt"]))
 }

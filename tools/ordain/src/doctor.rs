@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::ConnectionFile;
-use client::config_update;
 use client::consenters::RunningNodes;
 use client::diagnostics::throughput::Activity;
 use client::diagnostics::{Code, Diagnosis, Finding, certificates, channel, config, nodes};
@@ -14,16 +12,17 @@ use client::participation::BlockChoice;
 use client::status::{ClusterStatus, EXTERNAL, NodeAccess};
 use client::tls::ClientTls;
 use client::tls::expiry::{ExpiringCertificate, Role, in_configs};
+use client::{ConnectionFile, config_update};
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use futures::future::join_all;
 use protos::ChannelId;
 
-use super::channel::verified_config::config_from_founders;
-use super::connect::Wait;
-use super::nodes::{Nodes, NodesArgs};
-use super::table::has_colors;
-use super::{Failure, output};
+use crate::connect::Wait;
+use crate::lookup::verified_config::config_from_founders;
+use crate::nodes::{Nodes, NodesArgs};
+use crate::table::has_colors;
+use crate::{Failure, output};
 
 /// How long a node may take to deliver a config.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);

@@ -1,15 +1,16 @@
 //! Reads and writes whole files, or standard input and output.
 
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use sdk::atomic_file::AtomicFile;
+use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde_json::json;
 
-use super::{Failure, output};
+use crate::{Failure, output};
 
 /// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
@@ -194,6 +195,48 @@ fn is_temporary_file(file: &Path, target: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "part")
         && process_id.is_some_and(|text| text.parse::<u32>().is_ok())
         && stem.with_extension("") == target
+}
+
+/// Follows symbolic links, with which a crypto directory refers to its nodes, and returns each file once.
+pub(crate) fn files_below(
+    mut pending: Vec<PathBuf>,
+    is_wanted: fn(&Path) -> bool,
+) -> Result<Vec<PathBuf>, Failure> {
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    while let Some(path) = pending.pop() {
+        let unreadable = |error| Failure::unreadable(&path, &error);
+        if !seen.insert(path.canonicalize().map_err(unreadable)?) {
+            continue;
+        }
+        if !path.is_dir() {
+            found.push(path);
+            continue;
+        }
+        for entry in fs::read_dir(&path).map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?.path();
+            if entry.is_dir() || (is_wanted(&entry) && entry.is_file()) {
+                pending.push(entry);
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Copies `file` to `NAME.old`. An earlier copy is never overwritten, because a channel may still list that key.
+pub(crate) fn save_backup(file: &Path, name: &Path) -> Result<(), Failure> {
+    let mut copy = name.with_added_extension("old");
+    for number in 2_u32.. {
+        if copy.symlink_metadata().is_err() {
+            break;
+        }
+        copy = name.with_added_extension(format!("old{number}"));
+    }
+    let failed = |error| Failure::file(&copy, &error);
+    let part = AtomicFile::create_output(&copy, ".part", NEW_FILE_MODE).map_err(failed)?;
+    copy_owner(file, part.file());
+    part.write(&read(file)?).map_err(failed)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The `ordain` command line: one module per command, each a thin layer over the `client` library.
+//! The `ordain` command line: one module per command, above shared modules that find channels, configs and the
+//! organisation's directory. `docs/architecture.md` lists the levels.
 //!
 //! Exit codes: 0 success; 1 rejected, failed, or a guarantee was violated; 2 invalid command line; 3 the nodes have
 //! problems; 130 interrupted by Ctrl-C. Results go to stdout, everything else to stderr. Progress and colours are shown
@@ -7,7 +8,9 @@
 // A module that has submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
+mod activity;
 mod admin_tls;
+mod arguments;
 mod backup;
 mod bench;
 mod block;
@@ -15,6 +18,7 @@ mod broadcast;
 mod ca_chain;
 mod channel;
 mod config;
+mod config_block;
 mod connect;
 mod consenters;
 mod console;
@@ -25,23 +29,30 @@ mod diff;
 mod doctor;
 mod encode;
 mod enrolment;
+mod failover;
 mod failover_check;
 mod failure;
 mod files;
 mod find;
 mod genesis;
 mod help;
+mod joining;
+mod lookup;
 mod membership;
 mod network;
 mod node;
 mod nodes;
+mod organisation;
 mod proof;
+mod quorum;
+mod send;
 mod shares;
 mod show;
 #[cfg(test)]
 mod signer;
 mod status;
 mod verify;
+mod warnings;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

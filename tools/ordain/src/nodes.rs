@@ -12,9 +12,9 @@ use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use client::tls::ClientTls;
 use client::tls::expiry::ExpiringCertificate;
 
-use super::channel::verified_config::config_from_founders;
-use super::connect::{TlsArgs, connection_file, lenient_client, tls_for};
-use super::{Failure, admin_tls};
+use crate::connect::{TlsArgs, connection_file, lenient_client, tls_for};
+use crate::lookup::verified_config::config_from_founders;
+use crate::{Failure, admin_tls};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]

@@ -13,10 +13,10 @@ use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, Timeouts};
 use serde::Serialize;
 
-use super::connect::{ConnectionArgs, Wait, choose};
-use super::deliver::failover::{on_any_node, valid_copy};
-use super::deliver::read_block;
-use super::{Failure, output};
+use crate::config_block::read_block;
+use crate::connect::{ConnectionArgs, Wait, choose};
+use crate::failover::{on_any_node, valid_copy};
+use crate::{Failure, output};
 use migrated::{ProvenBlocks, check_proven};
 
 /// Number of bytes between syncs, which bounds the data lost in a crash.

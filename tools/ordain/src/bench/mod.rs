@@ -17,11 +17,11 @@ use client::envelope::EnvelopeSigner;
 use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadError, ReadReport, ReadSpec};
 use serde::Serialize;
 
-use super::Failure;
-use super::broadcast::AcknowledgeArg;
-use super::connect::{NodeArgs, connect_to_read, reachable};
-use super::genesis::duration;
-use super::output;
+use crate::arguments::duration;
+use crate::broadcast::AcknowledgeArg;
+use crate::config_block::read_block;
+use crate::connect::{NodeArgs, connect_to_read, reachable};
+use crate::{Failure, output};
 use identities::KeyArg;
 
 /// Maximum number of streams. Each stream has its own connection.
@@ -292,7 +292,7 @@ impl Args {
             target,
             signer: signer.clone(),
             verify: !self.no_verify,
-            genesis: genesis.map(super::deliver::read_block).transpose()?,
+            genesis: genesis.map(read_block).transpose()?,
         })
     }
 

@@ -16,9 +16,9 @@ use client::broadcast::{Acknowledge, BroadcastOptions};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::mpsc;
 
-use super::Failure;
-use super::connect::ConnectionArgs;
-use super::genesis::duration;
+use crate::Failure;
+use crate::arguments::duration;
+use crate::connect::ConnectionArgs;
 use report::Report;
 use route::Route;
 use stream::Stream;

@@ -6,8 +6,8 @@ use protos::ChannelId;
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};
-use crate::config::channels;
 use crate::connect::Wait;
+use crate::lookup::channels;
 use crate::{Failure, output, prompt};
 
 /// Accept a node's archive as it is, so that pruning can resume.

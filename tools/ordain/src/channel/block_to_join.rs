@@ -18,6 +18,7 @@ use protos::{ChannelId, SealedBlock};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::lookup::verified_config::join_block;
 use crate::{Failure, admin_tls};
 
 /// Timeout for querying other nodes before a join.
@@ -44,7 +45,7 @@ pub(super) async fn choose(
     let Some((file, block)) = file.zip(SealedBlock::from_bytes(given.clone()).ok()) else {
         return Ok(given);
     };
-    let chosen = match Box::pin(super::verified_config::join_block(&block, path, &file)).await {
+    let chosen = match Box::pin(join_block(&block, path, &file)).await {
         Some(verified) => Some(verified),
         None => from_admins(block.clone(), file).await.transpose()?,
     };

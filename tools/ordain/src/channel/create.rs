@@ -1,26 +1,24 @@
 //! `ordain channel create`
 
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::genesis::write_block;
-use client::participation::{AdminClient, AdminError, BlockChoice};
+use client::participation::BlockChoice;
 use configtx::Bundle;
-use configtx::block_verify::verify_content;
-use configtx::genesis::genesis_block_like;
-use configtx::orderer_config::ConsensusState;
 use configtx::validator::consenters::{address, entries};
 use protos::{ChannelId, SealedBlock};
 use serde_json::json;
 
 use super::arguments::ChannelArgs;
-use super::{await_response, join_checks};
+use crate::arguments::duration;
 use crate::config::{creation, plan_channel};
-use crate::connect::connection_file;
-use crate::deliver::read_block;
-use crate::{Failure, admin_tls, membership, output};
+use crate::config_block::{check_replaceable, config_in_block, is_in_maintenance, new_genesis};
+use crate::connect::{await_response, connection_file};
+use crate::joining::{Node, checks, join, refuse_plan, survey};
+use crate::{Failure, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -57,7 +55,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "MSPID", requires = "plan")]
     without: Vec<String>,
     /// How long to wait for the channel to become ready.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = crate::genesis::duration)]
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     timeout: Duration,
     /// Connection file (JSON) with the nodes' admin addresses [default: the file specified by `ORDAIN_CONNECTION`, or
     /// ./connection.json].
@@ -65,16 +63,6 @@ pub(super) struct Args {
     connection: Option<PathBuf>,
     #[command(flatten)]
     request: creation::RequestArgs,
-}
-
-/// A node listed in the connection file.
-struct Node {
-    address: String,
-    admin: AdminClient,
-    /// Whether the node is a consenter of the existing channel.
-    is_consenter: bool,
-    /// Whether the node already has a channel with the new name.
-    has_joined: bool,
 }
 
 impl Args {
@@ -86,7 +74,7 @@ impl Args {
         })?;
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         if let Some(path) = &self.plan {
-            creation::refuse_plan(&file).await?;
+            refuse_plan(&file).await?;
             return Box::pin(plan_channel(
                 path,
                 (source, &channel),
@@ -112,7 +100,7 @@ impl Args {
         let consenters = entries(&config).len();
         require_all_consenters(members.len(), consenters)?;
         let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
-        join_checks::check(genesis.bytes(), &admins, Some(&file)).await?;
+        checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
         check_replaceable(&path, &channel)?;
         write_block(&path, &genesis.decode()?)?;
@@ -130,70 +118,6 @@ impl Args {
             &json!({"channel": channel.as_str(), "from": source.as_str(), "nodes": addresses, "genesis": path.to_string_lossy()}),
         )
     }
-}
-
-/// Saves `genesis`, joins the operator's consenters of `source` with it, and returns their addresses.
-pub(crate) async fn join_own_nodes(
-    file: &ConnectionFile,
-    source: &ChannelId,
-    channel: &ChannelId,
-    genesis: &SealedBlock,
-) -> Result<Vec<String>, Failure> {
-    creation::refuse_plan(file).await?;
-    let mut nodes = Vec::new();
-    if file.orderers.iter().any(|node| node.admin.is_some()) {
-        nodes = survey(file, source, channel).await?;
-        nodes.retain(|node| node.is_consenter);
-    }
-    for node in nodes.iter().filter(|node| node.has_joined) {
-        let first = await_response(&node.admin, node.admin.block(channel, BlockChoice::Number(0))).await?;
-        if first.hash() != genesis.hash() {
-            return Err(Failure::new(format!(
-                "{} already has another channel named {channel}",
-                node.address
-            ))
-            .hint("write a plan with another name"));
-        }
-    }
-    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
-    join_checks::check(genesis.bytes(), &admins, Some(file)).await?;
-    save_channel_files(file, channel, genesis)?;
-    for node in &nodes {
-        if !node.has_joined {
-            join(node, genesis).await?;
-        }
-        output::step(format_args!("{} has joined {channel}", node.address))?;
-    }
-    Ok(nodes.into_iter().map(|node| node.address).collect())
-}
-
-/// Saves the block where `--channel` finds it, and a connection file for applications.
-fn save_channel_files(
-    file: &ConnectionFile,
-    channel: &ChannelId,
-    genesis: &SealedBlock,
-) -> Result<(), Failure> {
-    let first = file.genesis.clone().unwrap_or_default();
-    let path = first.with_file_name(format!("{channel}.block"));
-    // Clients verify a channel with this file, and the plan's author chooses the name.
-    if path.exists() && !read_block(&path).is_ok_and(|saved| saved.hash() == genesis.hash()) {
-        return Err(Failure::new(format!(
-            "{} exists and is not the genesis block of this plan",
-            path.display()
-        ))
-        .hint("if you no longer use that channel, move the file away"));
-    }
-    write_block(&path, &genesis.decode()?)?;
-    output::step(format_args!("genesis block: {}", path.display()))?;
-    // The paths in `file` are relative to the working directory.
-    let connection = PathBuf::from(format!("connection-{channel}.json"));
-    if connection.exists() {
-        return Ok(());
-    }
-    let mut file = file.for_channel(channel.as_str());
-    file.genesis = Some(path);
-    file.write(&connection)?;
-    output::step(format_args!("connection file: {}", connection.display()))
 }
 
 async fn create_by_request(
@@ -228,36 +152,6 @@ async fn create_by_request(
         format_args!("created channel {channel}\ngenesis block: {}", path.display()),
         &json!({"channel": channel.as_str(), "nodes": nodes, "genesis": path.to_string_lossy()}),
     )
-}
-
-/// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
-/// another genesis block.
-async fn survey(
-    file: &ConnectionFile,
-    source: &ChannelId,
-    channel: &ChannelId,
-) -> Result<Vec<Node>, Failure> {
-    let mut nodes = Vec::new();
-    for (address, admin) in admin_tls::listeners(file).await? {
-        let info = async |channel| {
-            let response = async {
-                match admin.info(channel).await {
-                    Err(AdminError::Refused { status: 404, .. }) => Ok(None),
-                    response => response.map(Some),
-                }
-            };
-            let response = await_response(&admin, response).await;
-            response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
-        };
-        let (existing, new) = (info(source).await?, info(channel).await?);
-        nodes.push(Node {
-            is_consenter: existing.is_some_and(|info| info.consensus_relation == "consenter"),
-            has_joined: new.is_some(),
-            address,
-            admin,
-        });
-    }
-    Ok(nodes)
 }
 
 /// Fails unless all consenters are listed, because an unlisted consenter may already have a channel of this name, with
@@ -295,7 +189,7 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
         );
     }
     let config = config_in_block(first)?;
-    if config.orderer().consensus_type.state == ConsensusState::Maintenance {
+    if is_in_maintenance(&config) {
         return Err(Failure::new(format!("channel {source} is in maintenance mode"))
             .hint("disable maintenance mode with ordain config maintenance off, or specify another channel with --from"));
     }
@@ -308,23 +202,6 @@ async fn config_blocks(nodes: &[Node], source: &ChannelId) -> Result<Vec<SealedB
         blocks.push(await_response(&node.admin, node.admin.block(source, BlockChoice::Config)).await?);
     }
     Ok(blocks)
-}
-
-/// Returns the config in `block`. Verifies the data hash, but not that the block belongs to any chain.
-pub(crate) fn config_in_block(block: &SealedBlock) -> Result<Bundle, Failure> {
-    let block = block.decode()?;
-    verify_content(&block)?;
-    Ok(Bundle::from_block(&block)?)
-}
-
-pub(crate) fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<SealedBlock, Failure> {
-    let block = genesis_block_like(
-        config.config(),
-        channel.as_str(),
-        rand::random(),
-        SystemTime::now(),
-    );
-    Ok(SealedBlock::seal(&block)?)
 }
 
 /// Returns the genesis block from an earlier run that joined only some of the nodes. Fails for any other existing
@@ -349,29 +226,4 @@ async fn interrupted_genesis(
         return Err(exists());
     }
     Ok(block)
-}
-
-/// An existing file is replaced only if it holds a block from an earlier channel with the same name.
-pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
-    let existing = read_block(path).and_then(|block| config_in_block(&block));
-    if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
-        return Err(Failure::new(format!(
-            "{} exists and is not a block of channel {channel}",
-            path.display()
-        ))
-        .hint("specify another file with --output"));
-    }
-    Ok(())
-}
-
-/// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
-/// blocks.
-async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
-    let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
-    joined.map(drop).map_err(|failure| {
-        let message = format!("{} cannot join: {failure}", node.address);
-        failure
-            .with_message(message)
-            .append("; run the command again to continue")
-    })
 }

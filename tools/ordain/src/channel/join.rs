@@ -17,8 +17,10 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::arguments::AdminArgs;
-use super::{Failure, as_osnadmin, join_checks, print_info, read};
+use super::{Failure, as_osnadmin, print_info, read};
+use crate::arguments::duration;
 use crate::connect::Wait;
+use crate::joining::checks;
 
 const BLOCK_FILES: &str = "ordain genesis creates the first block of a new channel; ordain channel fetch CHANNEL config fetches the \
      newest config block of an existing channel";
@@ -59,7 +61,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "NUMBER@HASH")]
     at: Option<TrustedBlock>,
     /// How long to wait for nodes that are not yet listening on their admin address.
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
     timeout: Duration,
     /// Fail unless the block belongs to this channel.
     #[arg(long, alias = "channelID", value_name = "NAME")]
@@ -82,7 +84,7 @@ impl Args {
         let (mut joined, mut had) = (0, None);
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;
-        join_checks::check(&content, &clients, known.as_ref()).await?;
+        checks::check(&content, &clients, known.as_ref()).await?;
         for client in clients {
             let response = if self.recent || self.at.is_some() {
                 join_recent(&client, content.clone(), self.at).await?

@@ -3,29 +3,29 @@
 mod accept_archive;
 mod arguments;
 mod block_to_join;
-pub(crate) mod create;
+mod create;
 mod fetch;
 mod join;
-mod join_checks;
 mod prune;
 mod update;
-pub(crate) mod verified_config;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
+use client::participation::{AdminError, ChannelInfo, Consensus};
 use client::retention::Retention;
 use client::status::missing_members;
 use configtx::consensus_metadata::ETCDRAFT;
 use protos::ChannelId;
 use serde::Serialize;
 
-use super::connect::Wait;
-use super::{Failure, output, prompt};
+use crate::connect::await_response;
+use crate::lookup::channels::on_node;
+use crate::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
+
 pub(super) use join::{join_listed, wait_for_listeners};
 
 /// Create channels, and manage a node's channels (like osnadmin).
@@ -182,15 +182,6 @@ async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     print_info(&await_response(&client, client.info(channel)).await?, json)
 }
 
-/// Awaits a response from `client`, and prints a notice if it is slow.
-pub(crate) async fn await_response<T>(
-    client: &AdminClient,
-    response: impl Future<Output = Result<T, AdminError>>,
-) -> Result<T, Failure> {
-    let what = format!("a response from {}", client.url());
-    Ok(Wait::default().until(what, response).await??)
-}
-
 fn read(path: &Path) -> Result<Bytes, Failure> {
     let content = std::fs::read(path).map_err(|error| Failure::unreadable(path, &error))?;
     Ok(content.into())
@@ -206,7 +197,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         }
         return output::json(&list);
     }
-    let channels = crate::config::channels::on_node(&client).await?;
+    let channels = on_node(&client).await?;
     for channel in &channels {
         match client.info(channel).await {
             Ok(info) => print_info(&info, false)?,

@@ -6,6 +6,7 @@ use client::retention::{PruneClient, PruneReport, PruneRequest, Retention, parse
 use jiff::Timestamp;
 
 use super::arguments::{AdminArgs, ChannelArgs};
+use crate::arguments::duration;
 use crate::connect::Wait;
 use crate::{Failure, output, prompt};
 
@@ -46,7 +47,7 @@ fn age(text: &str) -> Result<Duration, &'static str> {
     if text.contains(['m', 'M']) {
         return Err("the unit m could mean minutes or months; use d, h or s, as in 180d or 360s");
     }
-    let age = parse_age(text).or_else(|| crate::genesis::duration(text).ok());
+    let age = parse_age(text).or_else(|| duration(text).ok());
     age.ok_or("expected a duration such as 30d, 12h or 90s")
 }
 

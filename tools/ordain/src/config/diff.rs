@@ -8,15 +8,15 @@ use configtx::keys::BLOCK_VALIDATION_PATH;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use super::super::Failure;
-use super::super::connect::ConnectionArgs;
 use super::plan::Plan;
 use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::review::Source;
-use super::session::{Login, Session};
 use super::show::ShowArgs;
 use super::{file, task};
+use crate::Failure;
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::{Login, Session};
 
 /// Compute an update to sign, from an edited config.
 ///

@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
-use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
 use super::plan::Plan;
 use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
-use super::session::Login;
 use super::show::ShowArgs;
-use super::{creation, file, recovery};
+use super::{creation, file, recovery, report};
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::Login;
+use crate::warnings::warn;
+use crate::{Failure, output};
 
 /// Show the changes and signatures of an update or plan.
 ///
@@ -43,7 +44,7 @@ impl Args {
             let connection = self.connection.resolve()?.for_channel(update.channel().as_str());
             let current = Box::pin(recovery::verify(&update, history, &connection)).await?;
             if output::is_json() {
-                eprintln!("{}", review::notices(&update).join("\n"));
+                eprintln!("{}", report::notices(&update).join("\n"));
             }
             return self.show.finish(&current.review(&update, &self.show)?);
         }
@@ -77,7 +78,7 @@ impl Args {
         let report = current.review(&update, &self.show)?;
         let access = current.session.as_ref().map_or(Access::None, Access::Session);
         if let Err(refusal) = Preflight::default().check(&current.config, &update, access).await {
-            review::warn(&[format!("ordain config submit will reject this update: {refusal}")]);
+            warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
         self.show.finish(&report)
     }

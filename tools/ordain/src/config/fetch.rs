@@ -7,10 +7,10 @@ use clap::ValueEnum;
 use client::json;
 use prost::Message as _;
 
-use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
 use super::file;
-use super::session::Login;
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::Login;
+use crate::{Failure, output};
 
 /// Fetch the config, or refresh the connection file.
 ///

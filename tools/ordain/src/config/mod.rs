@@ -14,32 +14,32 @@
 //! | `plan` | several updates, or a new channel, in one file |
 //! | `replace_ca` | replaces the CAs of an organisation |
 //! | `migrate` | the plans that change the consensus type |
+//! | `maintenance` | checks and advice for plans that pass through maintenance mode |
+//! | `bft_nodes` | checks the running nodes before a migration to BFT |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
 //! | `replacement` | waits until a node that replaces a consenter votes |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `renewal` | the updates that follow a renewal from an own CA |
 //! | `revoke` | revokes a user in all channels |
-//! | `channels` | all channels of the nodes, and an organisation's MSPs in them |
-//! | `session` | a connection to a node, with the channel's config and an identity |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
 //! | `report`, `needs` | the changes of an update, and its signatures |
 //! | `review` | what a signer sees of another administrator's file |
 //! | `show` | the report as text or JSON |
-//! | `send` | confirming, submitting, waiting |
+//! | `terminal` | printing and confirming |
 
-pub(super) mod channels;
+mod bft_nodes;
 pub(super) mod creation;
 mod diff;
 mod edits;
 mod explain;
 mod fetch;
 mod file;
+mod maintenance;
 mod migrate;
 mod needs;
 mod new_node;
-mod offer;
 mod plan;
 mod preflight;
 mod recovery;
@@ -51,24 +51,24 @@ mod report;
 mod review;
 mod revoke;
 mod rotate;
-mod send;
-mod session;
 mod show;
 mod sign;
 mod signers;
 mod submit;
 mod task;
+mod terminal;
 
 use clap::Subcommand;
 
-use super::Failure;
+use crate::Failure;
 use crate::help::{self, SubcommandGroups as _};
+use edits::Task;
+
 pub(super) use new_node::{AddOptions, NewNode};
 pub(super) use plan::new_channel::plan_channel;
 pub(super) use preflight::{Preflight, refuse_faults};
-pub(super) use renewal::{NewKeys, Renewal};
+pub(super) use renewal::write_renewal_updates;
 pub(super) use signers::SignAs;
-use task::Task;
 
 /// Change a channel's config; also has tasks, such as key rotation.
 ///
@@ -278,9 +278,4 @@ impl Args {
             Action::MigrateToBft(args) => args.run().await,
         }
     }
-}
-
-fn within(context: &str, failure: Failure) -> Failure {
-    let message = format!("{context}: {failure}");
-    failure.with_message(message)
 }

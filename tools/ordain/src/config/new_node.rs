@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep};
 
 use super::file;
 use super::preflight::Preflight;
-use super::send::SendArgs;
-use super::session::{Progress, Session};
 use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
 use crate::Failure;
 use crate::connect::{ConnectionArgs, NOTICE_DELAY, Wait};
+use crate::lookup::session::{Progress, Session};
+use crate::send::SendArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);

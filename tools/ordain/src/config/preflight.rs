@@ -1,7 +1,5 @@
 //! Checks the result of a config update. Every command runs this check before it writes or sends an update.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -16,11 +14,11 @@ use configtx::{Bundle, StructureError, forced_recovery, known_good};
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use super::review;
-use super::session::Session;
 use crate::Failure;
 use crate::connect::tls_for;
 use crate::consenters::{refusal, survey};
+use crate::lookup::session::Session;
+use crate::warnings::warn_once;
 
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Preflight {
@@ -89,15 +87,6 @@ impl Preflight {
         Err(Failure::new(format!("the update would lock out members of the channel:\n  - {list}"))
             .hint("correct the update, or pass --allow-lockout if this is intended; a config block cannot be undone"))
     }
-}
-
-/// Prints the warnings that are new for `channel`. A step of a plan is checked in the review, and again when it is sent.
-pub(super) fn warn_once(channel: &ChannelId, warnings: &[String]) {
-    static PRINTED: Mutex<BTreeSet<(ChannelId, String)>> = Mutex::new(BTreeSet::new());
-    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut new = warnings.to_vec();
-    new.retain(|warning| printed.insert((channel.clone(), warning.clone())));
-    review::warn(&new);
 }
 
 /// Fails if nodes of this version could not run `config`.

@@ -14,7 +14,7 @@ use sdk::blocks::BlockSource;
 
 use super::file;
 use super::review::Current;
-use crate::deliver::read_block;
+use crate::config_block::read_block;
 use crate::{Failure, output};
 
 /// Returns the verified config that the update changes, and warns about running nodes.

@@ -5,7 +5,7 @@ use sdk::connection_profile::ConnectionProfile;
 use serde_json::json;
 
 use crate::connect::{ConnectionArgs, Wait, sdk_client};
-use crate::network::forget_dropped_nodes;
+use crate::organisation::forget_dropped_nodes;
 use crate::{Failure, files, output};
 
 pub(super) async fn run(arguments: ConnectionArgs) -> Result<(), Failure> {

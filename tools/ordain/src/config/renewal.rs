@@ -3,54 +3,38 @@
 use std::path::{Path, PathBuf};
 
 use client::config_edit::msp::set_msp;
-use client::connection::Address;
 use client::msp_folder::MspFolder;
 
-use super::channels::{self, LOOKUP_TIMEOUT};
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::preflight::Preflight;
 use super::rotate;
-use super::send::SendArgs;
-use super::session::Login;
 use super::show::ShowArgs;
 use super::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
+use crate::lookup::session::Login;
+use crate::lookup::{LOOKUP_TIMEOUT, channels};
+use crate::organisation::issued::Renewal;
+use crate::send::SendArgs;
 use crate::{Failure, output};
 
 const FOLDER: &str = "updates";
 
-/// The parts of a renewal that the channels must learn.
-pub(crate) struct Renewal {
-    pub(crate) node: Option<NewKeys>,
-    /// The id and directory of an MSP that has a renewed CA.
-    pub(crate) msp: Option<(String, PathBuf)>,
-}
-
-/// The PEM certificates for a node's new keys, which may not have reached its machine yet.
-pub(crate) struct NewKeys {
-    pub(crate) address: Address,
-    pub(crate) tls: Option<String>,
-    pub(crate) enrolment: Option<String>,
-}
-
-impl Renewal {
-    /// Only warns about a failure, because expired nodes must restart with the installed files before they can respond.
-    pub(crate) async fn write_updates(&self, connection: PathBuf) {
-        let login = || Login::resolve(ConnectionArgs::from_file(connection.clone()));
-        if let Some(keys) = &self.node {
-            let write = async { rotate::write_renewal(login()?, keys, Path::new(FOLDER)).await };
-            let command = format!("ordain config rotate {} --output {FOLDER}", keys.address);
-            warn_on_failure(Box::pin(write), &command).await;
-        }
-        if let Some((msp_id, msp)) = &self.msp {
-            let write = async { write_ca_plan(&login()?, msp_id, msp).await };
-            let command = format!(
-                "ordain config set-org-msp {msp_id} --org-msp {} --channel NAME for each channel",
-                msp.display()
-            );
-            warn_on_failure(Box::pin(write), &command).await;
-        }
+/// Only warns about a failure, because expired nodes must restart with the installed files before they can respond.
+pub(crate) async fn write_renewal_updates(renewal: &Renewal, connection: PathBuf) {
+    let login = || Login::resolve(ConnectionArgs::from_file(connection.clone()));
+    if let Some(keys) = &renewal.node {
+        let write = async { rotate::write_renewal(login()?, keys, Path::new(FOLDER)).await };
+        let command = format!("ordain config rotate {} --output {FOLDER}", keys.address);
+        warn_on_failure(Box::pin(write), &command).await;
+    }
+    if let Some((msp_id, msp)) = &renewal.msp {
+        let write = async { write_ca_plan(&login()?, msp_id, msp).await };
+        let command = format!(
+            "ordain config set-org-msp {msp_id} --org-msp {} --channel NAME for each channel",
+            msp.display()
+        );
+        warn_on_failure(Box::pin(write), &command).await;
     }
 }
 

@@ -15,10 +15,9 @@ use protos::wire::common::{Block, Consenter};
 use protos::{BlockNumber, block};
 use tokio::time::timeout;
 
-use super::rotate::wait_for;
-use super::send::SendArgs;
-use super::session::{Progress, Session};
-use crate::connect::{is_same_address, tls_for};
+use crate::connect::{is_same_address, tls_for, wait_for};
+use crate::lookup::session::{Progress, Session};
+use crate::send::SendArgs;
 use crate::{Failure, admin_tls, consenters};
 
 /// A node that does not respond within this time counts as stopped.

@@ -2,16 +2,18 @@
 
 use std::path::PathBuf;
 
-use client::config_change::printable;
+use client::config_change::tree::Tree;
+use client::config_change::{Change, ChangeKind, printable};
 use client::config_update::{ExplainedUpdate, OrderedUpdate, UpdateEnvelope};
-use configtx::Bundle;
+use configtx::tree::Kind;
+use configtx::update::Update;
 use configtx::validator::consenters::entries;
+use configtx::{Bundle, forced_recovery};
 use serde_json::{Value, json};
 
-use super::super::Failure;
-use super::{needs, review};
-use crate::network::fingerprint;
-use crate::{consenters, shares};
+use super::needs;
+use crate::config_block::fingerprint;
+use crate::{Failure, consenters, shares, table};
 
 pub(super) struct Report {
     channel: String,
@@ -30,7 +32,7 @@ impl Report {
     /// Validates `update` as a node with the config `current` would.
     pub(super) fn new(current: &Bundle, update: &UpdateEnvelope) -> Result<Self, Failure> {
         let (channel, sequence) = (current.channel_id(), current.sequence());
-        let mut notes = review::notices(update);
+        let mut notes = notices(update);
         if let Some(new) = consenters::applied(current, update) {
             notes.extend(membership(current, &new));
         }
@@ -83,7 +85,7 @@ impl Report {
 
     /// Formats the changes, policies and signers as text.
     pub(super) fn text(&self, versions: bool) -> String {
-        let tree = review::changes(&self.update.changes, versions);
+        let tree = changes(&self.update.changes, versions);
         let (channel, sequence, next) = (&self.channel, self.sequence, self.sequence.saturating_add(1));
         let head = format!("channel {channel}, config {sequence} -> {next}\n\n{tree}");
         let needs = needs::policies(&self.update.explanation);
@@ -145,6 +147,46 @@ fn membership(current: &Bundle, new: &Bundle) -> Vec<String> {
         .collect();
     if entries(current) != entries(new) {
         lines.push(format!("leaves {}", printable(&shares::summary(new))));
+    }
+    lines
+}
+
+/// Formats changes as a tree. The content of a removed group is omitted, because its owner chooses the size.
+pub(super) fn changes(changes: &[Change], versions: bool) -> String {
+    let mut shown: Vec<Change> = Vec::new();
+    for change in changes {
+        let removed = shown
+            .last()
+            .filter(|last| last.key.kind == Kind::Group && last.what() == ChangeKind::Removed);
+        let rest = removed.and_then(|group| change.key.path.strip_prefix(&group.key.path));
+        if !rest.is_some_and(|rest| rest.starts_with('/')) {
+            shown.push(change.clone());
+        }
+    }
+    let tree = Tree {
+        changes: &shown,
+        versions,
+        colours: table::has_colors(),
+    };
+    tree.to_string()
+}
+
+/// Describes the effects of `update` that are not changes of the config.
+pub(super) fn notices(update: &UpdateEnvelope) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some((number, hash)) = forced_recovery::last_kept(update.config_update()) {
+        lines.push(format!(
+            "Forced recovery: the channel will continue after block {number}, with hash {}.\n\
+             All later blocks will be LOST. Check that your peers and applications have none.",
+            hex::encode(hash)
+        ));
+    }
+    if let Some(field) = Update::read(update.data())
+        .ok()
+        .and_then(|read| read.unknown_field())
+    {
+        let field = printable(&field.to_string());
+        lines.push(format!("NOT SHOWN: {field}, which this version cannot read"));
     }
     lines
 }

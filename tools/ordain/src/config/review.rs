@@ -5,32 +5,22 @@
 
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use client::config_change::tree::Tree;
-use client::config_change::{Change, ChangeKind, escaped, printable, unreadable_policy, written};
+use client::config_change::{escaped, printable, unreadable_policy, written};
 use client::config_update::UpdateEnvelope;
-use configtx::tree::{self, Kind};
-use configtx::update::Update;
-use configtx::{Bundle, forced_recovery};
+use configtx::{Bundle, tree};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{ConfigGroup, ConfigUpdate};
 
 use super::file;
-use super::report::Report;
-use super::session::{self, Login, Session};
+use super::report::{Report, changes, notices};
 use super::show::ShowArgs;
-use crate::channel::create::config_in_block;
-use crate::deliver::read_block;
-use crate::{Failure, consenters, output, prompt, shares, table};
-
-/// The width of a small terminal.
-const COLUMNS: usize = 80;
-/// A longer review may have pushed a change out of sight.
-const USUAL_ROWS_MAX: usize = 400;
-
-static PRINTED_ROWS: AtomicUsize = AtomicUsize::new(0);
+use super::terminal::warn_if_long;
+use crate::config_block::{config_in_block, read_block};
+use crate::lookup::session::{self, Login, Session};
+use crate::warnings::warn;
+use crate::{Failure, consenters, output, prompt, shares};
 
 /// The source of the configs that a file is compared with.
 pub(super) enum Source<'a> {
@@ -154,68 +144,6 @@ pub(super) fn listing(
          The file writes the following. Each ~ element loses its previous content.\n\n{}",
         changes(&written(read_set, write_set)?, false)
     ))
-}
-
-/// Formats changes as a tree. The content of a removed group is omitted, because its owner chooses the size.
-pub(super) fn changes(changes: &[Change], versions: bool) -> String {
-    let mut shown: Vec<Change> = Vec::new();
-    for change in changes {
-        let removed = shown
-            .last()
-            .filter(|last| last.key.kind == Kind::Group && last.what() == ChangeKind::Removed);
-        let rest = removed.and_then(|group| change.key.path.strip_prefix(&group.key.path));
-        if !rest.is_some_and(|rest| rest.starts_with('/')) {
-            shown.push(change.clone());
-        }
-    }
-    let tree = Tree {
-        changes: &shown,
-        versions,
-        colours: table::has_colors(),
-    };
-    tree.to_string()
-}
-
-/// Describes the effects of `update` that are not changes of the config.
-pub(super) fn notices(update: &UpdateEnvelope) -> Vec<String> {
-    let mut lines = Vec::new();
-    if let Some((number, hash)) = forced_recovery::last_kept(update.config_update()) {
-        lines.push(format!(
-            "Forced recovery: the channel will continue after block {number}, with hash {}.\n\
-             All later blocks will be LOST. Check that your peers and applications have none.",
-            hex::encode(hash)
-        ));
-    }
-    if let Some(field) = Update::read(update.data())
-        .ok()
-        .and_then(|read| read.unknown_field())
-    {
-        let field = printable(&field.to_string());
-        lines.push(format!("NOT SHOWN: {field}, which this version cannot read"));
-    }
-    lines
-}
-
-/// Prints a part of a review; with `--json`, to standard error.
-pub(super) fn print(text: &str) -> Result<(), Failure> {
-    let rows = text.lines().map(|line| line.len() / COLUMNS + 1);
-    PRINTED_ROWS.fetch_add(rows.sum(), Ordering::Relaxed);
-    output::step(text)
-}
-
-/// Prints warnings that may quote a file or a config.
-pub(super) fn warn(warnings: &[String]) {
-    output::warn(&warnings.iter().map(|text| printable(text)).collect::<Vec<_>>());
-}
-
-pub(super) fn warn_if_long() {
-    let rows = PRINTED_ROWS.swap(0, Ordering::Relaxed);
-    if rows > USUAL_ROWS_MAX {
-        output::warn(&[format!(
-            "the review is about {rows} lines long, and any of them may be a change; read it from the start, for \
-             example with ordain config explain FILE | less"
-        )]);
-    }
 }
 
 /// Asks only at a terminal, so that scripts keep working.

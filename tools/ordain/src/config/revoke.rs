@@ -11,14 +11,15 @@ use protos::ChannelId;
 use protos::wire::common::Config;
 use serde_json::{Value, json};
 
-use super::channels;
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::report::Report;
-use super::session::{Login, Session};
 use super::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
-use crate::network::{Directory, read_lists};
+use crate::lookup::channels;
+use crate::lookup::session::{Login, Session};
+use crate::organisation::Directory;
+use crate::organisation::revoked::read_lists;
 use crate::{Failure, ca_chain, output};
 
 /// Revoke a user or administrator in all channels.

@@ -3,9 +3,9 @@
 use configtx::Bundle;
 use serde_json::json;
 
-use super::super::{Failure, output};
 use super::report::Report;
-use super::review;
+use super::terminal;
+use crate::{Failure, output};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Showing")]
@@ -52,7 +52,7 @@ impl ShowArgs {
         if self.json {
             return Ok(());
         }
-        review::print(text)
+        terminal::print(text)
     }
 
     pub(super) fn finish(&self, report: &Report) -> Result<(), Failure> {

@@ -9,15 +9,15 @@ use configtx::forced_recovery;
 use configtx::identity::SigningIdentity;
 use serde_json::json;
 
-use super::super::connect::{ConnectionArgs, Wait};
-use super::super::{Failure, output};
 use super::plan::{Plan, Signers};
 use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
-use super::session::Login;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-use super::{creation, file, recovery};
+use super::{creation, file, recovery, terminal};
+use crate::connect::{ConnectionArgs, Wait};
+use crate::lookup::session::Login;
+use crate::{Failure, output};
 
 /// Signing works offline, so the command does not wait long for a node.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
@@ -120,7 +120,7 @@ impl Signing {
         let sender = match creation::Summary::new(&update) {
             Some(summary) if !self.names_config() => {
                 let sender = creation::sign(&mut update, &self.sign_as, login).await?;
-                review::print(&summary.text(&update)?)?;
+                terminal::print(&summary.text(&update)?)?;
                 sender
             }
             _ => {
@@ -180,7 +180,7 @@ impl Signing {
                 if default_login.is_some() {
                     cause = cause.append("; pass --sign-as if an administrator must sign");
                 }
-                review::print(&review::unverified(update)?)?;
+                terminal::print(&review::unverified(update)?)?;
                 self.preflight.check_without_config(update, &cause)?;
             }
         }

@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use client::administrators;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use client::connection_file::ConnectionFile;
-use client::msp_folder;
+use client::{administrators, msp_folder};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 
-use super::super::Failure;
-use super::session::Session;
+use crate::Failure;
+use crate::lookup::session::Session;
 
 /// An identity on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]

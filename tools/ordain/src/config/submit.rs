@@ -4,15 +4,16 @@ use std::path::PathBuf;
 
 use client::config_update::UpdateEnvelope;
 
-use super::super::connect::ConnectionArgs;
-use super::super::{Failure, consenters, output};
-use super::plan::{Plan, Submission};
+use super::plan::Plan;
 use super::preflight::{Access, Preflight};
-use super::replacement::Replacement;
-use super::send::{self, SendArgs};
-use super::session::{Login, Session};
 use super::show::ShowArgs;
-use super::{creation, file, migrate, review};
+use super::task::Submission;
+use super::{creation, file, review, terminal};
+use crate::config_block::is_in_maintenance;
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::{Login, Session};
+use crate::send::SendArgs;
+use crate::{Failure, consenters, output};
 
 /// Submit a signed update or plan, and wait for the commit.
 ///
@@ -44,15 +45,15 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        send::require_confirmation(self.yes)?;
+        terminal::require_confirmation(self.yes)?;
         let content = file::read(&self.file)?;
+        let how = Submission {
+            yes: self.yes,
+            preflight: self.preflight,
+            show: &self.show,
+            send: &self.send,
+        };
         if let Some(plan) = Plan::parse(&self.file, &content)? {
-            let how = Submission {
-                yes: self.yes,
-                preflight: self.preflight,
-                show: &self.show,
-                send: &self.send,
-            };
             return Box::pin(plan.submit(&Login::resolve(self.connection)?, &how)).await;
         }
         let update = file::update(&self.file, &content)?;
@@ -69,33 +70,19 @@ impl Args {
         }
         let current = session.config().await?.bundle;
         let show = self.show.before_prompt(self.yes);
-        let mut report = review::update(&current, session.is_verified(), &update, &show)?;
+        let report = review::update(&current, session.is_verified(), &update, &show)?;
         self.preflight
             .check(&current, &update, Access::Session(&session))
             .await?;
         report.require_signatures("ordain config sign, and submit the update again")?;
-        if !self.yes {
-            send::confirm(&format!("submit this update to channel {}", update.channel()))?;
-        }
-        let preparing = Replacement::before_update(&session, &current, &update, &self.send);
-        let replacement = Box::pin(preparing).await?;
-        report.submitted = true;
-        report.ordered = self.send.send(&session, current.sequence(), &update).await?;
-        self.show.finish(&report)?;
-        if let Some(node) = replacement {
-            return Box::pin(node.wait_for_vote(self.send.wait_max)).await;
-        }
-        self.send
-            .wait_for_members(&session, &current, &update, report.ordered)
-            .await;
-        Ok(())
+        Box::pin(how.submit(&session, &current, &update, report)).await
     }
 
     async fn create(self, request: &UpdateEnvelope, summary: creation::Summary) -> Result<(), Failure> {
         let channel = request.channel();
-        review::print(&summary.text(request)?)?;
+        terminal::print(&summary.text(request)?)?;
         if !self.yes {
-            send::confirm(&format!("create channel {channel}"))?;
+            terminal::confirm(&format!("create channel {channel}"))?;
         }
         let file = self.connection.resolve()?;
         creation::submit(&file, request, &file.channel_id()?, self.send.wait_max).await?;
@@ -112,7 +99,7 @@ async fn open_session(login: Login, update: &UpdateEnvelope) -> Result<Session, 
     }
     if let Ok(current) = session.config().await {
         let new = consenters::applied(&current.bundle, update);
-        if !new.is_some_and(|new| migrate::is_in_maintenance(&new)) {
+        if !new.is_some_and(|new| is_in_maintenance(&new)) {
             return Ok(session);
         }
     }

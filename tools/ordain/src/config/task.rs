@@ -9,29 +9,15 @@ use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use protos::wire::common::Config;
 
-use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
-use super::edits::Edit;
-use super::file;
-use super::plan::Submission;
 use super::preflight::{self, Access, Preflight};
 use super::replacement::Replacement;
-use super::review;
-use super::send::{self, SendArgs};
-use super::session::{Login, Session};
+use super::report::Report;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-
-/// A config task and its arguments.
-#[derive(Debug, Args)]
-pub(super) struct Task<E: Edit> {
-    #[command(flatten)]
-    edit: E,
-    #[command(flatten)]
-    how: ChangeArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
+use super::{file, review, terminal};
+use crate::Failure;
+use crate::lookup::session::Session;
+use crate::send::SendArgs;
 
 /// Options common to all config changes.
 #[derive(Debug, Args)]
@@ -57,30 +43,9 @@ pub(super) struct ChangeArgs {
     pub(super) send: SendArgs,
 }
 
-impl<E: Edit> Task<E> {
-    pub(super) async fn run(self) -> Result<(), Failure> {
-        let Self {
-            edit,
-            how,
-            connection,
-        } = self;
-        how.require_confirmation()?;
-        let login = Login::resolve(connection)?;
-        let mut session = Session::log_in(if E::NEEDS_ORDERER_IDENTITY {
-            login.into_orderer()
-        } else {
-            login
-        })
-        .await?;
-        session.file.orderers.extend(edit.new_node());
-        output::warn(&edit.warnings(&session).await);
-        how.change(&session, |config| edit.apply(config)).await
-    }
-}
-
 impl ChangeArgs {
     pub(super) fn require_confirmation(&self) -> Result<(), Failure> {
-        send::require_confirmation(self.yes || !self.submits())
+        terminal::require_confirmation(self.yes || !self.submits())
     }
 
     pub(super) fn submission(&self) -> Submission<'_> {
@@ -115,28 +80,14 @@ impl ChangeArgs {
             .await?;
         let show = self.show.before_prompt(self.yes || !self.submits());
         let mut report = review::compare(&current, is_verified, &update, &show)?;
-        let mut replacement = None;
         if let Some(path) = &self.output {
             write(path, &update, session)?;
             report.written = Some(path.clone());
         } else if self.submits() {
             report.refuse_incomplete()?;
-            if !self.yes {
-                send::confirm(&format!("submit this update to channel {}", current.channel_id()))?;
-            }
-            replacement =
-                Box::pin(Replacement::before_update(session, &current, &update, &self.send)).await?;
-            report.submitted = true;
-            report.ordered = self.send.send(session, current.sequence(), &update).await?;
+            return Box::pin(self.submission().submit(session, &current, &update, report)).await;
         }
-        self.show.finish(&report)?;
-        if let Some(node) = replacement {
-            return Box::pin(node.wait_for_vote(self.send.wait_max)).await;
-        }
-        self.send
-            .wait_for_members(session, &current, &update, report.ordered)
-            .await;
-        Ok(())
+        self.show.finish(&report)
     }
 }
 
@@ -175,6 +126,40 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
 pub(super) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
     let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now())?;
     file::write(path, &sealed)
+}
+
+/// The options for submitting an update or a plan.
+pub(super) struct Submission<'a> {
+    pub(super) yes: bool,
+    pub(super) preflight: Preflight,
+    pub(super) show: &'a ShowArgs,
+    pub(super) send: &'a SendArgs,
+}
+
+impl Submission<'_> {
+    /// Confirms and submits a single reviewed update, and waits until it takes effect.
+    pub(super) async fn submit(
+        &self,
+        session: &Session,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        mut report: Report,
+    ) -> Result<(), Failure> {
+        if !self.yes {
+            terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
+        }
+        let replacement = Box::pin(Replacement::before_update(session, current, update, self.send)).await?;
+        report.submitted = true;
+        report.ordered = self.send.send(session, current.sequence(), update).await?;
+        self.show.finish(&report)?;
+        if let Some(node) = replacement {
+            return Box::pin(node.wait_for_vote(self.send.wait_max)).await;
+        }
+        self.send
+            .wait_for_members(session, current, update, report.ordered)
+            .await;
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,8 @@ use client::connection::Address;
 use client::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses, TlsFiles};
 use client::deliver::DeliverService;
 
-use super::Failure;
+use crate::Failure;
+
 pub(super) use file::{connection_file, default_file, is_same_address, lists};
 pub(super) use orderers::{
     is_pinned, lenient_client, lenient_client_with, sdk_client, targets, targets_of, tls_for,
@@ -22,7 +23,7 @@ pub(super) use profile::refuse_profile;
 pub(super) use reach::{
     ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,
 };
-pub(super) use wait::{NOTICE_DELAY, Wait};
+pub(super) use wait::{NOTICE_DELAY, Wait, await_response, first_response, wait_for};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]

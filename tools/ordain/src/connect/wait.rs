@@ -3,12 +3,16 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use client::participation::{AdminClient, AdminError};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Failure;
 
 /// Longer waits are reported to the user.
 pub(crate) const NOTICE_DELAY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(crate) struct Wait {
@@ -48,6 +52,55 @@ impl Wait {
                 .hint("run ordain status to check the health of the nodes, or increase --timeout")
         })
     }
+}
+
+/// Repeats `check` until it succeeds, and prints the reason for any long delay.
+pub(crate) async fn wait_for<T>(
+    what: &str,
+    time_limit: Duration,
+    check: impl AsyncFn() -> Result<T, String>,
+) -> Result<T, Failure> {
+    let started_at = Instant::now();
+    let mut reason = "no response".to_owned();
+    let polling = async {
+        let mut is_reported = false;
+        loop {
+            let found = match check().await {
+                Ok(value) => return value,
+                Err(found) => found,
+            };
+            if started_at.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
+                eprintln!("waiting for {what}: {found}");
+                is_reported = true;
+            }
+            reason = found;
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let ended = timeout(time_limit, polling).await;
+    ended.map_err(|_| {
+        Failure::new(format!("waited {time_limit:?} for {what}: {reason}"))
+            .hint("run ordain doctor to diagnose the nodes")
+    })
+}
+
+/// Awaits a response from `client`, and prints a notice if it is slow.
+pub(crate) async fn await_response<T>(
+    client: &AdminClient,
+    response: impl Future<Output = Result<T, AdminError>>,
+) -> Result<T, Failure> {
+    let what = format!("a response from {}", client.url());
+    Ok(Wait::default().until(what, response).await??)
+}
+
+pub(crate) async fn first_response<T>(
+    time_max: Duration,
+    requests: impl Iterator<Item = impl Future<Output = Option<T>>>,
+) -> Option<T> {
+    let mut responses = requests
+        .collect::<FuturesUnordered<_>>()
+        .filter_map(std::future::ready);
+    tokio::time::timeout(time_max, responses.next()).await.ok()?
 }
 
 #[cfg(test)]

@@ -11,10 +11,8 @@ use client::crypto::config::{self, CryptoConfig};
 use client::crypto::{self, CryptoError, OrgKind, OrgPaths, OrgSpec};
 use serde_json::{Value, json};
 
-use super::{Failure, output};
+use crate::{Failure, output};
 use flags::OrgFlags;
-pub(crate) use renew::ca::{certificate_files, files_below};
-pub(crate) use renew::save_backup;
 
 pub(super) use flags::OrgArg;
 

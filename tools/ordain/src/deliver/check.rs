@@ -1,23 +1,12 @@
 //! Verifies delivered blocks, from the genesis block if the connection file names one. Otherwise the first config is
 //! trusted, and the summary reports that.
 
-use std::path::Path;
-
 use client::deliver::{DeliverError, Position};
 use client::verify::{ChainVerifier, VerifyError};
 use configtx::block_verify::verify_signatures;
 use protos::{BlockNumber, SealedBlock, block};
 
 use super::{Failure, Node};
-use crate::files;
-
-pub(crate) fn read_block(path: &Path) -> Result<SealedBlock, Failure> {
-    let bytes = bytes::Bytes::from(files::read(path)?);
-    SealedBlock::from_bytes(bytes.clone()).map_err(|error| {
-        let failure = Failure::new(format!("{} is not a block file: {error}", path.display()));
-        files::explained(failure, &bytes)
-    })
-}
 
 fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
     let decoded = sealed.decode().map_err(VerifyError::from)?;

@@ -1,7 +1,6 @@
 //! `ordain deliver`
 
 mod check;
-pub(crate) mod failover;
 mod source;
 
 use std::io::IsTerminal as _;
@@ -17,16 +16,14 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{BlockSource, Signers};
 
-use super::Failure;
-use super::connect::{ConnectionArgs, Wait, choose};
-use super::genesis::duration;
-use super::output;
-use super::show::BlockView;
+use crate::arguments::duration;
+use crate::config_block::read_block;
+use crate::connect::{ConnectionArgs, Wait, choose};
+use crate::failover::{on_any_node, valid_copy};
+use crate::show::BlockView;
+use crate::{Failure, output};
 use check::{Check, block_before};
-use failover::{on_any_node, valid_copy};
 use source::Source;
-
-pub(super) use check::read_block;
 
 /// Read the blocks of a channel, and verify them.
 ///

@@ -24,8 +24,9 @@ use client::yaml::{YamlError, YamlFault};
 use devnet::network::NetworkError;
 use transaction_index::FillError;
 
-pub(crate) use self::refused::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max, update_cause};
 use crate::connect::default_file;
+
+pub(crate) use self::refused::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max, update_cause};
 
 /// Advice for a block that does not verify.
 const DISTRUST: &str =
@@ -374,4 +375,9 @@ fn network(error: &NetworkError) -> Failure {
         NetworkError::Write { .. } => failure.hint("choose a writable directory"),
         _ => failure,
     }
+}
+
+pub(crate) fn within(context: &str, failure: Failure) -> Failure {
+    let message = format!("{context}: {failure}");
+    failure.with_message(message)
 }

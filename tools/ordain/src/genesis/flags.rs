@@ -19,8 +19,8 @@ use devnet::shell;
 use protos::ChannelId;
 
 use super::endpoints::{self, Endpoint};
+use crate::arguments::duration;
 use crate::enrolment::Enrolment;
-use crate::genesis::duration;
 use crate::{Failure, output};
 
 /// Ids of all arguments here, which conflict with `--profile`.

@@ -6,18 +6,17 @@ mod from_file;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use client::genesis::{ReadProfile, review, write_block};
 use configtx::bundle::BundleError;
-use configtx::duration::GoDuration;
 use configtx::genesis::{GenesisError, Profile, genesis_block};
 use configtx::identity::msp_id;
 use configtx::{Bundle, StructureError, known_good};
 use protos::ChannelId;
 
-use super::config::refuse_faults;
-use super::{Failure, output};
+use crate::config::refuse_faults;
+use crate::{Failure, output};
 use flags::FlagArgs;
 use from_file::FileArgs;
 
@@ -160,11 +159,4 @@ fn refuse_conflicting_msps(profile: &Profile, about: &str) -> Result<(), Failure
         }
     }
     Ok(())
-}
-
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let parsed: GoDuration = text.parse().map_err(|error| format!("{error}"))?;
-    parsed
-        .to_std()
-        .ok_or_else(|| "a duration cannot be negative".to_owned())
 }

@@ -7,19 +7,20 @@ use std::time::{Duration, SystemTime};
 use client::ConnectionFile;
 use client::connection::Address;
 use client::connection_file::OrdererAddresses;
-use client::crypto::{Manifest, ManifestOrg, OrgKind};
+use client::crypto::ManifestOrg;
 use devnet::network::{self, Issuer, NodeSpec, connection_file, is_local};
 use devnet::shell;
 use tokio::net::TcpStream;
 
-use super::member::{Directory, PUBLIC_MODE};
 use super::nodes::{Ports, another};
-use super::slots::{signing_steps, write};
-use super::{CRYPTO, HEAD, TWO_NODES};
+use super::{HEAD, TWO_NODES};
+use crate::arguments::duration;
 use crate::channel::wait_for_listeners;
-use crate::config::channels::SystemChannel;
 use crate::config::{AddOptions, NewNode, SignAs};
-use crate::{Failure, genesis, output};
+use crate::lookup::channels::SystemChannel;
+use crate::organisation::slots::{signing_steps, write};
+use crate::organisation::{CRYPTO, Directory, PUBLIC_MODE, orderers, without_certificates};
+use crate::{Failure, output};
 
 const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
 
@@ -63,7 +64,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// How long to wait for the node to start, and then for it to catch up.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = genesis::duration)]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     timeout: Duration,
 }
 
@@ -190,11 +191,6 @@ impl Args {
     }
 }
 
-pub(super) fn without_certificates(node: &Address) -> Failure {
-    Failure::new(format!("the node {node} has no certificates yet"))
-        .hint("have its requests signed, and run ordain network export --certificates PATH")
-}
-
 /// Fails for a node whose signing requests are still pending.
 fn require_certificates(directory: &Directory, node: &Address) -> Result<(), Failure> {
     let nodes = directory.nodes().unwrap_or_default();
@@ -220,13 +216,6 @@ pub(super) async fn require_running(admin: &Address) -> Result<(), Failure> {
 fn find(file: &ConnectionFile, address: &Address) -> Option<OrdererAddresses> {
     let mut nodes = file.orderers.iter();
     nodes.find(|node| node.address == address.to_string()).cloned()
-}
-
-/// Returns the organisation that runs the nodes.
-pub(super) fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
-    let organisations = Manifest::read(crypto)?.organisations;
-    let found = organisations.into_iter().find(|org| org.kind == OrgKind::Orderer);
-    found.ok_or_else(|| Failure::new(format!("no organisation in {} runs orderers", crypto.display())))
 }
 
 fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool, has_system: bool) -> String {

@@ -15,9 +15,9 @@ use configtx::identity::Certificate;
 use devnet::network::connection_file;
 use serde_json::json;
 
-use super::issued::Issued;
-use super::member::{Directory, PUBLIC_MODE};
-use super::slots::{GRANT, Grant, Slot, entries, read_request, signing_steps, write};
+use crate::organisation::issued::Issued;
+use crate::organisation::slots::{GRANT, Grant, Slot, read_request, signing_steps, write};
+use crate::organisation::{Directory, PUBLIC_MODE, saved_channels};
 use crate::{Failure, files, output};
 
 /// Path from a user's directory below `crypto` to the member's directory.
@@ -240,24 +240,6 @@ fn issue(directory: &Directory, slot: &Slot, request: &Request) -> Result<(), Fa
         failure.hint("use a P-256 or Ed25519 key, and check that the CA has not expired")
     })?;
     issued.install(&cas)
-}
-
-/// Returns the other channels whose genesis blocks are stored beside the genesis block of `file`.
-pub(crate) fn saved_channels(file: &ConnectionFile) -> Result<Vec<ConnectionFile>, Failure> {
-    let Some(genesis) = &file.genesis else {
-        return Ok(Vec::new());
-    };
-    let mut channels = Vec::new();
-    for path in entries(&genesis.with_file_name("."))? {
-        let name = path
-            .file_name()
-            .and_then(|name| name.to_str()?.strip_suffix(".block"));
-        let other = name
-            .filter(|name| *name != file.channel)
-            .map(|name| file.for_channel(name));
-        channels.extend(other.filter(|other| other.genesis.is_some()));
-    }
-    Ok(channels)
 }
 
 /// Copies each channel's genesis block, and the newest verified config beside it. Returns the first block's copy.

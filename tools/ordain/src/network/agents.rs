@@ -9,8 +9,9 @@ use client::crypto::{OrgKind, OrgPaths};
 use devnet::network::{self, AgentSpec, NetworkSpec, Organisation, connection_file, is_local};
 use devnet::program;
 
+use super::Failure;
 use super::nodes::Ports;
-use super::{CRYPTO, Failure};
+use crate::organisation::CRYPTO;
 
 const PROGRAM: &str = "ordain-agent";
 /// Port offset between consecutive agents.

@@ -19,12 +19,12 @@ use protos::block::Hash;
 use protos::{ChannelId, SealedBlock};
 use serde_json::json;
 
+use super::DEFAULT_CHANNEL;
 use super::add_node::require_running;
-use super::member::{Directory, PUBLIC_MODE};
-use super::{DEFAULT_CHANNEL, read_member};
-use crate::channel::create::{check_replaceable, config_in_block, new_genesis};
+use crate::arguments::duration;
 use crate::channel::{join_listed, wait_for_listeners};
-use crate::deliver::read_block;
+use crate::config_block::{check_replaceable, config_in_block, new_genesis, read_block};
+use crate::organisation::{Directory, PUBLIC_MODE, read_member};
 use crate::{Failure, files, output, shares};
 
 /// Create a genesis block from the founders' member files.
@@ -71,7 +71,7 @@ pub(super) struct Join {
     #[arg(value_parser = |text: &str| <Hash as hex::FromHex>::from_hex(text))]
     hash: Option<Hash>,
     /// How long to wait for nodes that are still starting.
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = crate::genesis::duration)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
     timeout: Duration,
 }
 

@@ -4,11 +4,8 @@ mod add_node;
 mod add_user;
 mod agents;
 mod founding;
-mod issued;
 mod member;
 mod nodes;
-mod revoked;
-mod slots;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,21 +22,14 @@ use devnet::shell;
 use protos::ChannelId;
 use serde_json::{Value, json};
 
-use super::crypto::OrgArg;
-use super::{Failure, output};
-pub(crate) use add_user::saved_channels;
-pub(crate) use member::{Directory, fingerprint, forget_dropped_nodes, msp_value, read_member};
+use crate::crypto::OrgArg;
+use crate::{Failure, output};
 use nodes::{Nodes, Ports};
-pub(crate) use revoked::read_lists;
-pub(crate) use slots::request_renewal;
 
 const DEFAULT_CHANNEL: &str = "mychannel";
 
 const TWO_NODES: &str =
     "a two-node channel becomes unavailable if either node fails; three nodes tolerate one failure";
-
-/// The directory that contains a network's identities.
-const CRYPTO: &str = "crypto";
 
 /// The comment at the top of each node's settings.
 const HEAD: &str = "\

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::quorum::{SmallChannels, obstacles};
+use crate::arguments::duration;
 use crate::nodes::NodesArgs;
+use crate::quorum::{SmallChannels, obstacles};
 use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -26,7 +27,7 @@ pub(super) struct Args {
     #[arg(value_name = "NODE")]
     stopping: Vec<String>,
     /// How long to wait until the nodes can stop [default: check once].
-    #[arg(long, value_name = "TIME", value_parser = crate::genesis::duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     timeout: Option<Duration>,
     /// How to treat channels that tolerate no failure, such as those with one or two members.
     #[arg(long, value_name = "POLICY", default_value = "protect")]

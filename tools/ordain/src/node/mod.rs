@@ -2,14 +2,13 @@
 
 mod can_stop;
 mod chart;
-pub(crate) mod quorum;
 
 use clap::Subcommand;
 use client::status::NodeAccess;
 use serde::Serialize;
 
-use super::nodes::NodesArgs;
-use super::{Failure, failure, output};
+use crate::nodes::NodesArgs;
+use crate::{Failure, failure, output};
 
 /// Set a node's log level, or check that the node can stop safely.
 #[derive(Debug, clap::Args)]

@@ -6,7 +6,6 @@ mod plan;
 mod submit;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use client::config_change::facts::plain;
 use client::config_change::{changes, printable};
@@ -16,43 +15,21 @@ use client::{ConnectionFile, administrators};
 use configtx::identity::SigningIdentity;
 use configtx::system::request;
 use configtx::{Bundle, keys};
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::ConfigUpdate;
 use serde_json::{Value, json};
 
+use super::review;
+use super::signers::{self, SignAs};
+use crate::Failure;
+use crate::connect::first_response;
+use crate::lookup::LOOKUP_TIMEOUT;
+use crate::lookup::session::{self, Login};
+
 pub(crate) use plan::RequestArgs;
 pub(super) use plan::only_consortium;
 pub(crate) use submit::{earlier_genesis, submit};
-
-use super::channels::{LOOKUP_TIMEOUT, SystemChannel};
-use super::review;
-use super::session::{self, Login};
-use super::signers::{self, SignAs};
-use crate::Failure;
-
-/// Nodes with a system channel join no channel through their admin listeners.
-pub(crate) async fn refuse_plan(file: &ConnectionFile) -> Result<(), Failure> {
-    let SystemChannel::Named(name) = SystemChannel::find(file).await else {
-        return Ok(());
-    };
-    Err(Failure::new(format!(
-        "cannot create a channel from a plan: the nodes have the system channel {name}"
-    ))
-    .hint("write a request for the members to sign instead: ordain channel create NAME --request FILE"))
-}
-
-pub(super) async fn first_response<T>(
-    time_max: Duration,
-    requests: impl Iterator<Item = impl Future<Output = Option<T>>>,
-) -> Option<T> {
-    let mut responses = requests
-        .collect::<FuturesUnordered<_>>()
-        .filter_map(std::future::ready);
-    tokio::time::timeout(time_max, responses.next()).await.ok()?
-}
 
 /// Returns the config of `channel`, if it exists and the file's identity may read it.
 async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<Bundle> {

@@ -8,8 +8,8 @@ use configtx::Bundle;
 use protos::wire::msp::FabricMspConfig;
 
 use crate::Failure;
-use crate::config::channels::msp_settings;
-use crate::config::preflight::warn_once;
+use crate::lookup::channels::msp_settings;
+use crate::warnings::warn_once;
 
 /// Fails if `new` would accept a certificate that `source` has revoked.
 pub(super) fn require_revocations(source: &Bundle, new: &Bundle) -> Result<(), Failure> {

@@ -15,9 +15,9 @@ use protos::wire::common::{Config, ConfigGroup};
 use serde_json::json;
 
 use super::{msps, readable_config, sign};
-use crate::config::channels::SystemChannel;
-use crate::config::session::Login;
 use crate::config::{SignAs, file};
+use crate::lookup::channels::SystemChannel;
+use crate::lookup::session::Login;
 use crate::{Failure, output};
 
 #[derive(Debug, clap::Args)]

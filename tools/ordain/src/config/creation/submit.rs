@@ -14,10 +14,11 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::time::{Instant, sleep};
 
-use super::super::offer::Offer;
-use super::{first_response, msps, readable_config};
+use super::{msps, readable_config};
 use crate::Failure;
-use crate::channel::create::config_in_block;
+use crate::config_block::config_in_block;
+use crate::connect::first_response;
+use crate::send::offer::Offer;
 
 /// How long each step waits before the next node is tried.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,9 +18,11 @@ use configtx::duration::GoDuration;
 use configtx::policy_rule;
 use protos::wire::common::{Config, Policy};
 
-use super::super::Failure;
-use super::super::genesis::duration;
-use super::session::Session;
+use super::task::ChangeArgs;
+use crate::arguments::duration;
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::{Login, Session};
+use crate::{Failure, output};
 
 pub(super) use consenters::{
     AddConsenter, CertificateArgs, RemoveConsenter, ReplaceConsenter, RotateConsenterCert,
@@ -213,6 +215,38 @@ impl Edit for Maintenance {
 
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(set_maintenance(config, self.state == Switch::On)?)
+    }
+}
+
+/// A config task and its arguments.
+#[derive(Debug, Args)]
+pub(super) struct Task<E: Edit> {
+    #[command(flatten)]
+    edit: E,
+    #[command(flatten)]
+    how: ChangeArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl<E: Edit> Task<E> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let Self {
+            edit,
+            how,
+            connection,
+        } = self;
+        how.require_confirmation()?;
+        let login = Login::resolve(connection)?;
+        let mut session = Session::log_in(if E::NEEDS_ORDERER_IDENTITY {
+            login.into_orderer()
+        } else {
+            login
+        })
+        .await?;
+        session.file.orderers.extend(edit.new_node());
+        output::warn(&edit.warnings(&session).await);
+        how.change(&session, |config| edit.apply(config)).await
     }
 }
 

@@ -10,10 +10,11 @@ use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
 use protos::wire::common::{Config, ConfigGroup};
 
-use super::super::super::{Failure, output};
-use super::super::file;
-use super::super::session::Session;
 use super::Edit;
+use crate::config::file;
+use crate::lookup::channels::other_memberships;
+use crate::lookup::session::Session;
+use crate::{Failure, output};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PartArg {
@@ -138,7 +139,7 @@ async fn other_channels(session: &Session, name: &str) -> Option<String> {
     let config = session.config().await.ok()?.bundle;
     let suffix = format!("/{name}");
     let (_, msp) = config.msps().orgs().find(|(path, _)| path.ends_with(&suffix))?;
-    super::super::channels::other_memberships(&session.file, msp.name()).await
+    other_memberships(&session.file, msp.name()).await
 }
 
 #[derive(Debug, Args)]

@@ -6,20 +6,18 @@ use client::config_change::printable;
 use client::config_edit::bft_consenter::{self, move_to_bft};
 use client::config_edit::settings::{CapabilityGroup, remove_global_addresses, set_capabilities};
 use client::connection::Address;
-use client::consenters::{RunningNode, RunningNodes};
+use configtx::Bundle;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use configtx::identity::Certificate;
-use configtx::validator::consenters::{address, entries, quorum};
-use configtx::{Bundle, bft};
-use protos::wire::common::Consenter;
+use configtx::validator::consenters::{address, entries};
 
-use super::super::super::{Failure, consenters};
-use super::super::file;
-use super::super::session::Session;
 use super::{Migration, MigrationArgs};
+use crate::Failure;
+use crate::config::bft_nodes::{LIST_ADMIN, require_running, survey};
+use crate::config::file;
+use crate::config::maintenance::refuse_outsider;
 use crate::enrolment::Enrolment;
-
-const LIST_ADMIN: &str = "list its admin listener in the connection file";
+use crate::lookup::session::Session;
 
 /// Migrate a running channel from Raft to BFT.
 ///
@@ -90,7 +88,7 @@ impl Args {
         }
         let mut identities = Identities::new();
         if current.orderer().consensus_type.kind == ETCDRAFT {
-            super::refuse_outsider(&migration.session, current)?;
+            refuse_outsider(&migration.session, current)?;
             identities = read_given(&self.identities)?;
             add_missing(&mut identities, &migration.session, current).await?;
             print(&identities);
@@ -148,78 +146,6 @@ async fn add_missing(
         identities.push((at, enrolment.clone()));
     }
     Ok(())
-}
-
-async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
-    let mut nodes = consenters::survey(&session.file, current, current).await?;
-    let tls = crate::connect::tls_for(&session.file, current)?;
-    let newest = session.config().await?.newest;
-    nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
-    Ok(nodes)
-}
-
-/// Returns the node of a consenter. Fails if the node is not ready for the migration.
-fn require_running<'a>(
-    nodes: &'a RunningNodes,
-    entry: &Consenter,
-    current: &Bundle,
-) -> Result<&'a RunningNode, Failure> {
-    let (address, channel) = (address(entry), current.channel_id());
-    let Some(node) = nodes.of(entry) else {
-        return Err(Failure::new(format!(
-            "consenter {address} cannot be reached; the migration requires all consenters to be reachable"
-        ))
-        .hint(format!(
-            "start the node, or remove it (ordain config remove-consenter). If it is already running, {LIST_ADMIN}"
-        )));
-    };
-    match node.keys() {
-        Some(keys) if keys.has_new_enrolment_key || keys.has_new_tls_key => Err(Failure::new(format!(
-            "consenter {address} has new keys that are not yet in use"
-        ))
-        .hint("run ordain config rotate first")),
-        Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
-            Failure::new(format!("consenter {address} is not ordering channel {channel}")).hint(
-                "join the node to the channel (ordain channel join), and wait until ordain status shows no lag",
-            ),
-        ),
-        _ => Ok(node),
-    }
-}
-
-/// Verifies the update from `current` to the BFT config `next` against the nodes, and returns warnings.
-pub(in crate::config) async fn verify(
-    session: &Session,
-    current: &Bundle,
-    next: &Bundle,
-) -> Result<Vec<String>, Failure> {
-    let orderer = next.orderer();
-    bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
-    let nodes = survey(session, current).await?;
-    let mut unverified = Vec::new();
-    for entry in &orderer.consenters {
-        let node = require_running(&nodes, entry, current)?;
-        // A genesis block has no signer. The block that starts maintenance mode does have a signer, which is checked
-        // before the consensus type changes.
-        if node.enrolment().is_none() && !node.serves_blocks() {
-            unverified.push(address(entry));
-        }
-    }
-    let checked = nodes.check_update(current, next);
-    let mut warnings = checked.map_err(|error| consenters::refusal(&error))?;
-    let members = orderer.consenters.len();
-    if !unverified.is_empty() {
-        let what = format!(
-            "cannot verify the identities of {} by querying their nodes",
-            unverified.join(", ")
-        );
-        if members - unverified.len() < quorum(next) {
-            return Err(Failure::new(what)
-                .hint("list their admin listeners or client addresses in the connection file"));
-        }
-        warnings.push(what);
-    }
-    Ok(warnings)
 }
 
 /// Adds the step that enables `V3_0`, if needed. Without this capability, peers reject BFT blocks.

@@ -15,29 +15,20 @@ mod raft;
 
 use client::config_edit::EditError;
 use client::config_edit::settings::set_maintenance;
-use configtx::Bundle;
 use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
 use serde_json::json;
 
-use super::super::connect::ConnectionArgs;
-use super::super::{Failure, output};
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::report::Report;
-use super::session::{self, Login, Session};
 use super::task::ChangeArgs;
+use crate::connect::ConnectionArgs;
+use crate::lookup::session::{self, Login, Session};
+use crate::{Failure, output};
 
-pub(super) use bft::{Args as ToBft, verify as verify_bft_consenters};
+pub(super) use bft::Args as ToBft;
 pub(super) use raft::Args as ToRaft;
-
-/// Appended to the error message while the channel is rejecting clients.
-const IN_MAINTENANCE: &str =
-    "; the channel is in maintenance mode until then, or until you run ordain config maintenance off";
-/// The advice shown if the new BFT members fail to order anything.
-const NOT_ORDERING: &str = "the consensus type is now BFT, so a quorum of nodes must be running BFT; restart any Fabric nodes. Run \
-     ordain doctor to check for other causes; for incorrect identities, see \
-     docs/operating/bft.md#wrong-identities";
 
 #[derive(Debug, clap::Args)]
 struct MigrationArgs {
@@ -156,40 +147,6 @@ impl Migration {
         let is_submitted = reports.iter().any(|report| report.submitted);
         output::summary(&json!({"channel": channel.as_str(), "steps": steps, "submitted": is_submitted}))
     }
-}
-
-pub(super) fn is_in_maintenance(config: &Bundle) -> bool {
-    config.orderer().consensus_type.state == ConsensusState::Maintenance
-}
-
-/// Adds advice to the failure of a step that starts from `config`, if that config rejects clients.
-pub(super) fn advise(failure: Failure, config: &Bundle) -> Failure {
-    if !is_in_maintenance(config) {
-        return failure;
-    }
-    let failure = failure.append(IN_MAINTENANCE);
-    if config.orderer().is_bft() {
-        return failure.hint(NOT_ORDERING);
-    }
-    failure
-}
-
-/// Rejects identities outside the orderer organisations. An identity that cannot read the channel in maintenance mode
-/// could not finish the migration.
-pub(super) fn refuse_outsider(session: &Session, current: &Bundle) -> Result<(), Failure> {
-    let own = session.identity.msp_id();
-    let organisations = &current.orderer().organizations;
-    if organisations.values().any(|org| org.msp_id == own) {
-        return Ok(());
-    }
-    let ids: Vec<_> = organisations.values().map(|org| org.msp_id.as_str()).collect();
-    Err(Failure::usage(format!(
-        "the connection's identity belongs to {own}, but only orderer organisations have access in maintenance mode"
-    ))
-    .hint(format!(
-        "pass the --msp and --msp-id of an administrator of {}",
-        ids.join(" or ")
-    )))
 }
 
 #[cfg(test)]

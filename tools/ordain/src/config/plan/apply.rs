@@ -7,14 +7,15 @@ use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 
-use super::Submission;
 use super::sequence::{Sequence, Step};
-use crate::config::migrate;
-use crate::config::preflight::{Access, Preflight, warn_once};
+use crate::activity::{Activity, activity};
+use crate::config::bft_nodes;
+use crate::config::preflight::{Access, Preflight};
 use crate::config::replacement::Replacement;
-use crate::config::rotate::wait_for;
-use crate::config::session::{Login, Progress, Session, open};
-use crate::connect::is_same_address;
+use crate::config::task::Submission;
+use crate::connect::{is_same_address, wait_for};
+use crate::lookup::session::{Login, Progress, Session, open};
+use crate::warnings::warn_once;
 use crate::{Failure, admin_tls};
 
 pub(super) enum Outcome {
@@ -75,7 +76,7 @@ pub(super) async fn check_with_nodes(
         return preflight.check(current, update, Access::Session(session)).await;
     }
     preflight.check(current, update, Access::None).await?;
-    let warnings = migrate::verify_bft_consenters(session, current, new).await?;
+    let warnings = bft_nodes::verify(session, current, new).await?;
     warn_once(update.channel(), &warnings);
     Ok(())
 }
@@ -129,9 +130,10 @@ async fn check_quorum(session: &Session, new: &Bundle) -> Result<(), String> {
         else {
             continue;
         };
-        let missing = consensus.missing();
         let inactive: Vec<_> = std::iter::zip(&consensus.members, &consensus.addresses)
-            .filter(|(id, address)| missing.contains(id) && consenters.contains(address))
+            .filter(|(id, address)| {
+                activity(&consensus, **id) == Activity::Inactive && consenters.contains(address)
+            })
             .map(|(_, address)| address.as_str())
             .collect();
         if consenters.len() < quorum(new) + inactive.len() {

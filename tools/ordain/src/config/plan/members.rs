@@ -14,13 +14,12 @@ use protos::wire::common::ConfigGroup;
 
 use super::sequence::{Draft, root};
 use super::updates;
-use crate::channel::create::config_in_block;
-use crate::config::channels::{SystemChannel, other_memberships};
-use crate::config::session::{Login, open_to_edit};
 use crate::config::task::ChangeArgs;
+use crate::config_block::{config_in_block, read_block};
 use crate::connect::ConnectionArgs;
-use crate::deliver::read_block;
-use crate::network::read_member;
+use crate::lookup::channels::{SystemChannel, other_memberships};
+use crate::lookup::session::{Login, open_to_edit};
+use crate::organisation::read_member;
 use crate::{Failure, output};
 
 /// Admit an organisation together with its nodes.

@@ -27,10 +27,10 @@ use serde_json::Value;
 
 use super::preflight::Preflight;
 use super::review::{self, Source};
-use super::send::SendArgs;
-use super::session::Login;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
+use super::task::Submission;
+use crate::lookup::session::Login;
 use crate::{Failure, output};
 use new_channel::NewChannel;
 use sequence::Sequence;
@@ -84,14 +84,6 @@ impl Plan {
             Self::NewChannel(channel) => channel.submit(login, how.yes).await?,
         })
     }
-}
-
-/// The options for submitting a plan.
-pub(super) struct Submission<'a> {
-    pub(super) yes: bool,
-    pub(super) preflight: Preflight,
-    pub(super) show: &'a ShowArgs,
-    pub(super) send: &'a SendArgs,
 }
 
 /// The identities that sign a plan: those of `--sign-as`, or else those of the connection file.

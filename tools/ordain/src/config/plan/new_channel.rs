@@ -21,12 +21,14 @@ use serde_json::{Value, json};
 
 use super::sequence::{Draft, root};
 use super::{Plan, Signers, members};
-use crate::channel::create::{config_in_block, join_own_nodes, new_genesis};
-use crate::config::channels::msp_groups;
 use crate::config::creation::msps::lacks_revocations;
 use crate::config::review::{self, Current, Source};
-use crate::config::session::{Login, open};
-use crate::config::{Preflight, SignAs, send};
+use crate::config::{Preflight, SignAs, report, terminal};
+use crate::config_block::{config_in_block, new_genesis};
+use crate::joining::join_own_nodes;
+use crate::lookup::channels::msp_groups;
+use crate::lookup::session::{Login, open};
+use crate::warnings::warn;
 use crate::{Failure, output, shares};
 
 /// No protobuf message begins with a zero byte, so an approval cannot be reused as a signature of anything else.
@@ -150,7 +152,7 @@ impl NewChannel {
             return Err(cause);
         };
         self.require_genesis_of(&self.config)?;
-        review::warn(&[format!(
+        warn(&[format!(
             "cannot check that the new channel is a copy of {}: {cause}",
             self.from
         )]);
@@ -162,7 +164,7 @@ impl NewChannel {
 
     fn print_unverified(&self) -> Result<(), Failure> {
         let listing = review::listing(&self.from, &Tree::default(), &root(&self.config))?;
-        review::print(&format!("new channel {}\n{listing}", self.config.channel_id()))
+        terminal::print(&format!("new channel {}\n{listing}", self.config.channel_id()))
     }
 
     /// Fails unless the block differs from the existing channel only by omitting members.
@@ -206,9 +208,9 @@ impl NewChannel {
         let copy = config_in_block(&new_genesis(existing, channel)?)?;
         let changes = changes(&root(&copy), &root(&self.config));
         if !changes.is_empty() {
-            review::print(&format!(
+            terminal::print(&format!(
                 "differences from {from}\n\n{}",
-                review::changes(&changes, false)
+                report::changes(&changes, false)
             ))?;
         }
         let members: Vec<_> = self.config.msps().msp_ids().map(plain).collect();
@@ -224,11 +226,11 @@ impl NewChannel {
             printable(&shares::summary(&self.config)),
             printable(&members.join(", "))
         ))?;
-        review::warn(&shares::warnings(&self.config));
+        warn(&shares::warnings(&self.config));
         // A refusal would exclude this member from a channel that the others may have joined.
         for msp_id in self.config.msps().msp_ids() {
             if lacks_revocations(existing, &self.config, msp_id) {
-                review::warn(&[format!(
+                warn(&[format!(
                     "{channel} accepts certificates that {} has revoked in {from}; that member must repeat ordain \
                      config revoke when the channel is ordering",
                     plain(msp_id)
@@ -256,7 +258,7 @@ impl NewChannel {
                 .hint("have an administrator of every member run ordain config sign"));
         }
         if !yes {
-            send::confirm(&format!("join your nodes to channel {channel}"))?;
+            terminal::confirm(&format!("join your nodes to channel {channel}"))?;
         }
         review["nodes"] = json!(join_own_nodes(&login.file, &self.from, channel, &self.genesis).await?);
         Ok(review)

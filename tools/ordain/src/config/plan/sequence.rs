@@ -14,11 +14,10 @@ use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
-use crate::Failure;
 use crate::config::replacement::{self, Replacement};
-use crate::config::session::Session;
 use crate::config::{preflight, task};
-use crate::consenters;
+use crate::lookup::session::Session;
+use crate::{Failure, consenters};
 
 /// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
 const STEPS_MAX: usize = 64;

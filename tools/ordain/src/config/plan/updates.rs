@@ -10,14 +10,17 @@ use serde_json::{Value, json};
 
 use super::apply::{Outcome, apply, check_with_nodes};
 use super::sequence::{Draft, Sequence, Step};
-use super::{Plan, Signers, Submission};
+use super::{Plan, Signers};
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
 use crate::config::review::{self, Source};
-use crate::config::session::{Login, open};
 use crate::config::show::ShowArgs;
-use crate::config::task::ChangeArgs;
-use crate::config::{migrate, replacement, send, within};
+use crate::config::task::{ChangeArgs, Submission};
+use crate::config::{maintenance, replacement, terminal};
+use crate::config_block::is_in_maintenance;
+use crate::failure::within;
+use crate::lookup::session::{Login, open};
+use crate::warnings::warn;
 use crate::{Failure, output, shares};
 
 /// The pending steps of a plan after a command.
@@ -102,7 +105,7 @@ pub(super) async fn review(
         return review_unverified(sequences, cause, signers, preflight, show);
     }
     for (channel, failure) in &skipped {
-        review::warn(&[format!("the steps for {channel} are skipped: {failure}")]);
+        warn(&[format!("the steps for {channel} are skipped: {failure}")]);
     }
     let skipped: Vec<_> = skipped.into_iter().map(|(channel, _)| channel).collect();
     let fields = json!({"skipped": skipped});
@@ -208,14 +211,14 @@ async fn check(
     }
     output::step(overview.join("\n"))?;
     if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
-        review::warn(&shares::new_warnings(&first.before, &last.after));
+        warn(&shares::new_warnings(&first.before, &last.after));
     }
     Ok(reports)
 }
 
 fn uses_maintenance(steps: &[Step]) -> bool {
     let mut configs = steps.iter().flat_map(|step| [&step.before, &step.after]);
-    configs.any(|config| migrate::is_in_maintenance(config))
+    configs.any(|config| is_in_maintenance(config))
 }
 
 fn replaces_consenter(steps: &[Step]) -> bool {
@@ -232,7 +235,7 @@ async fn rehearse(
 ) -> Result<(), Failure> {
     let session = if uses_maintenance(steps) {
         let (session, current) = open(&login.clone().into_orderer(), &sequence.channel).await?;
-        migrate::refuse_outsider(&session, &current)?;
+        maintenance::refuse_outsider(&session, &current)?;
         session
     } else if replaces_consenter(steps) {
         open(login, &sequence.channel).await?.0
@@ -279,7 +282,7 @@ pub(in crate::config) async fn submit(
         pending.extend(steps.into_iter().map(|step| (sequence, step)));
     }
     if !how.yes && !pending.is_empty() {
-        send::confirm("submit these steps")?;
+        terminal::confirm("submit these steps")?;
     }
     let mut waiting_for = None;
     for ((sequence, step), report) in pending.iter().zip(&mut reports) {
@@ -288,7 +291,7 @@ pub(in crate::config) async fn submit(
         let outcome = Box::pin(apply(sequence, step, replacement, &login, how)).await;
         let explain = |failure| {
             let failure = within(&name, failure).append("; repeating the command resumes the plan");
-            migrate::advise(failure, &step.before)
+            maintenance::advise(failure, &step.before)
         };
         match outcome.map_err(explain)? {
             Outcome::Applied(ordered) => {

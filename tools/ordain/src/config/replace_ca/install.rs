@@ -7,8 +7,8 @@ use std::sync::Arc;
 use configtx::identity::{Certificate, SigningIdentity};
 
 use super::ca::{Ca, FILE_MODE, KEY, id, is_among, save, to_pem};
-use crate::crypto::certificate_files;
-use crate::{Failure, ca_chain, files};
+use crate::ca_chain::{self, certificate_files};
+use crate::{Failure, files};
 
 const KEY_MODE: u32 = 0o600;
 const ROOTS: &str = "cacerts";

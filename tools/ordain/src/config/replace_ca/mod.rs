@@ -26,14 +26,13 @@ use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::Value;
 
-use super::channels::{self, listeners};
 use super::file;
 use super::plan::{Plan, updates};
-use super::rotate::wait_for;
-use super::session::{self, Login};
 use super::task::ChangeArgs;
-use crate::channel::create::config_in_block;
-use crate::connect::ConnectionArgs;
+use crate::config_block::config_in_block;
+use crate::connect::{ConnectionArgs, wait_for};
+use crate::lookup::channels::{self, listeners};
+use crate::lookup::session::{self, Login};
 use crate::{Failure, output};
 use install::Trust;
 use staging::Staging;

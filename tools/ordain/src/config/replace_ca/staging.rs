@@ -11,8 +11,8 @@ use protos::wire::msp::FabricMspConfig;
 
 use super::ca::{self, Ca, OLD_CA};
 use super::install::{self, Trust};
-use crate::crypto::certificate_files;
-use crate::{Failure, ca_chain, files, output};
+use crate::ca_chain::{self, certificate_files};
+use crate::{Failure, files, output};
 
 const STAGING: &str = "new-ca";
 /// Certificates in other directories are for TLS. The issuer does not decide this, because one CA can serve both purposes.

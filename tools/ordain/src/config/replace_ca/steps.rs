@@ -13,8 +13,8 @@ use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier};
 use super::ca::{Ca, is_among};
 use super::staging::Staging;
 use crate::Failure;
-use crate::config::channels::{group_name, msp_settings};
 use crate::config::plan::sequence::Draft;
+use crate::lookup::channels::{group_name, msp_settings};
 
 fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
     let name = group_name(&config, &msp.name)?.to_owned();

@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::NewKeys;
-use super::session::Login;
 use super::signers::SignAs;
 use super::task;
+use crate::arguments::duration;
 use crate::connect::NodeArgs;
+use crate::lookup::session::Login;
+use crate::organisation::issued::NewKeys;
 use crate::{Failure, admin_tls, output, prompt};
 use node::Node;
-pub(super) use node::wait_for;
 use update::Update;
 
 /// Switch nodes to new keys, in all their channels.
@@ -66,7 +66,7 @@ pub(super) struct Args {
     #[arg(short, long)]
     yes: bool,
     /// How long to wait for each step.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = crate::genesis::duration)]
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]
     connection: NodeArgs,

@@ -9,15 +9,13 @@ use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
 use client::status::{NodeAccess, NodeStatus, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
-use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::NewKeys;
-use crate::config::session::{Login, open};
-use crate::connect::{NOTICE_DELAY, Wait};
-use crate::node::quorum::{SmallChannels, obstacle};
+use crate::connect::{Wait, wait_for};
+use crate::lookup::session::{Login, open};
+use crate::organisation::issued::NewKeys;
+use crate::quorum::{SmallChannels, obstacle};
 use crate::{Failure, output};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for querying a node's keys.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -327,42 +325,12 @@ fn check_participation(info: &ChannelInfo) -> Result<(), String> {
     ))
 }
 
-/// Repeats `check` until it succeeds, and prints the reason for any long delay.
-pub(in crate::config) async fn wait_for<T>(
-    what: &str,
-    time_limit: Duration,
-    check: impl AsyncFn() -> Result<T, String>,
-) -> Result<T, Failure> {
-    let started_at = Instant::now();
-    let mut reason = "no response".to_owned();
-    let polling = async {
-        let mut is_reported = false;
-        loop {
-            let found = match check().await {
-                Ok(value) => return value,
-                Err(found) => found,
-            };
-            if started_at.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
-                eprintln!("waiting for {what}: {found}");
-                is_reported = true;
-            }
-            reason = found;
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let ended = timeout(time_limit, polling).await;
-    ended.map_err(|_| {
-        Failure::new(format!("waited {time_limit:?} for {what}: {reason}"))
-            .hint("run ordain doctor to diagnose the nodes")
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::node::quorum::tests::healthy;
+    use crate::quorum::tests::healthy;
 
     fn info(kind: &str, members: u64, leader: u64, active: &[u64]) -> ChannelInfo {
         let members: Vec<_> = (1..=members).collect();

@@ -12,14 +12,15 @@ use configtx::Bundle;
 use protos::ConfigSeq;
 use protos::wire::common::Config;
 
-use super::super::preflight::{Access, Preflight};
-use super::super::report::Report;
-use super::super::send::SendArgs;
-use super::super::session::Session;
-use super::super::{signers, task};
-use super::node::{Channel, Node, wait_for};
+use super::node::{Channel, Node};
 use super::{Rotation, lag};
 use crate::Failure;
+use crate::config::preflight::{Access, Preflight};
+use crate::config::report::Report;
+use crate::config::{signers, task};
+use crate::connect::wait_for;
+use crate::lookup::session::Session;
+use crate::send::SendArgs;
 
 pub(super) struct Update {
     pub(super) session: Session,

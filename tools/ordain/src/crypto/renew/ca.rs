@@ -1,7 +1,5 @@
 //! `ordain crypto renew --ca`
 
-use std::collections::BTreeSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -9,7 +7,7 @@ use client::crypto::CaRenewal;
 use jiff::Timestamp;
 
 use super::{FILE_MODE, Renewal};
-use crate::ca_chain::has_extension;
+use crate::ca_chain::certificate_files;
 use crate::{Failure, files, output};
 
 /// Issues all certificates before it replaces the first file. An interrupted run can be repeated.
@@ -44,40 +42,10 @@ pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Fa
     Ok(renewals)
 }
 
-/// Returns the files in `paths`, and the `.pem` and `.crt` files in its directories.
-pub(crate) fn certificate_files(paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
-    files_below(paths, |file| has_extension(file, &["pem", "crt"]))
-}
-
-/// Follows symbolic links, with which a crypto directory refers to its nodes, and returns each file once.
-pub(crate) fn files_below(
-    mut pending: Vec<PathBuf>,
-    is_wanted: fn(&Path) -> bool,
-) -> Result<Vec<PathBuf>, Failure> {
-    let mut seen = BTreeSet::new();
-    let mut found = Vec::new();
-    while let Some(path) = pending.pop() {
-        let unreadable = |error| Failure::unreadable(&path, &error);
-        if !seen.insert(path.canonicalize().map_err(unreadable)?) {
-            continue;
-        }
-        if !path.is_dir() {
-            found.push(path);
-            continue;
-        }
-        for entry in fs::read_dir(&path).map_err(unreadable)? {
-            let entry = entry.map_err(unreadable)?.path();
-            if entry.is_dir() || (is_wanted(&entry) && entry.is_file()) {
-                pending.push(entry);
-            }
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use std::time::Duration;
 
     use client::crypto::{KeyType, OrgKind, OrgSpec, make};

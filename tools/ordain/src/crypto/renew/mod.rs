@@ -1,6 +1,6 @@
 //! `ordain crypto renew`
 
-pub(super) mod ca;
+mod ca;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,11 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, CryptoError, RenewalError};
 use jiff::Timestamp;
-use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde::Serialize;
 
 use super::{FLAGS_TREE, Failure};
-use crate::{files, network, output};
+use crate::files::{self, save_backup};
+use crate::organisation::slots::request_renewal;
+use crate::output;
 
 /// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
@@ -76,7 +77,7 @@ struct Renewal {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         if self.csr {
-            return network::request_renewal(&self.paths, self.new_key);
+            return request_renewal(&self.paths, self.new_key);
         }
         if self.ca {
             let renewals = ca::renew(&self.crypto, &self.paths)?;
@@ -147,21 +148,6 @@ fn key_file(certificate: &Path) -> Result<PathBuf, Failure> {
         key.display()
     ))
     .hint("--new-key requires the TLS key to be stored next to its certificate, for example tls/server.key"))
-}
-
-/// Copies `file` to `NAME.old`. An earlier copy is never overwritten, because a channel may still list that key.
-pub(crate) fn save_backup(file: &Path, name: &Path) -> Result<(), Failure> {
-    let mut copy = name.with_added_extension("old");
-    for number in 2_u32.. {
-        if copy.symlink_metadata().is_err() {
-            break;
-        }
-        copy = name.with_added_extension(format!("old{number}"));
-    }
-    let failed = |error| Failure::file(&copy, &error);
-    let part = AtomicFile::create_output(&copy, ".part", KEY_MODE).map_err(failed)?;
-    copy_owner(file, part.file());
-    part.write(&files::read(file)?).map_err(failed)
 }
 
 /// Returns `path` if it is a file, or the certificates in it if it is a node or user directory.

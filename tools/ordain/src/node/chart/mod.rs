@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::operations::OperationsClient;
 use client::status::{NodeAccess, NodeStatus, cluster_status};
 
-use super::quorum::SmallChannels;
+use crate::quorum::SmallChannels;
 use crate::{Failure, output};
 use api::Release;
 use plan::{Pod, Step};

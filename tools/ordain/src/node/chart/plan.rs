@@ -2,7 +2,7 @@
 
 use client::status::NodeStatus;
 
-use crate::node::quorum::{SmallChannels, membership, obstacles};
+use crate::quorum::{SmallChannels, membership, obstacles};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pod {
@@ -72,7 +72,7 @@ fn first_obstacle(pods: &[Pod], nodes: &[NodeStatus], small: SmallChannels) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::quorum::tests::{healthy, without_channels};
+    use crate::quorum::tests::{healthy, without_channels};
     use SmallChannels::Protect;
 
     fn ready_pods(count: usize, is_outdated: bool) -> Vec<Pod> {

@@ -11,11 +11,11 @@ use client::connection::Address;
 use client::connection_file::OrdererAddresses;
 use protos::wire::common::Config;
 
-use super::super::super::Failure;
-use super::super::file;
-use super::super::session::{Progress, Session};
 use super::Edit;
+use crate::Failure;
+use crate::config::file;
 use crate::enrolment::Enrolment;
+use crate::lookup::session::{Progress, Session};
 
 pub(in crate::config) use replace::ReplaceConsenter;
 

@@ -9,15 +9,16 @@ use configtx::validator::consenters::{address, check_raft_ids, entries};
 use protos::wire::common::Config;
 
 use super::{CertificateArgs, IdentityArgs, ProgressArgs};
-use crate::config::channels::unchanged_channels;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
+use crate::config::preflight;
 use crate::config::replacement::{Replacement, find_config, is_consenter};
 use crate::config::report::Report;
-use crate::config::session::{Login, Session};
 use crate::config::task::ChangeArgs;
-use crate::config::{preflight, review};
 use crate::connect::{ConnectionArgs, is_same_address};
+use crate::lookup::channels::unchanged_channels;
+use crate::lookup::session::{Login, Session};
+use crate::warnings::warn;
 use crate::{Failure, output};
 
 #[derive(Debug, Args)]
@@ -84,7 +85,7 @@ impl ReplaceConsenter {
             Remaining::BothSteps => Box::pin(nodes.propose(&session, current, &login, &how)).await?,
             Remaining::Rest(step) => Box::pin(nodes.resume(&session, &current, step, how)).await?,
         }
-        review::warn(&advice);
+        warn(&advice);
         Ok(())
     }
 }

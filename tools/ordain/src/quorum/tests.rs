@@ -21,7 +21,7 @@ pub(crate) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
     members.iter().map(node).collect()
 }
 
-pub(in crate::node) fn without_channels(name: &str, state: &str) -> NodeStatus {
+pub(crate) fn without_channels(name: &str, state: &str) -> NodeStatus {
     NodeStatus {
         node: name.to_owned(),
         state: state.to_owned(),

@@ -15,9 +15,9 @@ use protos::status::{Condition, MESSAGE_TOO_LARGE};
 use protos::{ChannelId, ConfigSeq};
 use tokio::time::timeout;
 
-use super::session::Session;
 use crate::connect::{Wait, lenient_client};
 use crate::failure::{ABOVE_ABSOLUTE_MAX, is_above_absolute_max, update_cause};
+use crate::lookup::session::Session;
 use crate::{Failure, admin_tls};
 
 /// Time without a response after which the next node is tried.
@@ -25,7 +25,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a node has not accepted the update, from the most to the least informative.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     Temporary,
     Invalid,
     Unknown,
@@ -34,10 +34,10 @@ pub(super) enum Cause {
 }
 
 /// Any outcome other than acceptance, from one node or as the result of a round.
-pub(super) struct Refusal {
-    pub(super) cause: Cause,
-    pub(super) reason: String,
-    pub(super) failure: Failure,
+pub(crate) struct Refusal {
+    pub(crate) cause: Cause,
+    pub(crate) reason: String,
+    pub(crate) failure: Failure,
 }
 
 impl From<Failure> for Refusal {
@@ -47,7 +47,7 @@ impl From<Failure> for Refusal {
 }
 
 impl Refusal {
-    pub(super) fn new(cause: Cause, error: impl Into<Failure>) -> Self {
+    pub(crate) fn new(cause: Cause, error: impl Into<Failure>) -> Self {
         let failure: Failure = error.into();
         Self {
             cause,
@@ -57,7 +57,7 @@ impl Refusal {
     }
 }
 
-pub(super) struct Offer<'a> {
+pub(crate) struct Offer<'a> {
     /// Names the channel, and reads its config.
     signer: &'a EnvelopeSigner,
     /// Each node, with its admin listener if the update is submitted there.
@@ -77,7 +77,7 @@ pub(super) struct Offer<'a> {
 
 impl<'a> Offer<'a> {
     /// `admin` is the value of `--admin`.
-    pub(super) async fn new(
+    pub(crate) async fn new(
         session: &'a Session,
         admin: Option<&str>,
         current: &Bundle,
@@ -94,7 +94,7 @@ impl<'a> Offer<'a> {
     }
 
     /// An offer to the nodes of a system channel, which never uses BFT. `targets` must not be empty.
-    pub(super) fn for_creation(
+    pub(crate) fn for_creation(
         signer: &'a EnvelopeSigner,
         targets: &[Target],
         response_timeout: Duration,
@@ -123,7 +123,7 @@ impl<'a> Offer<'a> {
     }
 
     /// Tries each node once, until one accepts the update or enough find it invalid.
-    pub(super) async fn round(&mut self, sealed: Bytes) -> Result<(), Refusal> {
+    pub(crate) async fn round(&mut self, sealed: Bytes) -> Result<(), Refusal> {
         let mut refusals = Vec::new();
         self.invalid_at.clear();
         for node in 0..self.nodes.len() {
@@ -152,17 +152,17 @@ impl<'a> Offer<'a> {
     }
 
     /// Makes the next round start with another node, in case the first one loses what it accepts.
-    pub(super) fn rotate(&mut self) {
+    pub(crate) fn rotate(&mut self) {
         self.nodes.rotate_left(1);
     }
 
     /// Returns the reason for the last round's refusal.
-    pub(super) fn reason(&self) -> &str {
+    pub(crate) fn reason(&self) -> &str {
         &self.reason
     }
 
     /// Whether the last round's refusal is permanent, and no node has failed to respond to a copy.
-    pub(super) fn is_refused(&self) -> bool {
+    pub(crate) fn is_refused(&self) -> bool {
         matches!(self.cause, Cause::Invalid | Cause::NoChannel) && !self.is_pending
     }
 
@@ -178,7 +178,7 @@ impl<'a> Offer<'a> {
     }
 
     /// Returns the last refusal, unless the refusals prove that the update for config `sequence` is in no block.
-    pub(super) async fn unproven_refusal(self, sequence: ConfigSeq) -> Option<String> {
+    pub(crate) async fn unproven_refusal(self, sequence: ConfigSeq) -> Option<String> {
         let may_be_ordered = self.is_pending || self.may_be_faulty;
         if self.reason.is_empty() || !may_be_ordered || self.is_refusal_proven(sequence).await {
             return None;

@@ -8,8 +8,8 @@ use client::genesis::Member;
 use configtx::identity::Certificate;
 use protos::block::data_hash;
 
-use super::member::{Directory, PUBLIC_MODE};
 use super::slots::{Slot, entries, remove, write};
+use super::{Directory, PUBLIC_MODE};
 use crate::{Failure, ca_chain, output};
 
 /// Length of the hash that names a list's file.
@@ -69,7 +69,7 @@ impl Directory {
     }
 
     /// Returns the saved lists, including the lists of replaced CAs.
-    pub(super) fn revocation_lists(&self) -> Result<Vec<RevocationList>, Failure> {
+    pub(crate) fn revocation_lists(&self) -> Result<Vec<RevocationList>, Failure> {
         let mut lists = Vec::new();
         for file in entries(&self.paths.msp().join("crls"))? {
             lists.extend(read_lists(&file)?);
@@ -77,7 +77,7 @@ impl Directory {
         Ok(lists)
     }
 
-    pub(super) fn is_revoked(&self, slot: &Slot) -> Result<bool, Failure> {
+    pub(crate) fn is_revoked(&self, slot: &Slot) -> Result<bool, Failure> {
         let lists = self.revocation_lists()?;
         Ok(slot.installed()?.is_some_and(|own| is_listed(&lists, &own)))
     }
@@ -145,12 +145,12 @@ impl Directory {
     }
 }
 
-pub(super) fn is_listed(lists: &[RevocationList], certificate: &Certificate) -> bool {
+pub(crate) fn is_listed(lists: &[RevocationList], certificate: &Certificate) -> bool {
     lists.iter().any(|list| list.contains(certificate))
 }
 
 /// Returns the `lists` that a CA of `member` has signed, as PEM. Channels refuse other lists.
-pub(super) fn signed_by(member: &Member, lists: &[RevocationList]) -> Result<Vec<String>, Failure> {
+pub(crate) fn signed_by(member: &Member, lists: &[RevocationList]) -> Result<Vec<String>, Failure> {
     if lists.is_empty() {
         return Ok(Vec::new());
     }

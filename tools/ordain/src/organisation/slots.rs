@@ -10,39 +10,39 @@ use configtx::identity::{Certificate, Signer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::member::{Directory, PUBLIC_MODE};
-use crate::crypto::save_backup;
-use crate::{Failure, ca_chain, files, output};
+use super::{Directory, PUBLIC_MODE};
+use crate::files::{self, save_backup};
+use crate::{Failure, ca_chain, output};
 
-pub(super) const KEY_MODE: u32 = 0o600;
-pub(super) const REQUESTS: &str = "requests";
+pub(crate) const KEY_MODE: u32 = 0o600;
+pub(crate) const REQUESTS: &str = "requests";
 /// Holds the [`Grant`] of a user that `add-user` has created.
-pub(super) const GRANT: &str = "grant.json";
+pub(crate) const GRANT: &str = "grant.json";
 
 /// The role and host names that a user's certificates must have. The user's own request cannot be trusted with them.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Grant {
-    pub(super) role: String,
+pub(crate) struct Grant {
+    pub(crate) role: String,
     /// `None` if the user has no TLS certificate.
-    pub(super) tls_hosts: Option<Vec<String>>,
+    pub(crate) tls_hosts: Option<Vec<String>>,
 }
 
 /// The place of one certificate and its key. Either file may be missing.
-pub(super) struct Slot {
-    pub(super) profile: Profile,
+pub(crate) struct Slot {
+    pub(crate) profile: Profile,
     /// The directory of the node or user below `crypto`.
-    pub(super) holder: PathBuf,
-    pub(super) is_node: bool,
+    pub(crate) holder: PathBuf,
+    pub(crate) is_node: bool,
     /// `ca` or `tlsca`.
-    pub(super) ca: &'static str,
-    pub(super) certificate: PathBuf,
-    pub(super) key: PathBuf,
-    pub(super) request: PathBuf,
+    pub(crate) ca: &'static str,
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
+    pub(crate) request: PathBuf,
 }
 
 impl Directory {
     /// Returns the slots of all nodes, and of the users that are not revoked.
-    pub(super) fn slots(&self) -> Result<Vec<Slot>, Failure> {
+    pub(crate) fn slots(&self) -> Result<Vec<Slot>, Failure> {
         let mut slots = Vec::new();
         for (name, address) in self.nodes()? {
             slots.extend(self.node_slots(name, vec![address.host().to_owned()]));
@@ -56,18 +56,18 @@ impl Directory {
     }
 
     /// Includes revoked users. The profiles of nodes lack their hosts.
-    pub(super) fn all_slots(&self) -> Result<Vec<Slot>, Failure> {
+    pub(crate) fn all_slots(&self) -> Result<Vec<Slot>, Failure> {
         let names = self.org.nodes.iter();
         let nodes = names.flat_map(|name| self.node_slots(name, Vec::new()));
         Ok(nodes.chain(self.users()?.into_iter().flatten()).collect())
     }
 
-    pub(super) fn node_slots(&self, name: &str, hosts: Vec<String>) -> [Slot; 2] {
+    pub(crate) fn node_slots(&self, name: &str, hosts: Vec<String>) -> [Slot; 2] {
         [Usage::Enrolment("orderer".to_owned()), Usage::Tls(hosts)].map(|usage| self.slot(name, usage, true))
     }
 
     /// Returns the slots of each user, beginning with the enrolment certificate.
-    pub(super) fn users(&self) -> Result<Vec<Vec<Slot>>, Failure> {
+    pub(crate) fn users(&self) -> Result<Vec<Vec<Slot>>, Failure> {
         let mut users = Vec::new();
         for folder in entries(&self.paths.root().join("users"))? {
             let name = folder.file_name().unwrap_or_default().to_string_lossy();
@@ -94,7 +94,7 @@ impl Directory {
         })
     }
 
-    pub(super) fn user_slots(&self, name: &str, grant: Grant) -> Vec<Slot> {
+    pub(crate) fn user_slots(&self, name: &str, grant: Grant) -> Vec<Slot> {
         let usages = std::iter::once(Usage::Enrolment(grant.role)).chain(grant.tls_hosts.map(Usage::Tls));
         usages.map(|usage| self.slot(name, usage, false)).collect()
     }
@@ -130,7 +130,7 @@ impl Directory {
 }
 
 impl Slot {
-    pub(super) fn installed(&self) -> Result<Option<Arc<Certificate>>, Failure> {
+    pub(crate) fn installed(&self) -> Result<Option<Arc<Certificate>>, Failure> {
         if !self.certificate.exists() {
             return Ok(None);
         }
@@ -138,7 +138,7 @@ impl Slot {
     }
 
     /// Copies the certificate and, `with_key`, the key to new files beside the next key.
-    pub(super) fn save_backups(&self, with_key: bool) -> Result<(), Failure> {
+    pub(crate) fn save_backups(&self, with_key: bool) -> Result<(), Failure> {
         let name = self.holder.join(self.ca);
         if with_key && self.key.exists() {
             save_backup(&self.key, &name.with_extension("key"))?;
@@ -146,7 +146,7 @@ impl Slot {
         save_backup(&self.certificate, &name.with_extension("crt"))
     }
 
-    pub(super) fn certificate_backups(&self) -> Result<Vec<PathBuf>, Failure> {
+    pub(crate) fn certificate_backups(&self) -> Result<Vec<PathBuf>, Failure> {
         let prefix = format!("{}.crt.old", self.ca);
         let mut files = entries(&self.holder)?;
         files.retain(|file| {
@@ -159,12 +159,12 @@ impl Slot {
     }
 
     /// Holds a new key until its certificate is installed.
-    pub(super) fn next_key(&self) -> PathBuf {
+    pub(crate) fn next_key(&self) -> PathBuf {
         self.holder.join(format!("next-{}.key", self.ca))
     }
 
     /// Returns the raw public keys that a certificate may have without replacing the key file.
-    pub(super) fn current_keys(&self) -> Result<Vec<Vec<u8>>, Failure> {
+    pub(crate) fn current_keys(&self) -> Result<Vec<Vec<u8>>, Failure> {
         if self.key.exists() {
             return Ok(vec![public_key(&self.key)?]);
         }
@@ -176,18 +176,18 @@ impl Slot {
     }
 
     /// A node changes its keys through a config update, which an expired node cannot help to order.
-    pub(super) fn needs_old_key_first(&self) -> Result<bool, Failure> {
+    pub(crate) fn needs_old_key_first(&self) -> Result<bool, Failure> {
         let is_expired = |installed: Arc<Certificate>| installed.expires_at() < SystemTime::now();
         Ok(self.is_node && self.installed()?.is_some_and(is_expired))
     }
 
     /// The additional request of a slot that [needs its old key first](Self::needs_old_key_first).
-    pub(super) fn old_key_request(&self) -> PathBuf {
+    pub(crate) fn old_key_request(&self) -> PathBuf {
         self.request.with_extension("old-key.csr")
     }
 
     /// Returns the request for the key in `file`, which is generated if it does not exist.
-    pub(super) fn request_for(&self, file: &Path) -> Result<Request, Failure> {
+    pub(crate) fn request_for(&self, file: &Path) -> Result<Request, Failure> {
         if !file.exists() {
             write(file, &new_key()?, KEY_MODE)?;
         }
@@ -256,7 +256,7 @@ fn select(mut slots: Vec<Slot>, paths: &[PathBuf]) -> Result<Vec<Slot>, Failure>
 }
 
 /// Describes how the requests in the directory `root` become installed certificates.
-pub(super) fn signing_steps(root: &Path) -> String {
+pub(crate) fn signing_steps(root: &Path) -> String {
     let change_directory = if root.as_os_str().is_empty() || root == Path::new(".") {
         String::new()
     } else {
@@ -269,7 +269,7 @@ pub(super) fn signing_steps(root: &Path) -> String {
     )
 }
 
-pub(super) fn read_request(path: &Path) -> Result<Request, Failure> {
+pub(crate) fn read_request(path: &Path) -> Result<Request, Failure> {
     let blocks = ca_chain::der_blocks(path, &["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"])?;
     blocks.into_iter().find_map(Request::parse).ok_or_else(|| {
         Failure::new(format!(
@@ -281,14 +281,14 @@ pub(super) fn read_request(path: &Path) -> Result<Request, Failure> {
 }
 
 /// Returns the raw public key of a private key file.
-pub(super) fn public_key(file: &Path) -> Result<Vec<u8>, Failure> {
+pub(crate) fn public_key(file: &Path) -> Result<Vec<u8>, Failure> {
     let key = Signer::from_pem(&files::read_text(file)?)
         .map_err(|error| Failure::new(format!("{}: {error}", file.display())))?;
     Ok(key.public_key().as_bytes().to_vec())
 }
 
 /// Returns the sorted content of `folder`, which may be missing.
-pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+pub(crate) fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !folder.exists() {
         return Ok(Vec::new());
     }
@@ -299,7 +299,7 @@ pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
 }
 
 /// Replaces `file`, and creates its directory if necessary.
-pub(super) fn write(file: &Path, content: &str, mode: u32) -> Result<(), Failure> {
+pub(crate) fn write(file: &Path, content: &str, mode: u32) -> Result<(), Failure> {
     if let Some(parent) = file.parent() {
         fs::create_dir_all(parent).map_err(|error| Failure::file(parent, &error))?;
     }
@@ -307,7 +307,7 @@ pub(super) fn write(file: &Path, content: &str, mode: u32) -> Result<(), Failure
 }
 
 /// Removes `file` if it exists.
-pub(super) fn remove(file: &Path) -> Result<(), Failure> {
+pub(crate) fn remove(file: &Path) -> Result<(), Failure> {
     if file.exists() {
         fs::remove_file(file).map_err(|error| Failure::file(file, &error))?;
     }

@@ -1,4 +1,6 @@
-//! Confirms and submits a config update, and waits for its block.
+//! Submits a config update, and waits for its block.
+
+pub(crate) mod offer;
 
 use std::time::{Duration, SystemTime};
 
@@ -8,11 +10,11 @@ use configtx::Bundle;
 use protos::{BlockNumber, ConfigSeq};
 use tokio::time::{Instant, timeout};
 
-use super::super::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
-use super::super::{Failure, membership, prompt};
-use super::offer::{Cause, Offer, Refusal};
-use super::review;
-use super::session::Session;
+use crate::arguments::duration;
+use crate::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
+use crate::lookup::session::Session;
+use crate::{Failure, membership};
+use offer::{Cause, Offer, Refusal};
 
 /// Part of a Raft node's refusal if too few consenters are active for an update (`docs/spec/dropin.md`).
 const QUORUM_LOSS: &str = "configuration will result in quorum loss";
@@ -22,36 +24,24 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Submitting")]
-pub(super) struct SendArgs {
+pub(crate) struct SendArgs {
     /// Submit through an admin listener (REST) instead of Broadcast. Without an address, use the first reachable node
     /// in the connection file.
     #[arg(long, value_name = "HOST:PORT", require_equals = true, num_args = 0..=1, default_missing_value = "")]
     admin: Option<String>,
     /// Exit as soon as the node has accepted the update, without waiting for its block.
     #[arg(long)]
-    pub(super) no_wait: bool,
+    pub(crate) no_wait: bool,
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
-    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = super::super::genesis::duration)]
-    pub(super) wait_max: Duration,
+    #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = duration)]
+    pub(crate) wait_max: Duration,
     #[arg(skip)]
     waits_for_quorum: bool,
 }
 
-/// Asks for confirmation. `wants` describes the action.
-pub(super) fn confirm(wants: &str) -> Result<(), Failure> {
-    review::warn_if_long();
-    prompt::confirm(wants, "not submitted")
-}
-
-/// Fails early if confirmation will be needed but there is no terminal.
-pub(super) fn require_confirmation(yes: bool) -> Result<(), Failure> {
-    let instead = "pass --yes to submit without confirmation, --output FILE to let others sign first, or --dry-run to see the change";
-    prompt::require_terminal(yes, "submit", instead)
-}
-
 impl SendArgs {
     /// Submits through Broadcast and waits for the block.
-    pub(super) fn waiting(wait_max: Duration) -> Self {
+    pub(crate) fn waiting(wait_max: Duration) -> Self {
         Self {
             admin: None,
             no_wait: false,
@@ -62,7 +52,7 @@ impl SendArgs {
 
     /// Also retries while too few consenters are active for the update. A command that has already changed something
     /// should not stop halfway because a node is restarting.
-    pub(super) fn waiting_for_quorum(self) -> Self {
+    pub(crate) fn waiting_for_quorum(self) -> Self {
         Self {
             waits_for_quorum: true,
             ..self
@@ -70,7 +60,7 @@ impl SendArgs {
     }
 
     /// Submits through Broadcast, with retries for up to `wait_max`.
-    pub(super) fn without_waiting(wait_max: Duration) -> Self {
+    pub(crate) fn without_waiting(wait_max: Duration) -> Self {
         Self {
             no_wait: true,
             ..Self::waiting(wait_max)
@@ -78,7 +68,7 @@ impl SendArgs {
     }
 
     /// Submits `update`, which is for config `sequence`, and waits for its block unless `--no-wait` is given.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         session: &Session,
         sequence: ConfigSeq,
@@ -118,7 +108,7 @@ impl SendArgs {
     }
 
     /// Waits until the consenters that an ordered `update` adds or removes take effect.
-    pub(super) async fn wait_for_members(
+    pub(crate) async fn wait_for_members(
         &self,
         session: &Session,
         current: &Bundle,

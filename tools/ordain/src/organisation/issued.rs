@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use client::connection::Address;
 use client::crypto::node_ous_yaml;
 use client::genesis::Member;
 use configtx::Bundle;
 use configtx::identity::{Certificate, TlsAuthorities};
 use jiff::Timestamp;
 
-use super::member::{Directory, PUBLIC_MODE};
 use super::revoked::is_listed;
 use super::slots::{KEY_MODE, Slot, entries, public_key, remove, write};
-use crate::config::{NewKeys, Renewal};
+use super::{Directory, PUBLIC_MODE};
 use crate::{Failure, ca_chain, files, output};
 
 const REISSUE: &str = "have one CA sign all requests of a directory, with the requested subjects and extensions; nothing was changed";
@@ -22,23 +22,23 @@ const ROOTS: &str = "cacerts";
 const INTERMEDIATES: &str = "intermediatecerts";
 
 /// Certificates, with the newest first.
-pub(super) struct Pool(Vec<Arc<Certificate>>);
+pub(crate) struct Pool(Vec<Arc<Certificate>>);
 
 impl Pool {
-    pub(super) fn read(paths: Vec<PathBuf>) -> Result<Self, Failure> {
+    pub(crate) fn read(paths: Vec<PathBuf>) -> Result<Self, Failure> {
         let mut found = ca_chain::read_all(paths)?;
         found.sort_by_key(|one| Reverse((one.valid_from(), one.expires_at())));
         Ok(Self(found))
     }
 
     /// Reads the CAs of an MSP directory.
-    pub(super) fn read_cas(msp: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read_cas(msp: &Path) -> Result<Self, Failure> {
         let folders = [ca_folders(msp, ""), ca_folders(msp, "tls")].concat();
         Self::read(folders.into_iter().filter(|folder| folder.exists()).collect())
     }
 
     /// Returns the CAs of `leaf` as PEM, from its issuer to the root.
-    pub(super) fn chain(&self, leaf: &Certificate) -> Result<Vec<String>, Failure> {
+    pub(crate) fn chain(&self, leaf: &Certificate) -> Result<Vec<String>, Failure> {
         let chain = ca_chain::issuers(&self.0, leaf).map_err(|failure| {
             failure.hint(
                 "pass the certificates of all CAs up to the root to ordain network export --certificates",
@@ -118,16 +118,16 @@ impl Pool {
 }
 
 /// A certificate that is not installed yet.
-pub(super) struct Issued<'a> {
-    pub(super) slot: &'a Slot,
-    pub(super) certificate: Arc<Certificate>,
+pub(crate) struct Issued<'a> {
+    pub(crate) slot: &'a Slot,
+    pub(crate) certificate: Arc<Certificate>,
     /// Whether it belongs to the slot's next key.
-    pub(super) has_new_key: bool,
+    pub(crate) has_new_key: bool,
 }
 
 impl Issued<'_> {
     /// Validates the certificate for its use, under the CAs of `member`.
-    pub(super) fn check(&self, member: &Member) -> Result<(), Failure> {
+    pub(crate) fn check(&self, member: &Member) -> Result<(), Failure> {
         let config = member
             .validate()
             .map_err(|error| Failure::new(error).hint(REISSUE))?;
@@ -166,7 +166,7 @@ impl Issued<'_> {
         Ok(ca_chain::validate(config, &member.msp_id, &self.certificate)?)
     }
 
-    pub(super) fn install(&self, member: &Member) -> Result<(), Failure> {
+    pub(crate) fn install(&self, member: &Member) -> Result<(), Failure> {
         let slot = self.slot;
         if !slot.holder.join("msp/config.yaml").exists() {
             write_trust(&slot.holder, member)?;
@@ -189,7 +189,7 @@ impl Issued<'_> {
 }
 
 /// Installs all certificates and CAs of an organisation that has not joined a channel.
-pub(super) fn install_all(directory: &Directory, pool: &Pool) -> Result<(), Failure> {
+pub(crate) fn install_all(directory: &Directory, pool: &Pool) -> Result<(), Failure> {
     let slots = directory.slots()?;
     let mut all = Vec::new();
     for slot in &slots {
@@ -227,7 +227,7 @@ pub(super) fn install_all(directory: &Directory, pool: &Pool) -> Result<(), Fail
 }
 
 /// Installs the certificates in `pool` that are new, for an organisation whose CAs are in a channel's config.
-pub(super) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Renewal, Failure> {
+pub(crate) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Renewal, Failure> {
     let slots = directory.slots()?;
     let old = directory.cas()?;
     let mut cas = old.clone();
@@ -408,4 +408,18 @@ fn ca_file(chain: &[String], index: usize) -> String {
     } else {
         format!("{INTERMEDIATES}/ca{index}.pem")
     }
+}
+
+/// The parts of a renewal that the channels must learn.
+pub(crate) struct Renewal {
+    pub(crate) node: Option<NewKeys>,
+    /// The id and directory of an MSP that has a renewed CA.
+    pub(crate) msp: Option<(String, PathBuf)>,
+}
+
+/// The PEM certificates for a node's new keys, which may not have reached its machine yet.
+pub(crate) struct NewKeys {
+    pub(crate) address: Address,
+    pub(crate) tls: Option<String>,
+    pub(crate) enrolment: Option<String>,
 }

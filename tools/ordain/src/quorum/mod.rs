@@ -17,7 +17,7 @@ pub(crate) enum SmallChannels {
 }
 
 /// Returns the reasons why the nodes with the names in `stopping` must keep running.
-pub(super) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallChannels) -> Vec<String> {
+pub(crate) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallChannels) -> Vec<String> {
     let mut found = Vec::new();
     for node in nodes.iter().filter(|node| stopping.contains(&node.node.as_str())) {
         if !has_known_channels(node) {
@@ -63,7 +63,7 @@ pub(crate) fn obstacle(
     })
 }
 
-pub(super) fn membership(report: &ChannelReadiness) -> Option<&Consensus> {
+pub(crate) fn membership(report: &ChannelReadiness) -> Option<&Consensus> {
     let cluster = report.info.consensus.as_ref();
     cluster.filter(|cluster| {
         report.info.consensus_relation == "consenter" && cluster.members.contains(&cluster.id)

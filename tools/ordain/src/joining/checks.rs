@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_BLOCK: &str = "correct the consenters, and recreate the block with ordain genesis";
 
 /// Checks that the nodes in `joining` can safely join using `block`. `file` lists the other known nodes.
-pub(super) async fn check(
+pub(crate) async fn check(
     block: &Bytes,
     joining: &[AdminClient],
     file: Option<&ConnectionFile>,

@@ -15,16 +15,12 @@ use protos::ChannelId;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use tokio::time::timeout;
 
-use super::creation::first_response;
+use super::LOOKUP_TIMEOUT;
 use super::session::{self, Login};
-use crate::channel::await_response;
-use crate::channel::create::config_in_block;
-use crate::deliver::read_block;
-use crate::network::{msp_value, saved_channels};
+use crate::config_block::{config_in_block, msp_value};
+use crate::connect::await_response;
+use crate::organisation::saved_channels;
 use crate::{Failure, admin_tls, output};
-
-/// How long to wait for the nodes. After that, a busy network looks like an unreachable one.
-pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a node may delay a command for the sake of a warning.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,24 +55,8 @@ impl SystemChannel {
     }
 }
 
-/// Whether the file's channel is a system channel. The first node that knows decides, so a hung node causes no delay.
-pub(super) async fn selects_system_channel(file: &ConnectionFile) -> bool {
-    if let Some(path) = &file.genesis {
-        let genesis = read_block(path).and_then(|block| config_in_block(&block));
-        return genesis.is_ok_and(|config| config.has_consortiums());
-    }
-    let admins = admin_tls::listeners(file).await.unwrap_or_default();
-    let requests = admins.iter().map(async |(_, admin)| {
-        if let Some(system) = admin.system_channel().await.ok()? {
-            return Some(system.name == file.channel);
-        }
-        admin.info(&file.channel_id().ok()?).await.ok().map(|_| false)
-    });
-    first_response(LOOKUP_TIMEOUT, requests).await == Some(true)
-}
-
 /// Like [`admin_tls::listeners`], but accepts a file without any.
-pub(super) async fn listeners(file: &ConnectionFile) -> Result<Vec<(String, AdminClient)>, Failure> {
+pub(crate) async fn listeners(file: &ConnectionFile) -> Result<Vec<(String, AdminClient)>, Failure> {
     if file.orderers.iter().all(|node| node.admin.is_none()) {
         return Ok(Vec::new());
     }
@@ -91,7 +71,7 @@ pub(crate) async fn on_node(admin: &AdminClient) -> Result<Vec<ChannelId>, Failu
 }
 
 /// Returns the connection file's channel and its nodes' channels. Fails if a node does not respond.
-pub(super) async fn on_nodes(file: &ConnectionFile) -> Result<BTreeSet<ChannelId>, Failure> {
+pub(crate) async fn on_nodes(file: &ConnectionFile) -> Result<BTreeSet<ChannelId>, Failure> {
     let mut channels = BTreeSet::from([file.channel_id()?]);
     for (_, admin) in listeners(file).await? {
         channels.extend(on_node(&admin).await?);
@@ -101,7 +81,7 @@ pub(super) async fn on_nodes(file: &ConnectionFile) -> Result<BTreeSet<ChannelId
 
 /// Returns the current config of each channel that has the MSP `msp_id`; at least one. Fails if a channel cannot be
 /// read. If `named` (`--channels`) is not empty, it selects the application channels.
-pub(super) async fn with_member(
+pub(crate) async fn with_member(
     login: &Login,
     msp_id: &str,
     named: &[ChannelId],
@@ -142,14 +122,14 @@ pub(super) async fn with_member(
 
 /// The result of [`reachable_with_member`].
 #[derive(Default)]
-pub(super) struct Reachable {
-    pub(super) configs: Vec<Bundle>,
+pub(crate) struct Reachable {
+    pub(crate) configs: Vec<Bundle>,
     /// The reasons why channels may be missing.
-    pub(super) gaps: Vec<String>,
+    pub(crate) gaps: Vec<String>,
 }
 
 /// Like [`with_member`], but skips the nodes and channels that fail.
-pub(super) async fn reachable_with_member(login: &Login, msp_id: &str, named: &[ChannelId]) -> Reachable {
+pub(crate) async fn reachable_with_member(login: &Login, msp_id: &str, named: &[ChannelId]) -> Reachable {
     let mut found = Reachable::default();
     let mut channels: BTreeSet<_> = named.iter().cloned().collect();
     if named.is_empty() {
@@ -175,7 +155,7 @@ pub(super) async fn reachable_with_member(login: &Login, msp_id: &str, named: &[
 }
 
 /// Limits the wait for a response from `source` to [`LOOKUP_TIMEOUT`].
-pub(super) async fn in_time<T>(
+pub(crate) async fn in_time<T>(
     source: &str,
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
@@ -213,14 +193,14 @@ fn accept_as_only_channel(config: &Bundle) -> Result<(), Failure> {
 }
 
 /// Returns a warning for a command that changes or removes `msp_id` only in the channel of `file`.
-pub(super) async fn other_memberships(file: &ConnectionFile, msp_id: &str) -> Option<String> {
+pub(crate) async fn other_memberships(file: &ConnectionFile, msp_id: &str) -> Option<String> {
     let fact = format!("{msp_id} is also a member of");
     unchanged_channels(file, &fact, |config| config.msps().contains(msp_id)).await
 }
 
 /// Returns a warning that states `fact` about the matching channels, except the file's channel. Nodes that do not
 /// respond are skipped.
-pub(super) async fn unchanged_channels(
+pub(crate) async fn unchanged_channels(
     file: &ConnectionFile,
     fact: &str,
     is_match: impl Fn(&Bundle) -> bool,
@@ -260,14 +240,14 @@ pub(crate) fn msp_groups<'a>(config: &'a Bundle, msp_id: &str) -> Vec<&'a str> {
 }
 
 /// Returns the name that the edits of [`client::config_edit::msp`] take. They change all [`msp_groups`].
-pub(super) fn group_name<'a>(config: &'a Bundle, msp_id: &str) -> Result<&'a str, Failure> {
+pub(crate) fn group_name<'a>(config: &'a Bundle, msp_id: &str) -> Result<&'a str, Failure> {
     let groups = msp_groups(config, msp_id);
     let name = groups.into_iter().find_map(|path| path.rsplit('/').next());
     name.ok_or_else(|| no_msp(config, msp_id))
 }
 
 /// Returns the MSP that all [`msp_groups`] share.
-pub(super) fn msp_settings(config: &Bundle, msp_id: &str) -> Result<FabricMspConfig, Failure> {
+pub(crate) fn msp_settings(config: &Bundle, msp_id: &str) -> Result<FabricMspConfig, Failure> {
     let value = msp_value(config, msp_id).ok_or_else(|| no_msp(config, msp_id))?;
     Ok(FabricMspConfig::decode(MspConfig::decode(value.clone())?.config)?)
 }

@@ -14,11 +14,13 @@ use configtx::identity::SigningIdentity;
 use protos::{ChannelId, SealedBlock};
 use tokio::time::timeout;
 
-use super::super::connect::{ConnectionArgs, Wait, connect_to_read, is_pinned, lists, tls_for};
-use super::super::{Failure, admin_tls};
-use super::channels::selects_system_channel;
-use super::preflight::warn_once;
-use crate::channel::verified_config::{self, Verdict, with_founders};
+use super::LOOKUP_TIMEOUT;
+use super::verified_config::{self, Verdict, with_founders};
+use crate::config_block::{config_in_block, read_block};
+use crate::connect::{ConnectionArgs, Wait, connect_to_read, first_response, is_pinned, lists, tls_for};
+use crate::failure::within;
+use crate::warnings::warn_once;
+use crate::{Failure, admin_tls};
 
 /// Timeout for querying a new node.
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +30,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 const LAG_TOLERANCE: u64 = 10;
 
 /// A node's progress in replicating a channel.
-pub(super) enum Progress {
+pub(crate) enum Progress {
     Follows,
     /// The node is behind or cannot be queried; contains the reason.
     Behind(String),
@@ -51,36 +53,36 @@ impl Progress {
     }
 }
 
-pub(super) struct Session {
+pub(crate) struct Session {
     /// The listed and the learned orderers, beginning with the connected one.
-    pub(super) targets: Vec<Target>,
+    pub(crate) targets: Vec<Target>,
     /// The connection file, with the connected node first.
-    pub(super) file: ConnectionFile,
-    pub(super) connection: Connection,
-    pub(super) identity: Arc<SigningIdentity>,
-    pub(super) signer: EnvelopeSigner,
+    pub(crate) file: ConnectionFile,
+    pub(crate) connection: Connection,
+    pub(crate) identity: Arc<SigningIdentity>,
+    pub(crate) signer: EnvelopeSigner,
     /// The connection file to search for administrators, or `None` if the command line specifies the identity.
-    pub(super) origin: Option<ConnectionFile>,
+    pub(crate) origin: Option<ConnectionFile>,
     /// The config block that was read last, and the result of its verification.
     last_config: Mutex<Option<(SealedBlock, Verdict)>>,
 }
 
 /// A connection file with the identity for a [`Session`].
 #[derive(Clone)]
-pub(super) struct Login {
-    pub(super) file: ConnectionFile,
-    pub(super) origin: Option<ConnectionFile>,
+pub(crate) struct Login {
+    pub(crate) file: ConnectionFile,
+    pub(crate) origin: Option<ConnectionFile>,
 }
 
 impl Login {
-    pub(super) fn new(file: ConnectionFile, names_identity: bool) -> Self {
+    pub(crate) fn new(file: ConnectionFile, names_identity: bool) -> Self {
         Self {
             origin: (!names_identity).then(|| file.clone()),
             file,
         }
     }
 
-    pub(super) fn resolve(arguments: ConnectionArgs) -> Result<Self, Failure> {
+    pub(crate) fn resolve(arguments: ConnectionArgs) -> Result<Self, Failure> {
         let names_identity = arguments.names_identity();
         Ok(Self::new(arguments.resolve()?, names_identity))
     }
@@ -96,7 +98,7 @@ impl Login {
 
     /// Switches to the nodes' administrator, if the file has one. Only orderer organisations can read a channel in
     /// maintenance mode, and only orderer organisations are members of all channels of a node.
-    pub(super) fn into_orderer(mut self) -> Self {
+    pub(crate) fn into_orderer(mut self) -> Self {
         let admin = self
             .origin
             .as_ref()
@@ -108,7 +110,7 @@ impl Login {
     }
 
     /// Connects and reads the current config, from the founders' nodes if the listed ones fail.
-    pub(super) async fn read(self) -> Result<(Session, FetchedConfig), Failure> {
+    pub(crate) async fn read(self) -> Result<(Session, FetchedConfig), Failure> {
         match Box::pin(self.clone().read_listed()).await {
             Err(failure) => Box::pin(self.read_from_founders()).await.ok_or(failure),
             read => read,
@@ -135,7 +137,7 @@ impl Login {
 
 /// Connects to `channel`, which need not be the channel of the connection file, and returns its current config. Uses
 /// the nodes' administrator if the connection's identity cannot read the channel.
-pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
+pub(crate) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
     let mut login = login.clone();
     login.file = login.file.for_channel(channel.as_str());
     let mut read = login.clone().read().await;
@@ -146,19 +148,19 @@ pub(super) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session,
         }
     }
     let (session, current) =
-        read.map_err(|failure| super::within(&format!("cannot read channel {channel}"), failure))?;
+        read.map_err(|failure| within(&format!("cannot read channel {channel}"), failure))?;
     Ok((session, current.bundle))
 }
 
 /// Like [`open`], for a config from which an update is computed. See [`Session::config_to_edit`].
-pub(super) async fn open_to_edit(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
+pub(crate) async fn open_to_edit(login: &Login, channel: &ChannelId) -> Result<(Session, Bundle), Failure> {
     let (session, config) = open(login, channel).await?;
     session.refuse_unconfirmed()?;
     Ok((session, config))
 }
 
 /// Verifies the config that `node` has sent, and warns if that is not possible. Fails if it is forged.
-pub(super) async fn verify(
+pub(crate) async fn verify(
     file: &ConnectionFile,
     node: &Address,
     config: &FetchedConfig,
@@ -174,11 +176,11 @@ pub(super) async fn verify(
 impl Session {
     /// Connects to the first node in the connection file that is ordering the channel, or else to the node with the
     /// most blocks.
-    pub(super) async fn open(arguments: ConnectionArgs) -> Result<Self, Failure> {
+    pub(crate) async fn open(arguments: ConnectionArgs) -> Result<Self, Failure> {
         Self::log_in(Login::resolve(arguments)?).await
     }
 
-    pub(super) async fn log_in(login: Login) -> Result<Self, Failure> {
+    pub(crate) async fn log_in(login: Login) -> Result<Self, Failure> {
         let Login { mut file, origin } = login.for_system_channel().await;
         let identity = Arc::new(file.signing_identity()?);
         let signer = EnvelopeSigner::new(identity.clone(), file.channel_id()?);
@@ -202,12 +204,12 @@ impl Session {
     }
 
     /// The address of the connected node.
-    pub(super) fn address(&self) -> Address {
+    pub(crate) fn address(&self) -> Address {
         self.targets[0].address.clone()
     }
 
     /// Returns a target for `address` that uses the connection file's TLS settings and the channel's TLS CAs.
-    pub(super) async fn target(&self, address: &Address) -> Result<Target, Failure> {
+    pub(crate) async fn target(&self, address: &Address) -> Result<Target, Failure> {
         let tls = tls_for(&self.file, &self.config().await?.bundle)?;
         Ok(Target {
             address: address.clone(),
@@ -216,7 +218,7 @@ impl Session {
     }
 
     /// Connects to another node, to check its address and TLS certificate.
-    pub(super) async fn probe(&self, address: &Address) -> Result<(), Failure> {
+    pub(crate) async fn probe(&self, address: &Address) -> Result<(), Failure> {
         let target = self.target(address).await?;
         let mut wait = Wait::at_most(Some(NEW_NODE_TIMEOUT));
         wait.until(format_args!("a response from {address}"), target.connect())
@@ -226,7 +228,7 @@ impl Session {
 
     /// Returns the replication progress of the prospective consenter at `address`. A follower serves no blocks, so this
     /// queries its admin listener: `admin`, or else the one in the connection file.
-    pub(super) async fn progress(&self, address: &Address, admin: Option<&Address>) -> Progress {
+    pub(crate) async fn progress(&self, address: &Address, admin: Option<&Address>) -> Progress {
         let asked = async {
             let newest = self.config().await?.newest.0;
             let Some(admin) = self.admin(address, admin).await? else {
@@ -275,7 +277,7 @@ impl Session {
     }
 
     /// Returns the current config, after [`verify`].
-    pub(super) async fn config(&self) -> Result<FetchedConfig, Failure> {
+    pub(crate) async fn config(&self) -> Result<FetchedConfig, Failure> {
         let (node, config) = self.fetch_config().await?;
         let last = self.last_config().clone();
         if last.is_none_or(|(block, _)| block.bytes() != config.block.bytes()) {
@@ -287,7 +289,7 @@ impl Session {
 
     /// Returns the config from which an update is computed. An update repeats whole values, so its signatures would
     /// also cover the changes that a node has made in a forged config.
-    pub(super) async fn config_to_edit(&self) -> Result<Bundle, Failure> {
+    pub(crate) async fn config_to_edit(&self) -> Result<Bundle, Failure> {
         let config = self.config().await?;
         self.refuse_unconfirmed()?;
         Ok(config.bundle)
@@ -305,7 +307,7 @@ impl Session {
     }
 
     /// Whether the last result of [`config`](Self::config) is verified.
-    pub(super) fn is_verified(&self) -> bool {
+    pub(crate) fn is_verified(&self) -> bool {
         matches!(*self.last_config(), Some((_, Verdict::Verified)))
     }
 
@@ -322,4 +324,20 @@ impl Session {
         let config = newest_config(&reached.connection, &self.signer).await?;
         Ok((reached.address, config))
     }
+}
+
+/// Whether the file's channel is a system channel. The first node that knows decides, so a hung node causes no delay.
+async fn selects_system_channel(file: &ConnectionFile) -> bool {
+    if let Some(path) = &file.genesis {
+        let genesis = read_block(path).and_then(|block| config_in_block(&block));
+        return genesis.is_ok_and(|config| config.has_consortiums());
+    }
+    let admins = admin_tls::listeners(file).await.unwrap_or_default();
+    let requests = admins.iter().map(async |(_, admin)| {
+        if let Some(system) = admin.system_channel().await.ok()? {
+            return Some(system.name == file.channel);
+        }
+        admin.info(&file.channel_id().ok()?).await.ok().map(|_| false)
+    });
+    first_response(LOOKUP_TIMEOUT, requests).await == Some(true)
 }

@@ -15,7 +15,7 @@ use configtx::validator::consenters::entries;
 use protos::SealedBlock;
 use tokio::time::timeout;
 
-use super::create::config_in_block;
+use crate::config_block::config_in_block;
 use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client};
 use crate::{Failure, output};
 
@@ -69,7 +69,7 @@ pub(crate) async fn verify(
 
 /// Returns `given`, which was read from `path`, or the newest config block if the way to reach the members has changed
 /// since. Returns `None` if no config can be verified, as for a new channel.
-pub(super) async fn join_block(
+pub(crate) async fn join_block(
     given: &SealedBlock,
     path: &Path,
     file: &ConnectionFile,

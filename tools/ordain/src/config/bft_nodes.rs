@@ -1,0 +1,83 @@
+//! Checks that the running nodes are ready for a migration to BFT.
+
+use client::consenters::{RunningNode, RunningNodes};
+use configtx::validator::consenters::{address, quorum};
+use configtx::{Bundle, bft};
+use protos::wire::common::Consenter;
+
+use crate::lookup::session::Session;
+use crate::{Failure, consenters};
+
+pub(super) const LIST_ADMIN: &str = "list its admin listener in the connection file";
+
+pub(super) async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
+    let mut nodes = consenters::survey(&session.file, current, current).await?;
+    let tls = crate::connect::tls_for(&session.file, current)?;
+    let newest = session.config().await?.newest;
+    nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
+    Ok(nodes)
+}
+
+/// Returns the node of a consenter. Fails if the node is not ready for the migration.
+pub(super) fn require_running<'a>(
+    nodes: &'a RunningNodes,
+    entry: &Consenter,
+    current: &Bundle,
+) -> Result<&'a RunningNode, Failure> {
+    let (address, channel) = (address(entry), current.channel_id());
+    let Some(node) = nodes.of(entry) else {
+        return Err(Failure::new(format!(
+            "consenter {address} cannot be reached; the migration requires all consenters to be reachable"
+        ))
+        .hint(format!(
+            "start the node, or remove it (ordain config remove-consenter). If it is already running, {LIST_ADMIN}"
+        )));
+    };
+    match node.keys() {
+        Some(keys) if keys.has_new_enrolment_key || keys.has_new_tls_key => Err(Failure::new(format!(
+            "consenter {address} has new keys that are not yet in use"
+        ))
+        .hint("run ordain config rotate first")),
+        Some(keys) if keys.channels.iter().all(|listed| listed.name != channel.as_str()) => Err(
+            Failure::new(format!("consenter {address} is not ordering channel {channel}")).hint(
+                "join the node to the channel (ordain channel join), and wait until ordain status shows no lag",
+            ),
+        ),
+        _ => Ok(node),
+    }
+}
+
+/// Verifies the update from `current` to the BFT config `next` against the nodes, and returns warnings.
+pub(super) async fn verify(
+    session: &Session,
+    current: &Bundle,
+    next: &Bundle,
+) -> Result<Vec<String>, Failure> {
+    let orderer = next.orderer();
+    bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+    let nodes = survey(session, current).await?;
+    let mut unverified = Vec::new();
+    for entry in &orderer.consenters {
+        let node = require_running(&nodes, entry, current)?;
+        // A genesis block has no signer. The block that starts maintenance mode does have a signer, which is checked
+        // before the consensus type changes.
+        if node.enrolment().is_none() && !node.serves_blocks() {
+            unverified.push(address(entry));
+        }
+    }
+    let checked = nodes.check_update(current, next);
+    let mut warnings = checked.map_err(|error| consenters::refusal(&error))?;
+    let members = orderer.consenters.len();
+    if !unverified.is_empty() {
+        let what = format!(
+            "cannot verify the identities of {} by querying their nodes",
+            unverified.join(", ")
+        );
+        if members - unverified.len() < quorum(next) {
+            return Err(Failure::new(what)
+                .hint("list their admin listeners or client addresses in the connection file"));
+        }
+        warnings.push(what);
+    }
+    Ok(warnings)
+}

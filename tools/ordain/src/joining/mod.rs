@@ -1,0 +1,142 @@
+//! Joins the operator's nodes to a new channel.
+
+pub(crate) mod checks;
+
+use std::path::PathBuf;
+
+use client::ConnectionFile;
+use client::genesis::write_block;
+use client::participation::{AdminClient, AdminError, BlockChoice};
+use protos::{ChannelId, SealedBlock};
+
+use crate::config_block::read_block;
+use crate::connect::await_response;
+use crate::lookup::channels::SystemChannel;
+use crate::{Failure, admin_tls, output};
+
+/// A node listed in the connection file.
+pub(crate) struct Node {
+    pub(crate) address: String,
+    pub(crate) admin: AdminClient,
+    /// Whether the node is a consenter of the existing channel.
+    pub(crate) is_consenter: bool,
+    /// Whether the node already has a channel with the new name.
+    pub(crate) has_joined: bool,
+}
+
+/// Saves `genesis`, joins the operator's consenters of `source` with it, and returns their addresses.
+pub(crate) async fn join_own_nodes(
+    file: &ConnectionFile,
+    source: &ChannelId,
+    channel: &ChannelId,
+    genesis: &SealedBlock,
+) -> Result<Vec<String>, Failure> {
+    refuse_plan(file).await?;
+    let mut nodes = Vec::new();
+    if file.orderers.iter().any(|node| node.admin.is_some()) {
+        nodes = survey(file, source, channel).await?;
+        nodes.retain(|node| node.is_consenter);
+    }
+    for node in nodes.iter().filter(|node| node.has_joined) {
+        let first = await_response(&node.admin, node.admin.block(channel, BlockChoice::Number(0))).await?;
+        if first.hash() != genesis.hash() {
+            return Err(Failure::new(format!(
+                "{} already has another channel named {channel}",
+                node.address
+            ))
+            .hint("write a plan with another name"));
+        }
+    }
+    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
+    checks::check(genesis.bytes(), &admins, Some(file)).await?;
+    save_channel_files(file, channel, genesis)?;
+    for node in &nodes {
+        if !node.has_joined {
+            join(node, genesis).await?;
+        }
+        output::step(format_args!("{} has joined {channel}", node.address))?;
+    }
+    Ok(nodes.into_iter().map(|node| node.address).collect())
+}
+
+/// Saves the block where `--channel` finds it, and a connection file for applications.
+fn save_channel_files(
+    file: &ConnectionFile,
+    channel: &ChannelId,
+    genesis: &SealedBlock,
+) -> Result<(), Failure> {
+    let first = file.genesis.clone().unwrap_or_default();
+    let path = first.with_file_name(format!("{channel}.block"));
+    // Clients verify a channel with this file, and the plan's author chooses the name.
+    if path.exists() && !read_block(&path).is_ok_and(|saved| saved.hash() == genesis.hash()) {
+        return Err(Failure::new(format!(
+            "{} exists and is not the genesis block of this plan",
+            path.display()
+        ))
+        .hint("if you no longer use that channel, move the file away"));
+    }
+    write_block(&path, &genesis.decode()?)?;
+    output::step(format_args!("genesis block: {}", path.display()))?;
+    // The paths in `file` are relative to the working directory.
+    let connection = PathBuf::from(format!("connection-{channel}.json"));
+    if connection.exists() {
+        return Ok(());
+    }
+    let mut file = file.for_channel(channel.as_str());
+    file.genesis = Some(path);
+    file.write(&connection)?;
+    output::step(format_args!("connection file: {}", connection.display()))
+}
+
+/// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
+/// another genesis block.
+pub(crate) async fn survey(
+    file: &ConnectionFile,
+    source: &ChannelId,
+    channel: &ChannelId,
+) -> Result<Vec<Node>, Failure> {
+    let mut nodes = Vec::new();
+    for (address, admin) in admin_tls::listeners(file).await? {
+        let info = async |channel| {
+            let response = async {
+                match admin.info(channel).await {
+                    Err(AdminError::Refused { status: 404, .. }) => Ok(None),
+                    response => response.map(Some),
+                }
+            };
+            let response = await_response(&admin, response).await;
+            response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
+        };
+        let (existing, new) = (info(source).await?, info(channel).await?);
+        nodes.push(Node {
+            is_consenter: existing.is_some_and(|info| info.consensus_relation == "consenter"),
+            has_joined: new.is_some(),
+            address,
+            admin,
+        });
+    }
+    Ok(nodes)
+}
+
+/// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
+/// blocks.
+pub(crate) async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
+    let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
+    joined.map(drop).map_err(|failure| {
+        let message = format!("{} cannot join: {failure}", node.address);
+        failure
+            .with_message(message)
+            .append("; run the command again to continue")
+    })
+}
+
+/// Nodes with a system channel join no channel through their admin listeners.
+pub(crate) async fn refuse_plan(file: &ConnectionFile) -> Result<(), Failure> {
+    let SystemChannel::Named(name) = SystemChannel::find(file).await else {
+        return Ok(());
+    };
+    Err(Failure::new(format!(
+        "cannot create a channel from a plan: the nodes have the system channel {name}"
+    ))
+    .hint("write a request for the members to sign instead: ordain channel create NAME --request FILE"))
+}

@@ -1,0 +1,226 @@
+//! The private directory of the operator's organisation, and the public member files.
+
+pub(crate) mod issued;
+pub(crate) mod revoked;
+pub(crate) mod slots;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use client::ConnectionFile;
+use client::connection::Address;
+use client::connection_file::OrdererAddresses;
+use client::crypto::{Manifest, ManifestOrg, OrgKind, OrgPaths};
+use client::genesis::{Member, MemberNode};
+use configtx::identity::Certificate;
+use devnet::network::connection_file;
+
+use crate::config_block::fingerprint;
+use crate::connect::is_same_address;
+use crate::{Failure, files};
+use issued::Pool;
+use slots::{Slot, entries};
+
+/// The directory that contains a network's identities.
+pub(crate) const CRYPTO: &str = "crypto";
+
+pub(crate) const PUBLIC_MODE: u32 = 0o644;
+
+const WRONG_DIRECTORY: &str = "run the command in the directory that ordain network init-member created";
+
+/// The private directory of the operator's organisation.
+pub(crate) struct Directory {
+    pub(crate) root: PathBuf,
+    pub(crate) org: ManifestOrg,
+    pub(crate) paths: OrgPaths,
+    pub(crate) connection: ConnectionFile,
+}
+
+impl Directory {
+    pub(crate) fn current() -> Result<Self, Failure> {
+        Self::open(Path::new("")).map_err(|failure| failure.hint(WRONG_DIRECTORY))
+    }
+
+    /// Opens the working directory for `msp_id`, or else for the organisation of its connection file.
+    pub(crate) fn for_organisation(msp_id: Option<&str>) -> Result<Self, Failure> {
+        let mut directory = Self::current()?;
+        let msp_id = msp_id.unwrap_or(&directory.connection.identity.msp_id);
+        let mut all = Manifest::read(Path::new(CRYPTO))?.organisations.into_iter();
+        directory.org = all.find(|org| org.msp_id == msp_id).ok_or_else(|| {
+            Failure::new(format!("./{CRYPTO} has no organisation {msp_id}")).hint(WRONG_DIRECTORY)
+        })?;
+        directory.paths = directory.org.paths(Path::new(CRYPTO));
+        Ok(directory)
+    }
+
+    pub(crate) fn open(root: &Path) -> Result<Self, Failure> {
+        let crypto = root.join(CRYPTO);
+        let org = orderers(&crypto)?;
+        Ok(Self {
+            root: root.to_owned(),
+            paths: org.paths(&crypto),
+            org,
+            connection: ConnectionFile::read(&connection_file(root))?,
+        })
+    }
+
+    pub(crate) fn require_generated_cas(&self) -> Result<(), Failure> {
+        let ca = self.paths.root().join("ca");
+        if ca.exists() {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "{} has no generated CA in {}",
+            self.org.msp_id,
+            ca.display()
+        ))
+        .hint("pass --csr to write signing requests for your own CAs, or put an offline CA back"))
+    }
+
+    /// Describes the organisation from its certificates. Its member file is not used, because a received file may have
+    /// overwritten it.
+    pub(crate) fn member(&self) -> Result<Member, Failure> {
+        let cas = self.cas()?;
+        let lists = revoked::signed_by(&cas, &self.revocation_lists()?)?;
+        let mut member = self.with_nodes(cas, Slot::installed)?;
+        member.revocation_lists = lists;
+        Ok(member)
+    }
+
+    /// Describes the organisation's installed CAs, as a member without nodes.
+    pub(crate) fn cas(&self) -> Result<Member, Failure> {
+        let pool = Pool::read_cas(&self.paths.msp())?;
+        let slots = self.all_slots()?;
+        // During a replacement there are two CAs of a kind, so a certificate must identify the current one.
+        let chain = |ca| {
+            let mut own = slots.iter().filter(|slot| slot.ca == ca);
+            own.find_map(|slot| pool.chain(&*slot.installed().ok()??).ok())
+                .ok_or_else(|| {
+                    Failure::new(format!("{} has no certificates yet", self.org.msp_id))
+                        .hint("have the requests signed, and run ordain network export --certificates PATH")
+                })
+        };
+        Ok(Member::new(
+            self.org.msp_id.clone(),
+            chain("ca")?,
+            chain("tlsca")?,
+            Vec::new(),
+        ))
+    }
+
+    /// Returns the names and addresses of the organisation's nodes.
+    pub(crate) fn nodes(&self) -> Result<Vec<(&str, Address)>, Failure> {
+        let own = self
+            .connection
+            .orderers
+            .iter()
+            .filter(|node| node.admin.is_some());
+        if own.clone().count() != self.org.nodes.len() {
+            return Err(Failure::new(
+                "connection.json does not list the admin addresses of exactly your own nodes",
+            )
+            .hint(format!(
+                "list {}, in this order, or delete a retired node from {CRYPTO}/organisations.json too",
+                self.org.nodes.join(", ")
+            )));
+        }
+        let nodes = self.org.nodes.iter().zip(own);
+        nodes
+            .map(|(name, node)| Ok((name.as_str(), node.address.parse()?)))
+            .collect()
+    }
+
+    /// Adds the organisation's nodes. `certificate` returns the certificate that belongs in a slot.
+    pub(crate) fn with_nodes(
+        &self,
+        mut member: Member,
+        certificate: impl Fn(&Slot) -> Result<Option<Arc<Certificate>>, Failure>,
+    ) -> Result<Member, Failure> {
+        for (name, address) in self.nodes()? {
+            let [enrolment, tls] = self.node_slots(name, Vec::new());
+            match (certificate(&enrolment)?, certificate(&tls)?) {
+                (Some(enrolment), Some(tls)) => member.nodes.push(MemberNode::new(address, &tls, &enrolment)),
+                _ => return Err(without_certificates(&address)),
+            }
+        }
+        Ok(member)
+    }
+
+    pub(crate) fn member_file(&self) -> PathBuf {
+        self.root.join(format!("{}.json", self.org.msp_id))
+    }
+
+    /// Returns the member's fingerprint.
+    pub(crate) fn write_member_file(&self) -> Result<String, Failure> {
+        let member = self.member()?;
+        let fingerprint = fingerprint(&member.validate()?, &member.msp_id);
+        let text = serde_json::to_string_pretty(&member)? + "\n";
+        files::replace(&self.member_file(), text.as_bytes(), PUBLIC_MODE)?;
+        Ok(fingerprint)
+    }
+}
+
+/// Reads and validates another organisation's member file.
+pub(crate) fn read_member(path: &Path) -> Result<Member, Failure> {
+    let content = files::read(path)?;
+    let member = files::text(&content).and_then(|text| Ok(Member::from_json(&text)?));
+    member.map_err(|error| {
+        Failure::new(format!("{} is not a valid member file: {error}", path.display()))
+            .hint("ask the organisation for the file MSPID.json that ordain network export writes")
+    })
+}
+
+/// Removes the own nodes that are not in `kept` from the manifest beside the connection file at `path`, because
+/// [`Directory::nodes`] pairs the two lists. Call it before that file is changed.
+pub(crate) fn forget_dropped_nodes(path: &Path, kept: &[OrdererAddresses]) -> Result<(), Failure> {
+    let root = path.parent().unwrap_or(Path::new(""));
+    if connection_file(root) != path {
+        return Ok(());
+    }
+    let directory = Directory::open(root).ok();
+    let Some(Ok(mut dropped)) = directory.as_ref().map(Directory::nodes) else {
+        return Ok(());
+    };
+    let is_kept = |address: &str| kept.iter().any(|node| is_same_address(&node.address, address));
+    dropped.retain(|(_, address)| !is_kept(&address.to_string()));
+    if dropped.is_empty() {
+        return Ok(());
+    }
+    let crypto = root.join(CRYPTO);
+    let mut manifest = Manifest::read(&crypto)?;
+    for org in &mut manifest.organisations {
+        org.nodes
+            .retain(|node| dropped.iter().all(|(name, _)| name != node));
+    }
+    Ok(manifest.write(&crypto)?)
+}
+
+/// Returns the organisation that runs the nodes.
+pub(crate) fn orderers(crypto: &Path) -> Result<ManifestOrg, Failure> {
+    let organisations = Manifest::read(crypto)?.organisations;
+    let found = organisations.into_iter().find(|org| org.kind == OrgKind::Orderer);
+    found.ok_or_else(|| Failure::new(format!("no organisation in {} runs orderers", crypto.display())))
+}
+
+pub(crate) fn without_certificates(node: &Address) -> Failure {
+    Failure::new(format!("the node {node} has no certificates yet"))
+        .hint("have its requests signed, and run ordain network export --certificates PATH")
+}
+
+/// Returns the other channels whose genesis blocks are stored beside the genesis block of `file`.
+pub(crate) fn saved_channels(file: &ConnectionFile) -> Result<Vec<ConnectionFile>, Failure> {
+    let Some(genesis) = &file.genesis else {
+        return Ok(Vec::new());
+    };
+    let mut channels = Vec::new();
+    for path in entries(&genesis.with_file_name("."))? {
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str()?.strip_suffix(".block"));
+        let other = name
+            .filter(|name| *name != file.channel)
+            .map(|name| file.for_channel(name));
+        channels.extend(other.filter(|other| other.genesis.is_some()));
+    }
+    Ok(channels)
+}
