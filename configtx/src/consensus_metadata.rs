@@ -1,7 +1,7 @@
 //! Consenters and options in the metadata of a consensus type.
 //!
-//! This module decodes the metadata and runs the checks that need no other config, certificate or clock. The consenter
-//! runs the remaining checks. Source: `docs/spec/rules.md` §8.3 and §8.4.
+//! This module decodes the metadata and runs the checks that need no other config, certificate or clock. The remaining
+//! checks are in [`intake`](crate::intake). Source: `docs/spec/rules.md` §8.3 and §8.4.
 
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;

@@ -11,6 +11,7 @@
 //! | [`share`] | limits on each organisation's share of a config |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, and the resulting config |
+//! | [`intake`] | the verdict of nodes and commands on a config update; the rules of solo, Raft and BFT |
 //! | [`validator`] | validates a proposed or committed config |
 //! | [`limits`], [`outline`] | limits on configs and updates; partial decoding |
 //! | [`explain`] | explains an update: its changes, and its required and present signatures |
@@ -35,8 +36,7 @@
 //! | [`config_block`] | reads the config from a config block |
 //! | [`duration`] | the config's duration format |
 //!
-//! All functions are pure. The crate uses no files, sockets, clocks or random numbers, and does not interpret consensus
-//! metadata beyond its own fields.
+//! All functions are pure. The crate uses no files, sockets, clocks or random numbers.
 
 // Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
@@ -59,6 +59,7 @@ pub mod explain;
 pub mod forced_recovery;
 pub mod genesis;
 pub mod identity;
+pub mod intake;
 pub mod join;
 pub mod keys;
 pub mod known_good;

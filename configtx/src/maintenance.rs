@@ -14,7 +14,7 @@ use protos::wire::etcdraft::Consenter as RaftConsenter;
 use crate::Bundle;
 use crate::bft::{self, BftOptionsError};
 use crate::consensus_metadata::{BFT, ConsensusMetadataError, ETCDRAFT, RaftMetadata, SOLO};
-use crate::keys::{CONSENSUS_TYPE, ORDERER};
+use crate::keys::{self, CONSENSUS_TYPE, ORDERER};
 use crate::orderer_config::{ConsensusState, OrdererConfig};
 use crate::severity::Severity;
 use crate::tree::{Content, Key, Members, ROOT};
@@ -111,6 +111,34 @@ pub enum WriteSetError {
         "config update contain more then just the ConsensusType value in the Orderer group: it writes /{ROOT}/{ORDERER}/{0}"
     )]
     OrdererValue(String),
+}
+
+/// Returns true if the channel is in maintenance mode, in which different policies apply.
+pub fn is_on(config: &OrdererConfig) -> bool {
+    config.capabilities.maintenance_mode() && config.consensus_type.state == ConsensusState::Maintenance
+}
+
+/// Returns true if the channel refuses normal envelopes. Unlike [`is_on`], this includes unknown states.
+pub fn stops_clients(config: &OrdererConfig) -> bool {
+    config.capabilities.maintenance_mode() && config.consensus_type.state != ConsensusState::Normal
+}
+
+/// Returns the policy that the sender of an envelope must satisfy.
+pub fn writers_path(config: &OrdererConfig) -> &'static str {
+    if is_on(config) {
+        keys::ORDERER_WRITERS_PATH
+    } else {
+        keys::CHANNEL_WRITERS_PATH
+    }
+}
+
+/// Returns the policy that a reader of blocks must satisfy.
+pub fn readers_path(config: &OrdererConfig) -> &'static str {
+    if is_on(config) {
+        keys::ORDERER_READERS_PATH
+    } else {
+        keys::CHANNEL_READERS_PATH
+    }
 }
 
 /// Checks the transition from the current config `old` to `new`, which results from `update`.

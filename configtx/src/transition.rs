@@ -1,7 +1,7 @@
 //! Checks a new config against its predecessor, for changes that no signatures can authorize.
 //!
-//! Source: the general part of `docs/spec/rules.md` §8.3. Consensus metadata is checked by the consenter's validator in
-//! the `consensus` crate. The structure checks (§8.1) already ensure that every orderer organisation of a `V3_0`
+//! Source: the general part of `docs/spec/rules.md` §8.3. Consensus metadata is checked in
+//! [`intake`](crate::intake). The structure checks (§8.1) already ensure that every orderer organisation of a `V3_0`
 //! channel has endpoints.
 
 use crate::Bundle;

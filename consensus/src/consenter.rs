@@ -12,6 +12,8 @@ use protos::{ChannelId, ConsenterId};
 use crate::chain::Chain;
 use crate::support::ConsenterSupport;
 
+pub use configtx::intake::metadata::MetadataError;
+
 /// The consenter's metadata in a block, opaque to others. Empty for solo.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsenterMetadata(pub Bytes);
@@ -150,20 +152,6 @@ pub struct Members {
     pub ids: Vec<ConsenterId>,
     /// Members known to be alive.
     pub active: Vec<ConsenterId>,
-}
-
-/// An error in the consensus settings of a config.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MetadataError {
-    /// Metadata was supplied for a consensus type that has no settings.
-    #[error("consensus metadata of type {kind} must be empty, got {bytes} bytes")]
-    NotEmpty { kind: String, bytes: usize },
-    /// The current consensus type does not allow a type change.
-    #[error("cannot change consensus type from {old} to {new}")]
-    TypeChange { old: String, new: String },
-    /// The consensus type rejects the settings.
-    #[error("{reason}")]
-    Settings { reason: String },
 }
 
 /// An unknown consensus type. The channel is quarantined at start and refused at join (`docs/spec/rules.md` §8.3).

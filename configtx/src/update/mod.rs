@@ -95,6 +95,15 @@ pub struct Outcome {
     pub lost: Vec<Key>,
 }
 
+/// Whether an update must already satisfy its policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Signatures {
+    Required,
+    /// Signatures are still being collected. The policies must exist nevertheless.
+    Incomplete,
+}
+
 /// The signers of an update.
 #[derive(Clone, Debug)]
 pub struct Signers {
@@ -158,6 +167,20 @@ impl Update {
         authorize(&delta, &signers, current, WORK_MAX)?;
         let outcome = outcome(&delta, current.tree(), current.sequence())?;
         Ok((update, outcome))
+    }
+
+    /// Like [`read_and_apply`](Self::read_and_apply), but accepts an update that only lacks signatures.
+    pub(crate) fn read_and_preview(data: Bytes, current: &Bundle) -> Result<(Self, Outcome), UpdateError> {
+        match Self::read_and_apply(data.clone(), current) {
+            Err(UpdateError::Denied(denied) | UpdateError::IdemixDisabled(denied))
+                if denied.unmet.iter().all(|policy| policy.exists) =>
+            {
+                let update = Self::read(data)?;
+                let outcome = outcome(&update.delta(current)?, current.tree(), current.sequence())?;
+                Ok((update, outcome))
+            }
+            result => result,
+        }
     }
 
     pub fn channel(&self) -> &str {

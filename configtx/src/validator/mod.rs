@@ -2,14 +2,14 @@
 //!
 //! | | [`propose_config_update`] | [`validate`] |
 //! |---|---|---|
-//! | called by | the processor, before ordering | the block writer, and readers of other nodes' blocks |
+//! | called by | intake, before ordering | the block writer, and readers of other nodes' blocks |
 //! | computes the config from the update (`docs/spec/rules.md` §7) | yes | yes, and compares |
 //! | structure and capabilities (§8.1, §8.2) | yes | yes |
 //! | checks against the previous config (§8.3) | yes | no |
 //! | stricter than Fabric ([`IntakeRefusal`]) | yes | no, because that would fork the chain |
 //!
-//! The processor checks the consenter's part of §8.3 and the maintenance step (§8.4), since it has the consenters and
-//! the wrapped envelope. Last of all, and only at intake, it verifies the [`consenters`] against the MSPs.
+//! [`intake`](crate::intake) adds the limits, the rules of the consensus type, the maintenance step and the checks of
+//! the [`consenters`].
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ use crate::share::{self, ShareExceeded};
 use crate::transition::{self, TransitionError};
 use crate::tree::{Key, Tree};
 use crate::unknown_field::UnknownField;
-use crate::update::{Outcome, Update, UpdateError};
+use crate::update::{Outcome, Signatures, Update, UpdateError};
 
 pub mod consenters;
 #[cfg(test)]
@@ -146,21 +146,46 @@ pub enum CommitError {
 /// Applies `data`, a serialized `common.ConfigUpdateEnvelope`, to `current`, and validates the result at intake
 /// severity. The consenter's checks are not included.
 pub fn propose_config_update(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
-    let (update, outcome) = Update::read_and_apply(data, current)?;
-    // Checked first, because lost elements need no signatures and building a bundle is expensive.
-    refuse_loss(&update, &outcome, current)?;
+    propose(current, data, Signatures::Required)
+}
+
+pub(crate) fn propose(
+    current: &Bundle,
+    data: Bytes,
+    signatures: Signatures,
+) -> Result<Proposal, ProposeError> {
+    let next = apply(current, data, signatures)?;
     if current.msps().has_idemix() {
-        let signers = update.signers(current.msps())?.accepted;
+        let signers = next.update.signers(current.msps())?.accepted;
         signers
             .iter()
             .try_for_each(AnyIdentity::check_pseudonym)
             .map_err(IntakeRefusal::Signer)?;
     }
+    refuse_harmful_update(current, &next.bundle)?;
+    require_known_good(&next.update, current, &next.bundle)?;
+    Ok(next)
+}
+
+/// The part of [`propose_config_update`] that applies to an update that another member has accepted. BFT members vote
+/// with it, so all releases must agree on its result.
+pub fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
+    apply(current, data, Signatures::Required)
+}
+
+fn apply(current: &Bundle, data: Bytes, signatures: Signatures) -> Result<Proposal, ProposeError> {
+    let (update, outcome) = match signatures {
+        Signatures::Required => Update::read_and_apply(data, current)?,
+        Signatures::Incomplete => Update::read_and_preview(data, current)?,
+    };
+    // Checked first, because lost elements need no signatures and building a bundle is expensive.
+    refuse_loss(&update, &outcome, current)?;
+    if update.has_mistyped_field() {
+        return Err(IntakeRefusal::Mistyped.into());
+    }
     let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
     bundle.check_supported()?;
     transition::check(current, &bundle)?;
-    refuse_harmful_update(current, &bundle)?;
-    require_known_good(&update, current, &bundle)?;
     Ok(Proposal { update, bundle })
 }
 
@@ -171,7 +196,7 @@ pub fn check_envelope(envelope: &[u8]) -> Result<(), ProposeError> {
 
 /// Refuses an update whose `outcome` omits a written element or an unknown field. A committed block may have either, but
 /// a proposal may not: lost elements need no signature, and peers would compute another config from an unknown field.
-pub fn refuse_loss(update: &Update, outcome: &Outcome, current: &Bundle) -> Result<(), IntakeRefusal> {
+fn refuse_loss(update: &Update, outcome: &Outcome, current: &Bundle) -> Result<(), IntakeRefusal> {
     if !outcome.lost.is_empty() {
         let elements = outcome.lost.clone();
         return Err(IntakeRefusal::Lost { elements });
@@ -203,9 +228,6 @@ fn refuse_harmful_update(current: &Bundle, new: &Bundle) -> Result<(), IntakeRef
 }
 
 fn require_known_good(update: &Update, current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
-    if update.has_mistyped_field() {
-        return Err(IntakeRefusal::Mistyped);
-    }
     let creators: BTreeSet<_> = update.creators().collect();
     let of_signer = creators
         .iter()

@@ -11,17 +11,18 @@ mod profiles;
 mod x509;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::error::Error;
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use configtx::encode::encode_config_envelope;
+use configtx::intake::verdict;
 use configtx::keys::CHANNEL_WRITERS_PATH;
 use configtx::policy::SignedData;
-use configtx::update::Update;
-use configtx::validator::{self, consenters};
-use configtx::{Bundle, decode};
+use configtx::update::{Signatures, Update};
+use configtx::{Bundle, decode, validator};
 use prost::Message as _;
 use protos::envelope::Opened;
 
@@ -99,10 +100,9 @@ fn intake(name: &str, case: &Case) -> Outcome {
     current.identify(&creator)?.check_as_fabric()?;
     if case.after.is_some() {
         validator::check_envelope(request.envelope.entry())?;
-        let new = validator::propose_config_update(&current, request.data)?.bundle;
-        configtx::consensus_metadata::consenters_of(new.orderer())?;
         let in_2030 = SystemTime::UNIX_EPOCH + Duration::from_hours(526_000);
-        consenters::check_update(&current, &new, in_2030)?;
+        let no_node = |_: &Bundle| Ok::<_, Infallible>(());
+        verdict(&current, request.data, Signatures::Required, in_2030, no_node)?;
     }
     Ok(())
 }

@@ -60,4 +60,4 @@ pub use options::BftConfig;
 pub use proposal::Decision;
 pub use records::Record;
 pub use request::{Request, RequestId, RequestInfo};
-pub use validator::{BftMetadataError, BftValidator};
+pub use validator::BftValidator;

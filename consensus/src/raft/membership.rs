@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use configtx::intake::raft::{RaftMetadataError, added_and_removed};
 use protos::ConsenterId;
-use protos::address::host_port;
 use protos::status::ACTIVE_OUT_OF;
 use protos::wire::etcdraft::Consenter;
 
@@ -30,37 +30,22 @@ pub enum MemberChange {
     },
 }
 
-/// Why a change of members is refused.
+/// The members that remain after a change would have no quorum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MembershipError {
-    /// More than one member changes.
-    #[error(
-        "update changes more than one consenter: {} added, {} removed; change one at a time",
-        list(added),
-        list(removed)
-    )]
-    MoreThanOne {
-        /// `host:port` of added members.
-        added: Vec<String>,
-        /// `host:port` of removed members.
-        removed: Vec<String>,
-    },
-    /// The new set would have no quorum.
-    #[error(
-        "{active} {ACTIVE_OUT_OF} {now} nodes are alive, configuration will result in quorum loss: to {step}, \
-         {quorum} of the resulting {members} consenters must be alive, but only {alive} are known to be alive"
-    )]
-    QuorumLoss {
-        /// Members that are alive before the change.
-        active: usize,
-        now: usize,
-        step: &'static str,
-        /// Active members, excluding the member being removed or changed.
-        alive: usize,
-        members: usize,
-        /// Majority of the new member set.
-        quorum: usize,
-    },
+#[error(
+    "{active} {ACTIVE_OUT_OF} {now} nodes are alive, configuration will result in quorum loss: to {step}, \
+     {quorum} of the resulting {members} consenters must be alive, but only {alive} are known to be alive"
+)]
+pub struct QuorumLoss {
+    /// Members that are alive before the change.
+    active: usize,
+    now: usize,
+    step: &'static str,
+    /// Active members, excluding the member being removed or changed.
+    alive: usize,
+    members: usize,
+    /// Majority of the new member set.
+    quorum: usize,
 }
 
 impl MemberChange {
@@ -70,47 +55,22 @@ impl MemberChange {
         old: &[Consenter],
         ids: &[ConsenterId],
         new: &[Consenter],
-    ) -> Result<Self, MembershipError> {
-        let is_missing = |set: &[Consenter], one: &Consenter| {
-            !set.iter()
-                .any(|other| other.client_tls_cert == one.client_tls_cert)
-        };
-        let missing_indexes = |from: &[Consenter], set: &[Consenter]| -> Vec<usize> {
-            (0..from.len())
-                .filter(|position| is_missing(set, &from[*position]))
-                .collect()
-        };
-        let (added, removed) = (missing_indexes(new, old), missing_indexes(old, new));
+    ) -> Result<Self, RaftMetadataError> {
         let id = |position: usize| {
             let known = ids.get(position).copied();
             known.unwrap_or(ConsenterId(position as u64 + 1))
         };
-        match (&added[..], &removed[..]) {
-            ([], []) => Ok(Self::None),
-            ([index], []) => Ok(Self::Add { index: *index }),
-            ([], [gone]) => Ok(Self::Remove { id: id(*gone) }),
-            ([index], [gone]) => Ok(Self::Rotate {
-                id: id(*gone),
-                index: *index,
-            }),
-            _ => Err(MembershipError::MoreThanOne {
-                added: added.iter().map(|position| address(&new[*position])).collect(),
-                removed: removed.iter().map(|position| address(&old[*position])).collect(),
-            }),
-        }
-    }
-
-    /// Index in the new list of the member whose certificates are new to the channel.
-    pub fn newcomer(self) -> Option<usize> {
-        match self {
-            Self::Add { index } | Self::Rotate { index, .. } => Some(index),
-            Self::None | Self::Remove { .. } => None,
-        }
+        Ok(match added_and_removed(old, new)? {
+            (None, None) => Self::None,
+            (Some(index), None) => Self::Add { index },
+            (None, Some(gone)) => Self::Remove { id: id(gone) },
+            (Some(index), Some(gone)) => Self::Rotate { id: id(gone), index },
+        })
     }
 
     /// Checks that the new set of `members` has a quorum, given the `active` members. The quorum is not checked for an
     /// addition or rotation if the new set has at most two members.
-    pub fn check_quorum(self, members: usize, active: &[ConsenterId]) -> Result<(), MembershipError> {
+    pub fn check_quorum(self, members: usize, active: &[ConsenterId]) -> Result<(), QuorumLoss> {
         let alive_without = |gone: Option<ConsenterId>| {
             let others = active.iter().filter(|id| Some(**id) != gone);
             others.collect::<BTreeSet<_>>().len()
@@ -133,7 +93,7 @@ impl MemberChange {
         };
         let quorum = members / 2 + 1;
         if matters && alive < quorum {
-            return Err(MembershipError::QuorumLoss {
+            return Err(QuorumLoss {
                 active: alive_without(None),
                 now,
                 step,
@@ -150,18 +110,6 @@ impl MemberChange {
 /// previous voters, and completes the removal without the removed member.
 pub(super) fn needs_removed_member(remaining: usize) -> bool {
     !remaining.is_multiple_of(2)
-}
-
-/// Returns the address that identifies a consenter in error messages.
-pub(super) fn address(consenter: &Consenter) -> String {
-    host_port(&consenter.host, consenter.port)
-}
-
-fn list(addresses: &[String]) -> String {
-    if addresses.is_empty() {
-        return "none".to_owned();
-    }
-    addresses.join(", ")
 }
 
 #[cfg(test)]
@@ -185,7 +133,7 @@ mod tests {
         ids.iter().copied().map(ConsenterId).collect()
     }
 
-    fn change(old: &[u8], known: &[u64], new: &[u8]) -> Result<MemberChange, MembershipError> {
+    fn change(old: &[u8], known: &[u64], new: &[u8]) -> Result<MemberChange, RaftMetadataError> {
         MemberChange::between(&members(old), &ids(known), &members(new))
     }
 

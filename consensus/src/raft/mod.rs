@@ -53,5 +53,5 @@ pub use channel_state::ChannelState;
 pub use config::{RaftConsenter, RaftNode};
 pub use error::StateError;
 pub use limits::Limits;
-pub use membership::{MemberChange, MembershipError};
-pub use validator::{RaftMetadataError, RaftValidator};
+pub use membership::MemberChange;
+pub use validator::RaftValidator;

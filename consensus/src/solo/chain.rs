@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::consensus_metadata::{ConsensusMetadataError, ETCDRAFT};
-use configtx::orderer_config::ConsensusType;
+use configtx::consensus_metadata::ConsensusMetadataError;
+use configtx::intake::metadata::check_solo;
 use protos::ConsenterId;
 
 use super::SOLO;
@@ -16,7 +16,6 @@ use crate::consenter::{
 use crate::driver::shell::{ChainShell, Protocol};
 use crate::lifecycle::Lifecycle;
 use crate::member::{Member, Membership};
-use crate::raft::RaftValidator;
 use crate::support::ConsenterSupport;
 use crate::transport::ClusterMessage;
 
@@ -53,31 +52,8 @@ impl Membership for SoloConsenter {
 
 impl MetadataValidator for SoloConsenter {
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
-        let kind = |bundle: &Bundle| bundle.orderer().consensus_type.clone();
-        let new = kind(change.new);
-        if change.old.is_some() && new.kind == ETCDRAFT {
-            // A change to Raft adds the first consenters. Only one is allowed, since no other node has the blocks.
-            return RaftValidator.validate(change);
-        }
-        validate(change.old.map(kind).as_ref(), &new)
+        check_solo(change.old, change.new, change.now)
     }
-}
-
-/// Solo has no settings, and can only change to raft (`docs/spec/rules.md` §8.3).
-pub(super) fn validate(old: Option<&ConsensusType>, new: &ConsensusType) -> Result<(), MetadataError> {
-    if let Some(old) = old.filter(|old| old.kind != new.kind) {
-        return Err(MetadataError::TypeChange {
-            old: old.kind.clone(),
-            new: new.kind.clone(),
-        });
-    }
-    if new.metadata.is_empty() {
-        return Ok(());
-    }
-    Err(MetadataError::NotEmpty {
-        kind: new.kind.clone(),
-        bytes: new.metadata.len(),
-    })
 }
 
 pub(super) struct SoloProtocol;

@@ -1,12 +1,8 @@
 //! Creates the CONFIG envelope that results from a `CONFIG_UPDATE`.
 //!
-//! ```text
-//! AdmittedUpdate -> new config -> consenter's metadata -> wrapped, signed by this node -> filters again -> maintenance step
-//!          -> the consenter's checks before ordering -> consenter entries against the MSPs -> ValidEnvelope
-//! ```
-//!
-//! Tools rely on this order, because an update with several faults is rejected with the first error found. The steps
-//! and their statuses follow `docs/spec/behaviour.md` §1.4 and `docs/spec/rules.md` §8.
+//! [`intake::verdict`] decides everything that depends only on the config and the update. This module adds the checks of
+//! the registered consenter, which knows the live members, and filters the envelope that this node signs. The statuses
+//! follow `docs/spec/behaviour.md` §1.4 and `docs/spec/rules.md` §8.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,19 +10,14 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use configtx::encode::encode_config_envelope;
 use configtx::identity::SigningIdentity;
-use configtx::update::Update;
-use configtx::validator::consenters::{self, ConsenterError, SharedRaftId};
-use configtx::validator::{IntakeRefusal, Proposal, ProposeError, propose_config_update, refuse_loss};
-use configtx::{Bundle, maintenance, outline, transition};
-use consensus::{
-    ConfigChange, ConsenterTable, Members, MetadataError, MetadataValidator, NotAvailable, Requirements,
-    SubmissionKind,
-};
+use configtx::intake::{self, Refusal};
+use configtx::update::Signatures;
+use configtx::validator::{Proposal, ProposeError, authorised_config, check_envelope};
+use configtx::{Bundle, maintenance, outline};
+use consensus::{ConfigChange, ConsenterTable, Members, MetadataValidator, SubmissionKind};
 use prost::Message;
 use protos::Envelope;
 use protos::envelope::Opened;
-use protos::limits::LimitError;
-use protos::status::INVALID_MAPPING;
 use protos::wire::common::{
     ChannelHeader, Envelope as WireEnvelope, Header, HeaderType, Payload, SignatureHeader,
 };
@@ -60,29 +51,6 @@ pub struct AdmittedUpdate {
     rules: Arc<Rules>,
 }
 
-/// The reason an update does not produce a config. Reported as a bad request.
-#[derive(Debug, thiserror::Error)]
-pub enum UpdateRefusal {
-    /// Never checked for a committed block.
-    #[error("config update {0}; split it, or remove unneeded signatures")]
-    Limit(#[from] LimitError),
-    /// The update does not apply, or the resulting config is invalid.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    /// This build does not support the current consensus type.
-    #[error(transparent)]
-    Consenter(#[from] NotAvailable),
-    /// The consenter rejects the consensus metadata.
-    #[error("consensus metadata update for channel config update is invalid: {0}")]
-    Metadata(#[from] MetadataError),
-    /// A consenter entry is not valid under the MSPs of the new config.
-    #[error("{INVALID_MAPPING}: {0}")]
-    Entry(#[from] ConsenterError),
-    /// Never checked for a forwarded update or a block, because Fabric's orderers accept it.
-    #[error(transparent)]
-    SharedRaftId(#[from] SharedRaftId),
-}
-
 impl AdmittedUpdate {
     pub(super) fn new(opened: Opened, rules: Arc<Rules>) -> Self {
         Self { opened, rules }
@@ -100,29 +68,25 @@ impl AdmittedUpdate {
 
     /// Creates the CONFIG envelope.
     pub fn propose(&self, proposer: &Proposer<'_>) -> Result<ValidEnvelope, ProcessError> {
-        self.rules.check_update_limits(&self.opened.data)?;
-        configtx::validator::check_envelope(self.envelope().entry())
-            .map_err(|error| self.refusal(error.into()))?;
+        check_envelope(self.envelope().entry()).map_err(|error| self.rules.refusal(error.into()))?;
         let current = self.rules.bundle();
-        let next = self.next_config(propose_config_update, proposer)?;
-        let envelope = self.wrap(&next.bundle, proposer)?;
-        self.check_maintenance(&next)?;
-        self.validator(&next.bundle, proposer)?
-            .validate_for_ordering(&self.change(&next.bundle, proposer))
+        let own_checks = |next: &Bundle| {
+            self.check_metadata(next, proposer)?;
+            self.wrap(next, proposer)
+        };
+        let data = self.opened.data.clone();
+        let (next, envelope) = intake::verdict(current, data, Signatures::Required, proposer.now, own_checks)
+            .map_err(|refusal| self.rules.refusal(refusal))?;
+        self.validator(&next, proposer)?
+            .validate_for_ordering(&self.change(&next, proposer))
             .map_err(ProcessError::Consensus)?;
-        consenters::check_raft_ids(current, &next.bundle).map_err(|error| self.refusal(error.into()))?;
-        // The Raft validator has verified its own entries.
-        if Requirements::for_config(&next.bundle).listed_identities {
-            consenters::check_update(current, &next.bundle, proposer.now)
-                .map_err(|error| self.refusal(error.into()))?;
-        }
         let kind = |bundle: &Bundle| bundle.orderer().consensus_type.kind.clone();
-        let is_other_type = kind(&next.bundle) != kind(current);
+        let is_other_type = kind(&next) != kind(current);
         Ok(ValidEnvelope {
             envelope,
             kind: SubmissionKind::Config,
             config_seq: current.sequence(),
-            type_change_config: is_other_type.then(|| Arc::new(next.bundle)),
+            type_change_config: is_other_type.then(|| Arc::new(next)),
         })
     }
 
@@ -134,27 +98,21 @@ impl AdmittedUpdate {
 
     /// Returns the resulting config, if another member may propose it. Omits the intake-only checks that are not in `apply`.
     pub(super) fn config(&self, apply: ApplyUpdate, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
-        let next = self.next_config(apply, proposer)?;
-        self.check_maintenance(&next)?;
+        let next = apply(self.bundle(), self.opened.data.clone())
+            .map_err(|error| self.rules.refusal(error.into()))?;
+        self.check_metadata(&next.bundle, proposer)?;
+        maintenance::check(self.bundle(), &next.bundle, &next.update)
+            .map_err(ProcessError::MaintenanceStep)?;
         self.validator(&next.bundle, proposer)?
             .validate_proposal(&self.change(&next.bundle, proposer))
             .map_err(ProcessError::Consensus)?;
         Ok(next.bundle)
     }
 
-    /// Computes the config and has the consenter validate its metadata.
-    fn next_config(&self, apply: ApplyUpdate, proposer: &Proposer<'_>) -> Result<Proposal, ProcessError> {
-        let next = apply(self.rules.bundle(), self.opened.data.clone())
-            .map_err(|error| self.refusal(error.into()))?;
-        self.validator(self.rules.bundle(), proposer)?
-            .validate(&self.change(&next.bundle, proposer))
-            .map_err(|error| self.refusal(error.into()))?;
-        Ok(next)
-    }
-
-    fn check_maintenance(&self, next: &Proposal) -> Result<(), ProcessError> {
-        maintenance::check(self.rules.bundle(), &next.bundle, &next.update)
-            .map_err(ProcessError::MaintenanceStep)
+    fn check_metadata(&self, next: &Bundle, proposer: &Proposer<'_>) -> Result<(), ProcessError> {
+        self.validator(self.bundle(), proposer)?
+            .validate(&self.change(next, proposer))
+            .map_err(|error| self.rules.refusal(Refusal::Metadata(error)))
     }
 
     /// Returns the metadata validator for the consensus type in `config`.
@@ -165,7 +123,7 @@ impl AdmittedUpdate {
     ) -> Result<&'a dyn MetadataValidator, ProcessError> {
         let kind = &config.orderer().consensus_type.kind;
         let validator = proposer.consenters.validator(kind);
-        validator.map_err(|error| self.refusal(error.into()))
+        validator.map_err(|error| self.rules.invalid_update(error))
     }
 
     fn change<'a>(&'a self, new: &'a Bundle, proposer: &Proposer<'a>) -> ConfigChange<'a> {
@@ -174,13 +132,6 @@ impl AdmittedUpdate {
             new,
             members: proposer.members,
             now: proposer.now,
-        }
-    }
-
-    fn refusal(&self, reason: UpdateRefusal) -> ProcessError {
-        ProcessError::ConfigUpdate {
-            channel: self.rules.bundle().channel_id().clone(),
-            reason: Arc::new(reason),
         }
     }
 
@@ -196,18 +147,22 @@ impl AdmittedUpdate {
     }
 }
 
-/// Applies an update that another member has accepted. [`propose_config_update`] must include all these checks, because
-/// it replaces this function for a forwarded config.
-pub(super) fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
-    let (update, outcome) = Update::read_and_apply(data, current)?;
-    if update.has_mistyped_field() {
-        return Err(IntakeRefusal::Mistyped.into());
+impl Rules {
+    pub(super) fn refusal(&self, refusal: Refusal<ProcessError>) -> ProcessError {
+        match refusal {
+            Refusal::Node(error) => error,
+            Refusal::Maintenance(error) => ProcessError::MaintenanceStep(error),
+            Refusal::Ordering(error) => ProcessError::Consensus(error),
+            reason => self.invalid_update(reason),
+        }
     }
-    refuse_loss(&update, &outcome, current)?;
-    let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
-    bundle.check_supported()?;
-    transition::check(current, &bundle)?;
-    Ok(Proposal { update, bundle })
+
+    fn invalid_update(&self, reason: impl std::error::Error + Send + Sync + 'static) -> ProcessError {
+        ProcessError::ConfigUpdate {
+            channel: self.bundle().channel_id().clone(),
+            reason: Arc::new(reason),
+        }
+    }
 }
 
 /// Builds the signed CONFIG envelope described in `docs/spec/rules.md` §4. `last_update` is preserved byte for byte.

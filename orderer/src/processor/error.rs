@@ -13,8 +13,6 @@ use protos::status::{
 };
 use protos::wire::common::{HeaderType, Status};
 
-use super::config_update::UpdateRefusal;
-
 /// The reason an envelope was rejected before ordering. The message becomes the response's `info` field.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProcessError {
@@ -87,7 +85,7 @@ pub enum ProcessError {
     #[error("error applying config update to existing channel '{channel}': {reason}")]
     ConfigUpdate {
         channel: ChannelId,
-        reason: Arc<UpdateRefusal>,
+        reason: Arc<dyn std::error::Error + Send + Sync>,
     },
     /// The envelope in which this node wrapped the new config is invalid, because it is too large or this node lacks
     /// write permission.

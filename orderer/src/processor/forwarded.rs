@@ -26,10 +26,7 @@ impl Rules {
 
     /// Checks the limits that bound the cost of decoding an update and verifying its signatures.
     pub(super) fn check_update_limits(&self, data: &[u8]) -> Result<(), ProcessError> {
-        limits::check_update_envelope(data).map_err(|error| ProcessError::ConfigUpdate {
-            channel: self.bundle().channel_id().clone(),
-            reason: Arc::new(error.into()),
-        })
+        limits::check_update_envelope(data).map_err(|error| self.refusal(error.into()))
     }
 
     /// Validates forwarded envelopes, and returns one result for each.

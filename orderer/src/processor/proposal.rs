@@ -18,7 +18,7 @@ use logging::Excerpt;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockData};
 
-use super::config_update::{ApplyUpdate, authorised_config, last_update};
+use super::config_update::{ApplyUpdate, last_update};
 use super::filter::kind;
 use super::{AdmittedUpdate, ProcessError, Proposer, Rules};
 
@@ -70,7 +70,7 @@ impl Rules {
         entry: &Bytes,
         proposer: &Proposer<'_>,
     ) -> Result<(), ProcessError> {
-        self.check_config_with(authorised_config, entry, proposer)
+        self.check_config_with(validator::authorised_config, entry, proposer)
     }
 
     pub(super) fn check_config_with(

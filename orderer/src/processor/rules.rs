@@ -140,7 +140,7 @@ impl Rules {
 
     /// Returns the writers whose envelopes are currently accepted.
     fn current_writers(&self) -> &Writers {
-        if maintenance::is_on(self.bundle.orderer()) {
+        if configtx::maintenance::is_on(self.bundle.orderer()) {
             &self.orderer_writers
         } else {
             &self.writers

@@ -283,7 +283,7 @@ fn invalid_consenter_entry_is_rejected_at_intake_only() {
     };
     let update = AdmittedUpdate::new(open(update).unwrap(), rules);
     update
-        .config(super::config_update::authorised_config, &proposer)
+        .config(configtx::validator::authorised_config, &proposer)
         .unwrap();
 }
 

@@ -160,7 +160,7 @@ pub fn identity_faults(config: &Bundle) -> Vec<Fault> {
         let entry = entry.clone();
         Some(Fault { entry, problem })
     });
-    invalid.chain(shared_keys(config)).collect()
+    invalid.chain(shared_keys(bft_entries(config))).collect()
 }
 
 /// Checks that a node with this enrolment certificate (PEM) may sign the blocks of the channel.
@@ -248,7 +248,8 @@ fn is_same_raft_node(one: &Consenter, other: &Consenter) -> bool {
 
 /// Returns an entry that shares its enrolment key with another entry in `new` but not in `old`.
 pub fn new_shared_key(old: &Bundle, new: &Bundle) -> Option<Fault> {
-    only_new(&shared_keys(new), &shared_keys(old)).into_iter().next()
+    let [before, after] = [old, new].map(|config| shared_keys(bft_entries(config)));
+    only_new(&after, &before).into_iter().next()
 }
 
 /// Counts the entries in `config` that have none of `faults`. Entries whose only fault is a shared key count as one.
@@ -295,8 +296,8 @@ fn orderer_msp_ids(config: &Bundle) -> impl Iterator<Item = &str> {
     organisations.map(|org| org.msp_id.as_str())
 }
 
-fn shared_keys(config: &Bundle) -> Vec<Fault> {
-    let entries = bft_entries(config);
+/// Returns a fault for each BFT entry whose enrolment key another entry also has.
+pub fn shared_keys(entries: &[Consenter]) -> Vec<Fault> {
     let keys: Vec<_> = entries.iter().map(enrolment_key).collect();
     let shared = keys.iter().enumerate().filter_map(|(index, key)| {
         let other = (0..keys.len()).find(|other| *other != index && key.is_some() && keys[*other] == *key)?;

@@ -1,9 +1,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
+use configtx::Bundle;
 use prost::Message;
 use protos::ConsenterId;
 use protos::wire::common::Block;
-use protos::wire::etcdraft::ConfigMetadata;
+use protos::wire::etcdraft::{ConfigMetadata, Consenter};
 use protos::wire::orderer::ConsensusType;
 
 use super::*;

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use configtx::orderer_config::{ConsensusState, ConsensusType};
 use futures::{FutureExt, StreamExt};
 use protos::{BlockNumber, ConsenterId};
 use tokio::time::{advance, timeout};
 
 use self::support::{FakeSupport, Shared};
-use super::chain::validate;
 use super::{SOLO, SoloConsenter};
 use crate::chain::{Chain, ChainFailure, Ended, EnqueueError, Phase, ReceiveError, Submission};
 use crate::consenter::{Consenter, ConsenterMetadata};
@@ -423,23 +421,4 @@ fn table_finds_available_types_and_reports_unknown_ones() {
     let unknown = table.consenter("kafka").map(drop).unwrap_err();
     assert_eq!(unknown.to_string(), "consenter kafka is not available");
     assert!(table.validator("BFT").is_ok() && table.consenter("BFT").is_err());
-}
-
-#[test]
-fn solo_rejects_metadata_and_type_changes() {
-    let value = |kind: &str, metadata: &'static [u8]| ConsensusType {
-        kind: kind.to_owned(),
-        metadata: Bytes::from_static(metadata),
-        state: ConsensusState::Normal,
-    };
-    assert_eq!(validate(None, &value(SOLO, b"")), Ok(()));
-    assert_eq!(
-        validate(None, &value(SOLO, b"x")).unwrap_err().to_string(),
-        "consensus metadata of type solo must be empty, got 1 bytes"
-    );
-    let change = validate(Some(&value(SOLO, b"")), &value("BFT", b"x"));
-    assert_eq!(
-        change.unwrap_err().to_string(),
-        "cannot change consensus type from solo to BFT"
-    );
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use configtx::identity::AnyIdentity;
-use configtx::keys;
+use configtx::maintenance;
 use configtx::policy::{PolicyError, SignedData, accepted_identities};
 use configtx::signer::SignerError;
 use protos::ConfigSeq;
@@ -11,7 +11,7 @@ use protos::ConfigSeq;
 use super::request::SeekRequest;
 use crate::cause::{Cause, cause};
 use crate::processor::Rules;
-use crate::processor::filter::{expiry, maintenance};
+use crate::processor::filter::expiry;
 
 /// Reason for denying or revoking read access. The client sees only FORBIDDEN.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -65,11 +65,7 @@ impl Access {
 
 fn may_read(request: &SeekRequest, rules: &Rules) -> Result<(), AccessDenied> {
     let bundle = rules.bundle();
-    let path = if maintenance::is_on(bundle.orderer()) {
-        keys::ORDERER_READERS_PATH
-    } else {
-        keys::CHANNEL_READERS_PATH
-    };
+    let path = maintenance::readers_path(bundle.orderer());
     let Some(policy) = bundle.policy(path) else {
         let reason = format!("policy {path} does not exist");
         return Err(AccessDenied::Policy(cause(reason)));

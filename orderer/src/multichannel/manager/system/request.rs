@@ -5,9 +5,9 @@ use std::sync::{Arc, LazyLock, Weak};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::Bundle;
 use configtx::signer::SignerError;
 use configtx::system::{self, CreationError};
+use configtx::{Bundle, maintenance};
 use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
 use parking_lot::MutexGuard;
 use protos::envelope::Opened;
@@ -22,7 +22,6 @@ use crate::multichannel::descriptors::{TooFewDescriptors, check_capacity_for_cha
 use crate::multichannel::manager::Channels;
 use crate::multichannel::{Manager, NodeContext};
 use crate::processor::config_update::{config_envelope, last_update, signed_envelope};
-use crate::processor::filter::maintenance;
 use crate::processor::{self, ProcessError, Rules};
 
 /// The sender is checked last, and not at all on a public system channel. This bounds the work for unknown senders, and

@@ -14,10 +14,9 @@ use configtx::consensus_metadata::ETCDRAFT;
 use configtx::identity::SigningIdentity;
 use configtx::validator::consenters::{address, check_update, entries};
 use configtx::validator::propose_config_update;
-use configtx::{Bundle, forced_recovery};
-use consensus::raft::RaftValidator;
+use configtx::{Bundle, forced_recovery, intake};
 use consensus::raft::ledger_only::with_new_ids;
-use consensus::{ConfigChange, ConsenterMetadata, Member, Members, MetadataValidator as _, consenters};
+use consensus::{ConsenterMetadata, Member, Members, consenters};
 use protos::address::host_port;
 use protos::{SealedBlock, block};
 
@@ -130,12 +129,7 @@ fn check_consenters(current: &Bundle, new: &Bundle, own: &OwnKey) -> Result<(), 
     let now = SystemTime::now();
     // All consenters count as existing ones: their number is not limited, and their CAs cannot be renewed before the
     // channel orders again.
-    RaftValidator.validate(&ConfigChange {
-        old: Some(new),
-        new,
-        members: &Members::default(),
-        now,
-    })?;
+    intake::raft::check(Some(new), new, now)?;
     check_update(current, new, now)?;
     // Two nodes that applied the same update would create different blocks.
     if members(new)?
