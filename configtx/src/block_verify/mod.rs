@@ -72,6 +72,11 @@ pub enum BlockVerifyError {
 /// Verifies that `block` is a valid successor of `previous`. `bundle` is the config that applies after `previous`.
 pub fn verify_block(previous: &BlockHeader, block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     verify_link(previous, block)?;
+    verify_unlinked(block, bundle)
+}
+
+/// Verifies the content and the signatures of a block whose predecessor is not available.
+pub fn verify_unlinked(block: &Block, bundle: &Bundle) -> Result<(), BlockVerifyError> {
     verify_content(block)?;
     verify_signatures(block, bundle)
 }

@@ -12,7 +12,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf as _, Bytes};
-use configtx::block_verify::verify_signatures;
+use configtx::block_verify::verify_unlinked;
 use protos::block::{self, Hash, header_hash};
 use protos::block_file::{self, HEADER_BYTES_MAX, NUMBER_BYTES_MAX};
 use protos::wire::common::BlockHeader;
@@ -199,15 +199,7 @@ impl BlockCopy {
             .config_before_first()
             .filter(|_| block.number() == self.first)
         {
-            Some(config) if config.number() == block.number() && config.hash() == block.hash() => {
-                ChainVerifier::after(block, block)
-            }
-            Some(config) => {
-                let (verifier, decoded) = (ChainVerifier::after(block, config)?, block.decode()?);
-                configtx::block_verify::verify_content(&decoded)?;
-                verify_signatures(&decoded, verifier.bundle())?;
-                Ok(verifier)
-            }
+            Some(config) => start_after(block, config),
             None => ChainVerifier::from_genesis(block),
         }
     }
@@ -252,26 +244,14 @@ impl BlockCopy {
                 ));
             }
         };
-        self.verifier = Some(self.verify_newest(&block, &config)?);
+        let verifier = start_after(&block, &config).map_err(|source| CopyError::Newest {
+            path: self.path.clone(),
+            source,
+        })?;
+        self.verifier = Some(verifier);
         self.newest = Some(block);
         let ready = self.file.seek(SeekFrom::Start(self.end));
         ready.map(drop).map_err(|source| self.disk(source))
-    }
-
-    fn verify_newest(&self, newest: &SealedBlock, config: &SealedBlock) -> Result<ChainVerifier, CopyError> {
-        let check = || {
-            let verifier = ChainVerifier::after(newest, config)?;
-            if newest.number() != config.number() {
-                let decoded = newest.decode()?;
-                configtx::block_verify::verify_content(&decoded)?;
-                verify_signatures(&decoded, verifier.bundle())?;
-            }
-            Ok(verifier)
-        };
-        check().map_err(|source| CopyError::Newest {
-            path: self.path.clone(),
-            source,
-        })
     }
 
     /// Reads records up to block `wanted` or to the end, and returns the last record read. If `wanted` is `None`, also
@@ -425,6 +405,16 @@ fn follows(last: Option<&Head>, first: BlockNumber, header: &BlockHeader) -> Res
         )),
         _ => Ok(()),
     }
+}
+
+/// Verifies `block` under the trusted `config`, and returns the verifier of the later blocks.
+fn start_after(block: &SealedBlock, config: &SealedBlock) -> Result<ChainVerifier, VerifyError> {
+    if block.hash() == config.hash() {
+        return ChainVerifier::after(block, block);
+    }
+    let verifier = ChainVerifier::after(block, config)?;
+    verify_unlinked(&block.decode()?, verifier.bundle())?;
+    Ok(verifier)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Fetches the current config.
 
+use std::time::Duration;
+
 use configtx::Bundle;
 use configtx::bundle::BundleError;
 use protos::block::{self, MetadataError, SealError};
@@ -57,8 +59,8 @@ pub enum FetchError {
 
 /// Fetches the newest block, and the config block that it refers to.
 ///
-/// Links and signatures are not verified. If the fetched config is wrong, the channel rejects the resulting update,
-/// because an update contains the versions that it was computed from.
+/// Links and signatures are not verified. Compute an update only from the config of a trusted node: an update repeats
+/// whole values, so its signatures would also cover the changes that a node has made in a forged config.
 pub async fn newest_config(
     connection: &Connection,
     signer: &EnvelopeSigner,
@@ -100,8 +102,5 @@ async fn one(
         ..Seek::one(position)
     };
     let mut stream = DeliverStream::new(connection, signer.clone(), seek, Resume::default());
-    let block = stream.next().await?.ok_or_else(|| DeliverError::Malformed {
-        reason: "the node sent no block".to_owned(),
-    })?;
-    Ok(block)
+    Ok(stream.next_within(Duration::MAX).await?)
 }

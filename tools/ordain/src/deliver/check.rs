@@ -3,7 +3,7 @@
 
 use client::deliver::{DeliverError, Position};
 use client::verify::{ChainVerifier, VerifyError};
-use configtx::block_verify::verify_signatures;
+use configtx::block_verify::verify_unlinked;
 use protos::{BlockNumber, SealedBlock, block};
 
 use super::{Failure, Node};
@@ -88,7 +88,7 @@ impl Check {
         let verifier = ChainVerifier::after(&previous, &config)?;
         if config.number() != previous.number() {
             let decoded = previous.decode().map_err(VerifyError::from)?;
-            verify_signatures(&decoded, verifier.bundle()).map_err(VerifyError::from)?;
+            verify_unlinked(&decoded, verifier.bundle()).map_err(VerifyError::from)?;
         }
         let trust = match known {
             Some(_) => format!(
