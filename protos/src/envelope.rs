@@ -7,8 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_varint, skip_field};
 
-use crate::Height;
-use crate::wire::common::{ChannelHeader, Payload, SignatureHeader};
+use crate::wire::common::{ChannelHeader, Header, HeaderType, Payload, SignatureHeader};
+use crate::{ChannelId, Height};
 
 const PAYLOAD_FIELD: u32 = 1;
 const SIGNATURE_FIELD: u32 = 2;
@@ -294,6 +294,29 @@ fn length_delimited(rest: &mut Bytes) -> Result<Bytes, prost::DecodeError> {
         DecodeContext::default(),
     )?;
     Ok(content)
+}
+
+/// Returns an envelope that cannot be ordered, because its signature header is malformed. Broadcast reports
+/// maintenance mode before it notices that. Not part of the API.
+#[doc(hidden)]
+pub fn maintenance_probe(channel: &ChannelId) -> Bytes {
+    let channel_header = ChannelHeader {
+        r#type: HeaderType::EndorserTransaction as i32,
+        channel_id: channel.to_string(),
+        ..ChannelHeader::default()
+    };
+    let payload = Payload {
+        header: Some(Header {
+            channel_header: channel_header.encode_to_vec().into(),
+            signature_header: Bytes::from_static(&[0xff]),
+        }),
+        data: Bytes::new(),
+    };
+    let envelope = crate::wire::common::Envelope {
+        payload: payload.encode_to_vec().into(),
+        signature: Bytes::new(),
+    };
+    envelope.encode_to_vec().into()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod config;
 mod consenters;
 mod consortium;
 mod emergencies;
+mod health;
 mod ledger;
 mod lockouts;
 mod members;

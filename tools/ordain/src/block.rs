@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn plain_payload_is_shown_as_base64() {
         for (payload, base64) in [("order 7", "b3JkZXIgNw=="), ("hi", "aGk=")] {
-            let entry = crate::signer::signer().transaction(Bytes::from(payload)).bytes;
+            let entry = crate::testing::signer().transaction(Bytes::from(payload)).bytes;
             let block = protos::block::next(BlockNumber(1), &[0; 32], vec![entry]);
             let json = to_json(protos::SealedBlock::seal(&block).unwrap().bytes(), false).unwrap();
             assert!(json.contains(base64), "{json}");

@@ -6,7 +6,6 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use configtx::block_verify::verify_content;
 use configtx::genesis::genesis_block_like;
-use configtx::orderer_config::ConsensusState;
 use configtx::tree::{Content, Key};
 use configtx::{Bundle, keys};
 use protos::block::data_hash;
@@ -53,7 +52,7 @@ pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), 
 }
 
 pub(crate) fn is_in_maintenance(config: &Bundle) -> bool {
-    config.orderer().consensus_type.state == ConsensusState::Maintenance
+    configtx::maintenance::is_on(config.orderer())
 }
 
 /// Returns the SHA-256 hash of a member's MSP, which covers all its CAs.

@@ -30,11 +30,11 @@ mod doctor;
 mod encode;
 mod enrolment;
 mod failover;
-mod failover_check;
 mod failure;
 mod files;
 mod find;
 mod genesis;
+mod health;
 mod help;
 mod joining;
 mod lookup;
@@ -48,9 +48,9 @@ mod quorum;
 mod send;
 mod shares;
 mod show;
-#[cfg(test)]
-mod signer;
 mod status;
+#[cfg(test)]
+mod testing;
 mod verify;
 mod warnings;
 

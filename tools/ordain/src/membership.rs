@@ -8,12 +8,12 @@ use client::participation::{AdminClient, ChannelInfo};
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::ChannelId;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::connect::{Wait, is_same_address};
+use crate::activity::{Activity, activity};
+use crate::connect::{is_same_address, wait_for};
 use crate::{Failure, admin_tls, consenters, output};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that does not respond within this time counts as stopped.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -109,17 +109,19 @@ impl Goal {
         kept: &[AdminClient],
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let poll = async {
-            loop {
-                let (new, old) = (infos(added, channel).await, infos(kept, channel).await);
-                if new.len() == added.len() && self.is_reached(&new, &old) {
-                    return;
-                }
-                sleep(POLL_INTERVAL).await;
-            }
+        let check = async || {
+            let (new, old) = (infos(added, channel).await, infos(kept, channel).await);
+            let is_reached = new.len() == added.len() && self.is_reached(&new, &old);
+            is_reached
+                .then_some(())
+                .ok_or_else(|| "no leader has reported them as active".to_owned())
         };
-        let what = format!("the consenters of {channel} to become active");
-        Wait::at_most(Some(timeout)).until(what, poll).await
+        wait_for(
+            &format!("the consenters of {channel} to become active"),
+            timeout,
+            check,
+        )
+        .await
     }
 
     /// Whether all `added` nodes are ordering, and every ordering node sees them as active. A `kept` node may lag for
@@ -133,10 +135,9 @@ impl Goal {
         let ids = added.iter().filter_map(|node| Some(node.consensus.as_ref()?.id));
         let ids: Vec<_> = ids.collect();
         let sees_added = |node: &&ChannelInfo| {
-            node.consensus.as_ref().is_none_or(|consensus| {
-                let is_active = |id: &u64| consensus.members == [*id] || consensus.active.contains(id);
-                ids.iter().all(is_active)
-            })
+            node.consensus
+                .as_ref()
+                .is_none_or(|consensus| ids.iter().all(|id| activity(consensus, *id) == Activity::Active))
         };
         !ordering.is_empty() && added.iter().all(|node| self.orders(node)) && ordering.iter().all(sees_added)
     }

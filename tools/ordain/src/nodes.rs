@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use client::administrators;
 use client::connection::{Address, Target};
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::operations::OperationsClient;
@@ -14,6 +13,7 @@ use client::tls::expiry::ExpiringCertificate;
 
 use crate::connect::{TlsArgs, connection_file, lenient_client, tls_for};
 use crate::lookup::verified_config::config_from_founders;
+use crate::lookup::{administrators, genesis_path};
 use crate::{Failure, admin_tls};
 
 #[derive(Debug, Args)]
@@ -90,11 +90,7 @@ impl Nodes {
         let Some(mut file) = self.file.clone() else {
             return Vec::new();
         };
-        let admins = [
-            administrators::of_own_organisation(&file),
-            administrators::of_nodes(&file, None),
-        ];
-        file.identities.extend(admins.into_iter().flatten());
+        file.identities.extend(administrators::associated(&file, None));
         file.certificates()
     }
 
@@ -104,9 +100,10 @@ impl Nodes {
         let Some(file) = &self.file else {
             return String::new();
         };
-        let block = file.genesis.as_ref().map(|block| block.display().to_string());
-        let block = block.unwrap_or_else(|| format!("{}.block", file.channel));
-        format!("ordain channel join --block {block}{options}")
+        format!(
+            "ordain channel join --block {}{options}",
+            genesis_path(file).display()
+        )
     }
 }
 

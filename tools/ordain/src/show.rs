@@ -175,7 +175,7 @@ fn preview(data: &[u8]) -> String {
 mod tests {
 
     use super::*;
-    use crate::signer::signer;
+    use crate::testing::signer;
 
     fn block(data: &'static [u8]) -> BlockView {
         signed_by(Some("Org1MSP"), data)

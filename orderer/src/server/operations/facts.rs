@@ -216,6 +216,8 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
             stalled: Duration::ZERO,
             since_block: view.map(|view| view.since_block()).unwrap_or_default(),
             newest_hash: view.and_then(|view| view.newest_hash()),
+            maintenance: view
+                .map(|view| configtx::maintenance::stops_clients(view.rules().bundle().orderer())),
             identity_refusal: channel.identity_refusal(),
             damaged: view.and_then(|view| view.damaged_blocks().report()),
             info: participation.channel(name)?,

@@ -47,6 +47,8 @@ struct ChannelJson<'a> {
     seconds_since_block: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     newest_hash: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    maintenance: Option<bool>,
     #[serde(flatten)]
     info: InfoJson<'a>,
     reasons: &'a [Reason],
@@ -109,6 +111,7 @@ fn channel(report: &ChannelReport) -> ChannelJson<'_> {
         behind: report.behind,
         seconds_since_block: report.since_block.as_secs(),
         newest_hash: report.newest_hash.map(hex::encode),
+        maintenance: report.maintenance,
         info: info_json(&report.info),
         reasons: &report.reasons,
     }

@@ -191,4 +191,7 @@ codes! {
     CaUnusable => "correct the MSP directory, and run ordain config set-org-msp",
     /// A channel's in-flight or batch limit is reached under the current load.
     ThroughputLimited,
+    /// The administrator that commands sign as is revoked, invalid or without a key.
+    AdministratorUnusable => "restore the identity, or use another administrator: pass its connection file with -c, or its \
+        MSP directory with --sign-as. ordain network add-user NAME --admin creates one",
 }

@@ -172,6 +172,7 @@ fn next_step(code: &str) -> &'static str {
         "no_leader" | "no_quorum" => {
             "start enough members to form a quorum; run ordain doctor to list the unreachable members"
         }
+        "maintenance" => "finish the migration, or run ordain config maintenance off --channel NAME",
         "member_missing" => "investigate the unresponsive member before another member fails",
         _ => "check the node's log",
     }

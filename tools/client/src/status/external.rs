@@ -10,7 +10,7 @@ use sdk::deliver::{DeliverError, DeliverService};
 use sdk::envelope::EnvelopeSigner;
 use sdk::{Address, Target};
 
-use super::{ClusterStatus, EXTERNAL, NodeAccess, NodeStatus, Verdict, node_verdict};
+use super::{ClusterStatus, EXTERNAL, NodeAccess, NodeStatus, Verdict, maintenance, node_verdict};
 use crate::operations::Reason;
 
 impl ClusterStatus {
@@ -27,7 +27,7 @@ impl ClusterStatus {
         let mut probes = Vec::new();
         for (status, node) in self.nodes.iter_mut().zip(nodes) {
             if !node.has_listener() {
-                probes.push(probe(status, &source, has_own));
+                probes.push(probe(status, &source, signer, has_own));
             }
         }
         join_all(probes).await;
@@ -74,7 +74,7 @@ impl ClusterStatus {
     }
 }
 
-async fn probe(status: &mut NodeStatus, source: &BlockSource, has_own: bool) {
+async fn probe(status: &mut NodeStatus, source: &BlockSource, signer: &EnvelopeSigner, has_own: bool) {
     *status = NodeStatus::new(&status.node, EXTERNAL);
     let address = status.node.parse::<Address>().ok();
     let index = source
@@ -84,10 +84,20 @@ async fn probe(status: &mut NodeStatus, source: &BlockSource, has_own: bool) {
         status.note = Some("not an endpoint in the current config".to_owned());
         return;
     };
-    match source.tip(index).await {
+    let tip = source.tip(index).await;
+    let is_denied = matches!(
+        tip,
+        Err(ReadError::Deliver(DeliverError::Refused { status: 403 }))
+    );
+    if !has_own && (tip.is_ok() || is_denied) {
+        status
+            .reasons
+            .extend(maintenance::external_warning(source, index, signer).await);
+    }
+    match tip {
         Ok(tip) if tip.is_fresh => {}
-        // The operator's own nodes still report missing members.
-        Err(ReadError::Deliver(DeliverError::Refused { status: 403 })) if has_own => {
+        // The operator's own nodes still report missing members, and maintenance mode explains a denial.
+        Err(_) if is_denied && (has_own || !status.reasons.is_empty()) => {
             status.note = Some("not checked, because this identity may not read the channel".to_owned());
         }
         Err(error) if !error.is_not_found() => *status = NodeStatus::unreachable(&status.node, error.to_string()),

@@ -3,6 +3,7 @@
 
 mod external;
 mod history;
+mod maintenance;
 mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,6 +117,8 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 const BEHIND: &str = "behind";
 /// Warning code for a member that does not respond to the others.
 const MEMBER_MISSING: &str = "member_missing";
+/// Warning code for maintenance mode, and the field of `/readyz?verbose` that reports it.
+const MAINTENANCE: &str = "maintenance";
 
 impl NodeStatus {
     /// Whether the node responded.
@@ -181,7 +184,8 @@ impl ClusterStatus {
         reasons.any(|reason| reason.code == BEHIND)
     }
 
-    /// Whether everything known is ready, but a member or a channel is missing, or a node's channels are unknown.
+    /// Whether everything known is ready, but a member or a channel is missing, a channel is in maintenance mode,
+    /// or a node's channels are unknown.
     pub fn is_degraded(&self) -> bool {
         self.verdict == Verdict::NotReady && self.nodes.iter().all(is_working)
     }
@@ -272,13 +276,13 @@ fn add_stalled(node: &mut NodeStatus) {
 }
 
 fn node_verdict(node: &NodeStatus) -> Verdict {
-    let has_missing_member = node
-        .channels
-        .iter()
-        .any(|channel| is_missing_member(&channel.said));
+    let of_channels = node.channels.iter().flat_map(|channel| &channel.said.reasons);
+    let is_degraded = of_channels
+        .chain(&node.reasons)
+        .any(|reason| [MEMBER_MISSING, MAINTENANCE].contains(&reason.code.as_str()));
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,
-        (true, true) if node.state != ALIVE && !has_missing_member => Verdict::Well,
+        (true, true) if node.state != ALIVE && !is_degraded => Verdict::Well,
         (true, _) => Verdict::NotReady,
     }
 }
@@ -287,10 +291,6 @@ fn is_working(node: &NodeStatus) -> bool {
     [READY, ALIVE, EXTERNAL].contains(&node.state.as_str())
         && !node.reasons.iter().any(|reason| reason.blocking)
         && node.channels.iter().all(|channel| channel.said.ready)
-}
-
-fn is_missing_member(channel: &ChannelReadiness) -> bool {
-    channel.reasons.iter().any(|reason| reason.code == MEMBER_MISSING)
 }
 
 #[cfg(test)]

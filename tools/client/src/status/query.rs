@@ -10,7 +10,7 @@ use crate::operations::{ChannelReadiness, FailedCheck, OperationsClient, Readine
 use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED};
 
 /// Time limit for all requests to a node.
-const NODE_TIMEOUT: Duration = Duration::from_secs(8);
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
 const NO_LISTENER: &str = "no operations or admin listener is specified for this node";
 const NO_OPERATIONS: &str = "no operations listener is specified for this node, so its version, disk and \
@@ -114,7 +114,7 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded:
         channels: channels
             .map(|channel| ChannelStatus {
                 lag: 0,
-                said: channel,
+                said: super::maintenance::with_warning(channel),
             })
             .collect(),
     }

@@ -100,11 +100,6 @@ impl AdminArgs {
         Ok(file.channel_id()?)
     }
 
-    /// Returns the genesis block path from the connection file.
-    pub(super) fn genesis(&self) -> Result<Option<PathBuf>, Failure> {
-        Ok(self.file()?.and_then(|file| file.genesis))
-    }
-
     /// Returns the admin addresses of the chosen node, or of all nodes of the connection file.
     pub(super) fn addresses(&self) -> Result<Vec<Address>, Failure> {
         let given = if let Some(address) = &self.admin {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::ConnectionFile;
 use client::connection::Address;
 use client::participation::recent::TrustedBlock;
 use client::participation::{AdminClient, AdminError, ChannelInfo};
@@ -21,6 +22,7 @@ use super::{Failure, as_osnadmin, print_info, read};
 use crate::arguments::duration;
 use crate::connect::Wait;
 use crate::joining::checks;
+use crate::lookup::genesis_path;
 
 const BLOCK_FILES: &str = "ordain genesis creates the first block of a new channel; ordain channel fetch CHANNEL config fetches the \
      newest config block of an existing channel";
@@ -63,7 +65,7 @@ pub(super) struct Args {
     /// How long to wait for nodes that are not yet listening on their admin address.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
     timeout: Duration,
-    /// Fail unless the block belongs to this channel.
+    /// Channel to join. Without --block, its genesis block is NAME.block; a block of another channel is refused.
     #[arg(long, alias = "channelID", value_name = "NAME")]
     #[arg(value_parser = |text: &str| ChannelId::parse(text))]
     channel: Option<ChannelId>,
@@ -75,7 +77,7 @@ impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let block = match self.block {
             Some(block) => block,
-            None => self.admin.genesis()?.ok_or_else(no_block)?,
+            None => default_block(self.admin.file()?, self.channel.as_ref())?,
         };
         let content = check(read(&block)?, &block, self.channel.as_ref())?;
         let json = self.admin.json;
@@ -155,6 +157,22 @@ async fn join_recent(
     }
 }
 
+fn default_block(file: Option<ConnectionFile>, channel: Option<&ChannelId>) -> Result<PathBuf, Failure> {
+    let file = file.ok_or_else(no_block)?;
+    let Some(other) = channel.filter(|channel| channel.as_str() != file.channel) else {
+        return file.genesis.ok_or_else(no_block);
+    };
+    let path = genesis_path(&file.for_channel(other.as_str()));
+    if !path.exists() {
+        return Err(
+            Failure::new(format!("cannot find the genesis block of channel {other}")).hint(format!(
+                "save it as {other}.block, or specify a block with --block"
+            )),
+        );
+    }
+    Ok(path)
+}
+
 fn no_block() -> Failure {
     Failure::usage("no join block specified")
         .hint("specify the block file with --block, or use -c with a connection file that has a genesis key")
@@ -220,7 +238,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::signer::signer;
+    use crate::testing::signer;
 
     #[tokio::test]
     async fn waits_for_starting_node_until_timeout() {

@@ -14,15 +14,18 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Subcommand;
+use client::config_update::UpdateEnvelope;
 use client::participation::{AdminError, ChannelInfo, Consensus};
 use client::retention::Retention;
 use client::status::missing_members;
 use configtx::consensus_metadata::ETCDRAFT;
+use configtx::maintenance::stops_clients;
 use protos::ChannelId;
 use serde::Serialize;
 
 use crate::connect::await_response;
-use crate::lookup::channels::on_node;
+use crate::health::{IN_MAINTENANCE, MAINTENANCE, has_current_config};
+use crate::lookup::channels::{config_on_node, on_node};
 use crate::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
 
@@ -74,8 +77,8 @@ enum Action {
     ///
     /// The first line shows the node's role, status and height. On a Raft or BFT channel, the second line shows the
     /// node's id, the leader, the term or view, the active members, and for BFT the quorum. Further lines list
-    /// unreachable members, problems that stop the channel or the node, and the range of pruned and archived blocks.
-    /// The channel defaults to the one in the connection file.
+    /// unreachable members, problems that stop the channel or the node, maintenance mode, and the range of pruned and
+    /// archived blocks. The channel defaults to the one in the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -163,9 +166,18 @@ impl Args {
                 preflight,
                 admin,
             } => {
-                let channel = channel.id_or_default(&admin)?;
+                let content = read(&envelope)?;
+                let parsed = || {
+                    Some(
+                        UpdateEnvelope::from_bytes(content.clone())
+                            .ok()?
+                            .channel()
+                            .clone(),
+                    )
+                };
+                let channel = admin.channel(channel.given().or_else(parsed))?;
                 let json = admin.json;
-                let update = update::check(read(&envelope)?, &channel, &envelope)?;
+                let update = update::check(content, &channel, &envelope)?;
                 let file = admin.file()?;
                 let (client, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
                 let response =
@@ -179,7 +191,15 @@ impl Args {
 async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let (client, _) = admin.any_with(channel, |_| true).await?;
-    print_info(&await_response(&client, client.info(channel)).await?, json)
+    let mut info = await_response(&client, client.info(channel)).await?;
+    if has_current_config(&info)
+        && config_on_node(&client, channel)
+            .await
+            .is_ok_and(|config| stops_clients(config.orderer()))
+    {
+        info.more.insert(MAINTENANCE.to_owned(), true.into());
+    }
+    print_info(&info, json)
 }
 
 fn read(path: &Path) -> Result<Bytes, Failure> {
@@ -265,8 +285,13 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
     let retention = Retention::of(info).map(prune::describe).unwrap_or_default();
+    let mode = info
+        .more
+        .contains_key(MAINTENANCE)
+        .then(|| IN_MAINTENANCE.to_owned());
     let details = cluster.iter().chain(missing).chain(problem).chain(reason);
     details
+        .chain(&mode)
         .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }

@@ -5,8 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
-use configtx::Bundle;
+use client::participation::{AdminClient, AdminError, ChannelInfo};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::Opened;
@@ -17,6 +16,7 @@ use super::Failure;
 use crate::config::Preflight;
 use crate::consenters;
 use crate::failure::update_cause;
+use crate::lookup::channels::config_on_node;
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -63,7 +63,7 @@ pub(super) async fn submit(
 ) -> Result<ChannelInfo, Failure> {
     client.info(channel).await?;
     let update = UpdateEnvelope::from_bytes(envelope.clone())?;
-    let current = current_config(client, channel).await;
+    let current = config_on_node(client, channel).await;
     let is_bft = current.as_ref().is_ok_and(|current| current.orderer().is_bft());
     match current {
         // The node rejects this update, and scripts written for osnadmin expect the node's response.
@@ -88,17 +88,11 @@ pub(super) async fn submit(
     Ok(response?)
 }
 
-/// Fails with older Fabric orderers, which do not serve blocks on their admin listeners.
-async fn current_config(client: &AdminClient, channel: &ChannelId) -> Result<Bundle, Failure> {
-    let block = client.block(channel, BlockChoice::Config).await?;
-    Ok(Bundle::from_block(&block.decode()?)?)
-}
-
 #[cfg(test)]
 mod tests {
 
     use super::*;
-    use crate::signer::signer;
+    use crate::testing::signer;
 
     fn envelope(kind: HeaderType, inner_channel: &str) -> Bytes {
         let update = ConfigUpdate {

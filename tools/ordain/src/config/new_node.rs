@@ -9,7 +9,6 @@ use client::config_edit::consenter::{TlsCertificates, add_node};
 use client::connection::Address;
 use client::crypto::{ManifestOrg, OrgPaths};
 use client::participation::{AdminClient, AdminError};
-use tokio::time::{Instant, sleep};
 
 use super::file;
 use super::preflight::Preflight;
@@ -17,11 +16,10 @@ use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
 use crate::Failure;
-use crate::connect::{ConnectionArgs, NOTICE_DELAY, Wait};
-use crate::lookup::session::{Progress, Session};
+use crate::connect::{ConnectionArgs, wait_for};
+use crate::lookup::session::Session;
 use crate::send::SendArgs;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A running node, and the organisation that issued its identity.
@@ -52,9 +50,10 @@ impl NewNode {
         self.join(&session).await?;
         let (address, channel) = (&self.address, session.signer.channel());
         let what = format!("the blocks of {channel} on {address}");
-        Wait::at_most(Some(how.timeout))
-            .until(what, self.follow(&session))
-            .await??;
+        wait_for(&what, how.timeout, async || {
+            session.progress(address, None).await.refuse_lag()
+        })
+        .await?;
         let (certificates, enrolment) = self.certificates(&session).await?;
         let change = ChangeArgs {
             sign_as: how.sign_as,
@@ -81,22 +80,6 @@ impl NewNode {
             }
             joined => Ok(joined.map(drop)?),
         }
-    }
-
-    /// Waits until the node has caught up, and prints the reason for any delay.
-    async fn follow(&self, session: &Session) -> Result<(), Failure> {
-        let (started_at, mut reported) = (Instant::now(), None);
-        while let Progress::Behind(_) = session.progress(&self.address, None).await {
-            let reason = self.admin.info(session.signer.channel()).await?.reason;
-            if started_at.elapsed() > NOTICE_DELAY && reason != reported {
-                if let Some(reason) = &reason {
-                    eprintln!("{}: {reason}", self.address);
-                }
-                reported = reason;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
     }
 
     /// Finds the node's certificates by the TLS certificate that it presents, because several nodes can share a host.

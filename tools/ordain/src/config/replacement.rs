@@ -4,19 +4,21 @@ use std::time::Duration;
 
 use client::config_update::UpdateEnvelope;
 use client::connection::{Address, Connection, Target};
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use client::envelope::EnvelopeSigner;
 use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use futures::future::join_all;
-use protos::wire::common::{Block, Consenter};
-use protos::{BlockNumber, block};
+use protos::wire::common::Consenter;
+use protos::{BlockNumber, SealedBlock, block};
 use tokio::time::timeout;
 
+use crate::activity::{Activity, activity};
 use crate::connect::{is_same_address, tls_for, wait_for};
-use crate::lookup::session::{Progress, Session};
+use crate::lookup::LOOKUP_TIMEOUT;
+use crate::lookup::session::Session;
 use crate::send::SendArgs;
 use crate::{Failure, admin_tls, consenters};
 
@@ -50,6 +52,15 @@ impl Role {
             "consenter" => Self::Stalled(reason),
             "config-tracker" => Self::Tracker,
             _ => Self::Follower(reason),
+        }
+    }
+
+    /// Whether the node waits to take a consenter's place. At an unchanged address, a stalled node is that consenter.
+    fn is_idle(&self, is_moved: bool) -> bool {
+        match self {
+            Self::Follower(_) | Self::Tracker | Self::NotJoined => true,
+            Self::Stalled(_) => is_moved,
+            Self::Voter | Self::Unreachable(_) => false,
         }
     }
 
@@ -110,20 +121,22 @@ impl Replacement {
         let node = Self::new(session, current, address(&new).parse()?).await?;
         let role = node.role(&node.reports().await).await;
         let is_moved = !node.is_at(&address(&old));
-        let is_idle = matches!(role, Role::Follower(_) | Role::Tracker | Role::NotJoined)
-            || (is_moved && matches!(role, Role::Stalled(_)));
-        if current.orderer().is_bft() {
-            let is_awaited = !send.no_wait && (is_idle || (is_moved && old.identity != new.identity));
-            if !is_awaited {
-                return Ok(None);
-            }
-            node.wait_until_ready(session, send.wait_max).await?;
-            return Ok(Some(node));
-        }
-        if matches!(role, Role::NotJoined) || (is_idle && is_moved && votes(session, current, &old).await?) {
+        let is_idle = role.is_idle(is_moved);
+        let is_bft = current.orderer().is_bft();
+        if !is_bft
+            && (matches!(role, Role::NotJoined)
+                || (is_idle && is_moved && votes(session, current, &old).await?))
+        {
             return Err(lacks_log(&old, &new));
         }
-        Ok((is_idle && !send.no_wait).then_some(node))
+        let is_other_node = is_bft && is_moved && old.identity != new.identity;
+        if send.no_wait || !(is_idle || is_other_node) {
+            return Ok(None);
+        }
+        if is_bft {
+            node.wait_until_ready(session, send.wait_max).await?;
+        }
+        Ok(Some(node))
     }
 
     /// The new Raft node must be ready before either update, and must vote before the old node is removed.
@@ -145,10 +158,7 @@ impl Replacement {
         let is_ready = async || match self.role(&self.reports().await).await {
             role @ (Role::NotJoined | Role::Unreachable(_)) => role.require_voter(),
             Role::Tracker => Ok(()),
-            _ => match session.progress(address, None).await {
-                Progress::Behind(reason) => Err(reason),
-                Progress::Follows | Progress::Unknown => Ok(()),
-            },
+            _ => session.progress(address, None).await.refuse_lag(),
         };
         let waited = wait_for(&format!("{address} to catch up"), time_limit, is_ready).await;
         waited.map_err(|failure| {
@@ -179,7 +189,7 @@ impl Replacement {
         self.role(&reports).await.require_voter()?;
         let is_missing = |cluster: &Consensus| {
             self.id_in(cluster)
-                .is_some_and(|id| cluster.missing().contains(&id))
+                .is_some_and(|id| activity(cluster, id) == Activity::Inactive)
         };
         if reports.iter().filter_map(NodeReport::cluster).any(is_missing) {
             return Err("the other consenters do not hear from it".to_owned());
@@ -328,12 +338,12 @@ pub(super) async fn find_config(
             break;
         };
         let earlier = match read(BlockNumber(previous)).await {
-            Ok(previous) => read(block::last_config(&previous)?).await,
+            Ok(previous) => read(block::last_config(&previous.decode()?)?).await,
             failed => failed,
         };
         found = match earlier {
             Err(DeliverError::Refused { status: 404 }) => break, // pruned
-            earlier => earlier?,
+            earlier => earlier?.decode()?,
         };
     }
     Ok(None)
@@ -344,17 +354,37 @@ async fn fetch(
     signer: &EnvelopeSigner,
     position: Position,
     best_effort: bool,
-) -> Result<Block, DeliverError> {
+) -> Result<SealedBlock, DeliverError> {
     let seek = Seek {
         best_effort,
         ..Seek::one(position)
     };
-    let block = DeliverStream::new(connection, signer.clone(), seek, Resume::NEVER)
-        .next()
-        .await?;
-    block
-        .and_then(|block| block.decode().ok())
-        .ok_or_else(|| DeliverError::Malformed {
-            reason: "the node sent no valid block".to_owned(),
-        })
+    let reader = BlockReader::new(connection.clone(), signer.clone(), DeliverService::Orderer);
+    reader.one(seek, LOOKUP_TIMEOUT).await
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn role_follows_from_relation_and_status() {
+        for (relation, status, is_voter, is_idle) in [
+            ("consenter", "active", true, [false, false]),
+            ("consenter", "onboarding", false, [false, true]),
+            ("follower", "active", false, [true, true]),
+            ("config-tracker", "inactive", false, [true, true]),
+        ] {
+            let info = json!({"name": "ch", "url": "", "consensusRelation": relation, "status": status, "height": 1});
+            let role = Role::from_info(&serde_json::from_value(info).unwrap());
+            assert_eq!(
+                [false, true].map(|is_moved| role.is_idle(is_moved)),
+                is_idle,
+                "{relation} {status}"
+            );
+            assert_eq!(role.require_voter().is_ok(), is_voter, "{relation} {status}");
+        }
+    }
 }

@@ -13,6 +13,7 @@ use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 
 use crate::Failure;
+use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
 
 /// An identity on disk.
@@ -118,11 +119,9 @@ pub(super) fn load_administrators(
     file: &ConnectionFile,
     current: Option<&Bundle>,
 ) -> impl Iterator<Item = SigningIdentity> + use<> {
-    let found = [
-        administrators::of_own_organisation(file),
-        administrators::of_nodes(file, current),
-    ];
-    found.into_iter().flatten().filter_map(|files| files.load().ok())
+    associated(file, current)
+        .into_iter()
+        .filter_map(|files| files.load().ok())
 }
 
 /// Signs with each administrator associated with `file` whose signature the update needs.

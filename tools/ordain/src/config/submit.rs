@@ -60,7 +60,8 @@ impl Args {
         if let Some(summary) = creation::Summary::new(&update) {
             return Box::pin(self.create(&update, summary)).await;
         }
-        let session = Box::pin(open_session(Login::resolve(self.connection)?, &update)).await?;
+        let login = Login::resolve(self.connection.or_channel(update.channel().as_str()))?;
+        let session = Box::pin(open_session(login, &update)).await?;
         if session.signer.channel() != update.channel() {
             return Err(Failure::usage(format!(
                 "the update is for channel {}, but the connection is for {}",

@@ -53,6 +53,12 @@ impl ConnectionArgs {
         path.ok_or_else(|| Failure::usage("no connection file is specified").hint("pass it with -c"))
     }
 
+    /// Selects the `channel` that an input file names, unless `--channel` is given.
+    pub(super) fn or_channel(mut self, channel: &str) -> Self {
+        self.channel.get_or_insert_with(|| channel.to_owned());
+        self
+    }
+
     /// Whether `--channel` is given.
     pub(super) fn names_channel(&self) -> bool {
         self.channel.is_some()

@@ -60,20 +60,19 @@ pub(crate) async fn wait_for<T>(
     time_limit: Duration,
     check: impl AsyncFn() -> Result<T, String>,
 ) -> Result<T, Failure> {
-    let started_at = Instant::now();
     let mut reason = "no response".to_owned();
     let polling = async {
-        let mut is_reported = false;
+        let (mut quiet_since, mut reported) = (Instant::now(), String::new());
         loop {
-            let found = match check().await {
+            reason = match check().await {
                 Ok(value) => return value,
                 Err(found) => found,
             };
-            if started_at.elapsed() > NOTICE_DELAY && (!is_reported || found != reason) {
-                eprintln!("waiting for {what}: {found}");
-                is_reported = true;
+            // A reason that includes a height changes with every check.
+            if quiet_since.elapsed() > NOTICE_DELAY && reason != reported {
+                eprintln!("waiting for {what}: {reason}");
+                (quiet_since, reported) = (Instant::now(), reason.clone());
             }
-            reason = found;
             sleep(POLL_INTERVAL).await;
         }
     };

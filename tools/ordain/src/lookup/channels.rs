@@ -70,6 +70,12 @@ pub(crate) async fn on_node(admin: &AdminClient) -> Result<Vec<ChannelId>, Failu
     names.collect()
 }
 
+/// Returns the current config on one of the operator's nodes. Fails with older Fabric orderers, which do not serve blocks
+/// on their admin listeners.
+pub(crate) async fn config_on_node(admin: &AdminClient, channel: &ChannelId) -> Result<Bundle, Failure> {
+    config_in_block(&admin.block(channel, BlockChoice::Config).await?)
+}
+
 /// Returns the connection file's channel and its nodes' channels. Fails if a node does not respond.
 pub(crate) async fn on_nodes(file: &ConnectionFile) -> Result<BTreeSet<ChannelId>, Failure> {
     let mut channels = BTreeSet::from([file.channel_id()?]);
@@ -209,8 +215,9 @@ pub(crate) async fn unchanged_channels(
         let mut found = on_node(admin).await.unwrap_or_default();
         found.retain(|channel| channel.as_str() != file.channel);
         for channel in std::mem::take(&mut found) {
-            if let Ok(block) = admin.block(&channel, BlockChoice::Config).await
-                && config_in_block(&block).is_ok_and(|config| is_match(&config))
+            if config_on_node(admin, &channel)
+                .await
+                .is_ok_and(|config| is_match(&config))
             {
                 found.push(channel);
             }

@@ -39,6 +39,14 @@ pub(crate) enum Progress {
 }
 
 impl Progress {
+    /// Fails with the reason if the node is known to lag.
+    pub(crate) fn refuse_lag(self) -> Result<(), String> {
+        match self {
+            Self::Behind(reason) => Err(reason),
+            Self::Follows | Self::Unknown => Ok(()),
+        }
+    }
+
     fn from_info(info: &ChannelInfo, newest: u64) -> Self {
         let is_near = info.height.saturating_add(LAG_TOLERANCE) > newest;
         if is_near && info.status == "active" {
@@ -159,12 +167,21 @@ pub(crate) async fn open_to_edit(login: &Login, channel: &ChannelId) -> Result<(
     Ok((session, config))
 }
 
+/// Returns the config of `channel`, if it exists and the file's identity may read it.
+pub(crate) async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<Bundle> {
+    let signer = EnvelopeSigner::new(Arc::new(file.signing_identity().ok()?), channel.clone());
+    let targets = file.targets().ok()?;
+    let file = file.for_channel(channel.as_str());
+    let requests = targets.iter().map(async |target| {
+        let config = newest_config(&target.connect().await.ok()?, &signer).await.ok()?;
+        verify(&file, &target.address, &config).await.ok()?;
+        Some(config)
+    });
+    Some(first_response(LOOKUP_TIMEOUT, requests).await?.bundle)
+}
+
 /// Verifies the config that `node` has sent, and warns if that is not possible. Fails if it is forged.
-pub(crate) async fn verify(
-    file: &ConnectionFile,
-    node: &Address,
-    config: &FetchedConfig,
-) -> Result<Verdict, Failure> {
+async fn verify(file: &ConnectionFile, node: &Address, config: &FetchedConfig) -> Result<Verdict, Failure> {
     let verdict = Box::pin(verified_config::verify(file, node, &config.block)).await?;
     if let Verdict::NoGenesis(cause) | Verdict::Unconfirmed(cause) = &verdict {
         let warning = format!("the config from {node} is not verified: {cause}");
@@ -306,9 +323,12 @@ impl Session {
         .hint("repeat the command, or select another node with --orderer"))
     }
 
-    /// Whether the last result of [`config`](Self::config) is verified.
+    /// Whether the last result of [`config`](Self::config) is verified, or comes from the operator's own node.
     pub(crate) fn is_verified(&self) -> bool {
-        matches!(*self.last_config(), Some((_, Verdict::Verified)))
+        matches!(
+            *self.last_config(),
+            Some((_, Verdict::Verified | Verdict::OwnNode))
+        )
     }
 
     fn last_config(&self) -> MutexGuard<'_, Option<(SealedBlock, Verdict)>> {
@@ -340,4 +360,25 @@ async fn selects_system_channel(file: &ConnectionFile) -> bool {
         admin.info(&file.channel_id().ok()?).await.ok().map(|_| false)
     });
     first_response(LOOKUP_TIMEOUT, requests).await == Some(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn active_node_near_the_newest_block_has_caught_up() {
+        for (status, height, expected) in [
+            ("active", 101, true),
+            ("active", 101 - LAG_TOLERANCE, true),
+            ("active", 100 - LAG_TOLERANCE, false),
+            ("onboarding", 101, false),
+        ] {
+            let info = json!({"name": "ch", "url": "", "consensusRelation": "follower", "status": status, "height": height});
+            let progress = Progress::from_info(&serde_json::from_value(info).unwrap(), 100);
+            assert_eq!(progress.refuse_lag().is_ok(), expected, "{status} {height}");
+        }
+    }
 }

@@ -15,6 +15,7 @@ use configtx::validator::consenters::entries;
 use protos::SealedBlock;
 use tokio::time::timeout;
 
+use super::genesis_path;
 use crate::config_block::config_in_block;
 use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client};
 use crate::{Failure, output};
@@ -25,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Clone)]
 pub(crate) enum Verdict {
     Verified,
+    /// The config comes from one of the operator's own nodes, and is trusted without verification.
+    OwnNode,
     /// The connection file has no usable genesis block; contains the reason.
     NoGenesis(String),
     /// The nodes did not deliver the blocks that would prove it; contains the reason. A node that forges a config can
@@ -41,7 +44,7 @@ pub(crate) async fn verify(
 ) -> Result<Verdict, Failure> {
     let mut own = file.orderers.iter().filter(|listed| listed.admin.is_some());
     if own.any(|listed| is_same_address(&listed.address, &node.to_string())) {
-        return Ok(Verdict::Verified);
+        return Ok(Verdict::OwnNode);
     }
     if file.genesis.is_none() {
         let cause = format!("the connection file has no genesis block of {}", file.channel);
@@ -111,10 +114,8 @@ async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
 /// Returns `file` with the endpoints in its saved config or genesis block as the orderers. The nodes of a new member
 /// serve no blocks while they only follow.
 pub(crate) fn with_founders(file: &ConnectionFile) -> Option<ConnectionFile> {
-    let saved = || format!("{}.block", file.channel).into();
-    let genesis = file.genesis.clone().unwrap_or_else(saved);
     let mut file = ConnectionFile {
-        genesis: Some(genesis),
+        genesis: Some(genesis_path(file)),
         ..file.clone()
     };
     let config = sdk_client(&file).ok()?.starting_config()?;
@@ -172,7 +173,11 @@ async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionF
         async move { Some(dial(&address.ok()?, &tls, &cas).await.ok()?.verdict.is_ok()) }
     });
     let verdicts = in_turn(checks, |verdict| *verdict == Some(true)).await;
-    verdicts.into_iter().filter_map(|(_, verdict)| verdict).max() == Some(false)
+    let responses: Vec<_> = verdicts
+        .into_iter()
+        .filter_map(|(_, is_trusted)| is_trusted)
+        .collect();
+    !responses.is_empty() && !responses.contains(&true)
 }
 
 fn endpoints(config: &Bundle) -> BTreeSet<String> {

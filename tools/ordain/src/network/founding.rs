@@ -24,7 +24,10 @@ use super::add_node::require_running;
 use crate::arguments::duration;
 use crate::channel::{join_listed, wait_for_listeners};
 use crate::config_block::{check_replaceable, config_in_block, new_genesis, read_block};
+use crate::lookup::channels::in_time;
+use crate::lookup::session::{Login, open_to_edit};
 use crate::organisation::{Directory, PUBLIC_MODE, read_member};
+use crate::warnings::warn;
 use crate::{Failure, files, output, shares};
 
 /// Create a genesis block from the founders' member files.
@@ -133,13 +136,15 @@ impl Join {
         if needs_join {
             return Box::pin(join_listed(connection, self.timeout)).await;
         }
-        let channel = config.channel_id().as_str();
+        let channel = config.channel_id();
+        let state = if directory.org.nodes.is_empty() && !can_read(directory, channel).await {
+            format!("is written, but cannot be used for channel {channel} yet")
+        } else {
+            format!("is set up for channel {channel}; no node has to join")
+        };
         output::result(
-            format_args!(
-                "{} is set up for channel {channel}; no node has to join",
-                connection.display()
-            ),
-            &json!({"channel": channel}),
+            format_args!("{} {state}", connection.display()),
+            &json!({"channel": channel.as_str()}),
         )
     }
 
@@ -192,6 +197,20 @@ impl Join {
         describe(&expected, &members)?;
         Ok(expected)
     }
+}
+
+/// Only warns about a failure, because the nodes may start later, and the repair needs the written files.
+async fn can_read(directory: Directory, channel: &ChannelId) -> bool {
+    let login = Login::new(directory.connection, false);
+    let Err(cause) = in_time("the nodes", Box::pin(open_to_edit(&login, channel))).await else {
+        return true;
+    };
+    warn(&[cause.to_string()]);
+    eprintln!(
+        "next: wait until the channel runs and has admitted your organisation. If the founders have replaced their TLS \
+         CAs or addresses, run ordain config fetch --refresh -c connection.json --orderer NODE --ca CA_FILE with a current node"
+    );
+    false
 }
 
 /// Points the connection file of a member without nodes at the nodes of the other members.

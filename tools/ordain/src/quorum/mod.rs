@@ -3,6 +3,8 @@
 //! One member's report is enough, because it lists the active members. That list can be an election timeout old, and
 //! includes members that respond but do not vote, so the reports of further nodes correct it.
 
+use crate::activity::{Activity, activity};
+
 use client::operations::ChannelReadiness;
 use client::participation::Consensus;
 use client::status::{EXTERNAL, NodeStatus};
@@ -77,7 +79,7 @@ fn report_on<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelReadi
 
 /// Returns a lower bound for the number of `members` that can vote without the `excluded` nodes.
 fn available(nodes: &[NodeStatus], excluded: &[&str], channel: &str, members: &[u64]) -> usize {
-    let (mut reporting, mut voting, mut active_lists) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut reporting, mut voting, mut witnesses) = (Vec::new(), Vec::new(), Vec::new());
     // Failed nodes that do not report their member id. Each may be any of the members without a report.
     let mut unidentified = 0;
     for node in nodes
@@ -91,13 +93,18 @@ fn available(nodes: &[NodeStatus], excluded: &[&str], channel: &str, members: &[
         };
         reporting.push(cluster.id);
         if report.ready && !node.reasons.iter().any(|reason| reason.blocking) {
-            active_lists.push(&cluster.active);
+            witnesses.push(cluster);
             if !excluded.contains(&node.node.as_str()) {
                 voting.push(cluster.id);
             }
         }
     }
-    let is_active = |id: &&u64| !active_lists.is_empty() && active_lists.iter().all(|list| list.contains(id));
+    let is_active = |id: &&u64| {
+        !witnesses.is_empty()
+            && witnesses
+                .iter()
+                .all(|report| activity(report, **id) == Activity::Active)
+    };
     let confirmed = members
         .iter()
         .filter(|id| voting.contains(id))

@@ -13,7 +13,7 @@ use client::status::{ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus, Verdict
 use super::connect::Wait;
 use super::nodes::NodesArgs;
 use super::table::{self, Cell, Color};
-use super::{Failure, output};
+use super::{Failure, health, output};
 use problems::{Kind, Problem, problems};
 
 /// Refresh interval on a terminal.
@@ -40,7 +40,8 @@ const DAYS_FEW: i64 = 30;
   ordain status --operations node1:8443 --operations node2:8443 --ca tlsca.pem --client-cert a.crt --client-key a.key
 
 Exit status: 0 all channels are ready and have all their members; 1 a node does not respond; 2 invalid command line; 3 all
-respond, but a node or a channel is not ready, a member is missing, or no node has the connection file's channel.")]
+respond, but a node or a channel is not ready, a member is missing, a channel is in maintenance mode, or no node has the
+connection file's channel.")]
 pub(super) struct Args {
     #[command(flatten)]
     nodes: NodesArgs,
@@ -66,7 +67,9 @@ impl Args {
         let interval = self.watch.or(live.then_some(INTERVAL_SECONDS));
         let mut wait = Wait::default();
         loop {
-            let status = wait.until("responses from all nodes", nodes.status()).await?;
+            let status = wait
+                .until("responses from all nodes", health::status(&nodes))
+                .await?;
             if self.json {
                 output::json(&status)?;
             } else {

@@ -101,6 +101,8 @@ pub struct ChannelFacts {
     pub since_block: Duration,
     /// Hash of the newest block's header, if it can be read.
     pub newest_hash: Option<Hash>,
+    /// Whether the channel is in maintenance mode, if known. The mode does not affect readiness.
+    pub maintenance: Option<bool>,
     /// Why the channel does not accept this node's identity.
     pub identity_refusal: Option<String>,
     /// The first block that cannot be read here.
@@ -126,6 +128,8 @@ pub struct ChannelReport {
     pub behind: u64,
     pub since_block: Duration,
     pub newest_hash: Option<Hash>,
+    /// Whether the channel is in maintenance mode, if known. The mode does not affect readiness.
+    pub maintenance: Option<bool>,
     pub reasons: Vec<Reason>,
 }
 
@@ -387,6 +391,7 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         stalled: stalled_for,
         since_block,
         newest_hash,
+        maintenance,
         identity_refusal,
         damaged,
     } = facts;
@@ -426,6 +431,7 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         behind,
         since_block,
         newest_hash,
+        maintenance,
         reasons,
     }
 }

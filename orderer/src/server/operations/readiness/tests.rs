@@ -53,6 +53,7 @@ pub(in crate::server::operations) fn member(
         stalled: Duration::ZERO,
         since_block: Duration::ZERO,
         newest_hash: None,
+        maintenance: None,
         identity_refusal: None,
         damaged: None,
     }

@@ -78,6 +78,7 @@ mod answers {
             behind: 0,
             since_block: Duration::ZERO,
             newest_hash: None,
+            maintenance: None,
             reasons: reason.into_iter().collect(),
         }
     }

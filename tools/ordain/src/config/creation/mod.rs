@@ -7,42 +7,25 @@ mod submit;
 
 use std::sync::Arc;
 
+use client::administrators;
 use client::config_change::facts::plain;
 use client::config_change::{changes, printable};
-use client::config_update::{UpdateEnvelope, newest_config};
-use client::envelope::EnvelopeSigner;
-use client::{ConnectionFile, administrators};
+use client::config_update::UpdateEnvelope;
 use configtx::identity::SigningIdentity;
+use configtx::keys;
 use configtx::system::request;
-use configtx::{Bundle, keys};
 use prost::Message as _;
-use protos::ChannelId;
 use protos::wire::common::ConfigUpdate;
 use serde_json::{Value, json};
 
 use super::review;
 use super::signers::{self, SignAs};
 use crate::Failure;
-use crate::connect::first_response;
-use crate::lookup::LOOKUP_TIMEOUT;
-use crate::lookup::session::{self, Login};
+use crate::lookup::session::{Login, readable_config};
 
 pub(crate) use plan::RequestArgs;
 pub(super) use plan::only_consortium;
 pub(crate) use submit::{earlier_genesis, submit};
-
-/// Returns the config of `channel`, if it exists and the file's identity may read it.
-async fn readable_config(file: &ConnectionFile, channel: &ChannelId) -> Option<Bundle> {
-    let signer = EnvelopeSigner::new(Arc::new(file.signing_identity().ok()?), channel.clone());
-    let targets = file.targets().ok()?;
-    let file = file.for_channel(channel.as_str());
-    let requests = targets.iter().map(async |target| {
-        let config = newest_config(&target.connect().await.ok()?, &signer).await.ok()?;
-        session::verify(&file, &target.address, &config).await.ok()?;
-        Some(config)
-    });
-    Some(first_response(LOOKUP_TIMEOUT, requests).await?.bundle)
-}
 
 /// The content of a creation request.
 pub(super) struct Summary {

@@ -8,16 +8,16 @@ use client::config_update::UpdateEnvelope;
 use client::genesis::default_application;
 use configtx::genesis::application_group;
 use configtx::system::{request, template};
-use configtx::{Bundle, keys};
+use configtx::{Bundle, intake, keys};
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::{Config, ConfigGroup};
 use serde_json::json;
 
-use super::{msps, readable_config, sign};
+use super::{msps, sign};
 use crate::config::{SignAs, file};
 use crate::lookup::channels::SystemChannel;
-use crate::lookup::session::Login;
+use crate::lookup::session::{Login, readable_config};
 use crate::{Failure, output};
 
 #[derive(Debug, clap::Args)]
@@ -85,13 +85,13 @@ impl RequestArgs {
             request::for_application(channel, &consortium, self.application(source.as_ref(), members)?);
         let mut request = UpdateEnvelope::new(channel.clone(), &update.map_err(Failure::new)?);
         if let (Some(source), Some(system)) = (&source, &system) {
-            self.compare_msps(source, system, &request)?;
+            self.check_template(source, system, &request)?;
         }
         sign(&mut request, &self.sign_as, Ok(login)).await?;
         Ok(Some(request))
     }
 
-    fn compare_msps(
+    fn check_template(
         &self,
         source: &Bundle,
         system: &Bundle,
@@ -101,6 +101,10 @@ impl RequestArgs {
         let Ok(new) = template(system, &Opened::open(request.unsigned())?) else {
             return Ok(());
         };
+        intake::metadata::check(None, &new, SystemTime::now()).map_err(|error| {
+            Failure::new(format!("the nodes would refuse the new channel: {error}"))
+                .hint("correct the config of the system channel first")
+        })?;
         if self.org.is_empty() {
             msps::require_revocations(source, &new)?;
         }

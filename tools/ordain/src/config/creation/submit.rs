@@ -14,10 +14,11 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use tokio::time::{Instant, sleep};
 
-use super::{msps, readable_config};
+use super::msps;
 use crate::Failure;
 use crate::config_block::config_in_block;
 use crate::connect::first_response;
+use crate::lookup::session::readable_config;
 use crate::send::offer::Offer;
 
 /// How long each step waits before the next node is tried.

@@ -10,6 +10,7 @@ use client::status::{NodeAccess, NodeStatus, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
 
+use crate::activity::{Activity, activity};
 use crate::connect::{Wait, wait_for};
 use crate::lookup::session::{Login, open};
 use crate::organisation::issued::NewKeys;
@@ -314,8 +315,7 @@ fn check_participation(info: &ChannelInfo) -> Result<(), String> {
         let state = format!("the node is {} and {}", info.consensus_relation, info.status);
         return Err(info.reason.clone().unwrap_or(state));
     };
-    let is_active = consensus.leader == consensus.id || consensus.active.contains(&consensus.id);
-    if info.is_ordering() && consensus.leader != 0 && is_active {
+    if info.is_ordering() && activity(consensus, consensus.id) == Activity::Active {
         return Ok(());
     }
     let problem = consensus.trouble.as_ref().or(info.reason.as_ref());

@@ -3,13 +3,13 @@
 use client::ConnectionFile;
 use client::diagnostics::{Code, Finding};
 use configtx::Bundle;
-use configtx::orderer_config::ConsensusState;
 use configtx::validator::consenters::{entries, quorum};
 
+use crate::config_block::is_in_maintenance;
 use crate::connect::{lenient_client, lists};
 
 /// `found` are the findings so far. Like any client, the check first saves the newest config if it can.
-pub(crate) async fn finding(
+pub(super) async fn finding(
     file: Option<&ConnectionFile>,
     config: &Bundle,
     found: &[Finding],
@@ -21,7 +21,7 @@ pub(crate) async fn finding(
         _ => finding.code == Code::ConsenterUnreachable,
     });
     let tolerates_failure = entries(config).len() > quorum(config) && !is_degraded;
-    let is_readable = config.orderer().consensus_type.state != ConsensusState::Maintenance;
+    let is_readable = !is_in_maintenance(config);
     // Any other address may be a load balancer.
     let sources = config.roster().sources();
     let lists_endpoint = sources

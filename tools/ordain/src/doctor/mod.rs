@@ -1,38 +1,33 @@
 //! `ordain doctor`
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+mod administrators;
+mod failover;
+
+use std::time::SystemTime;
 
 use client::consenters::RunningNodes;
 use client::diagnostics::throughput::Activity;
 use client::diagnostics::{Code, Diagnosis, Finding, certificates, channel, config, nodes};
-use client::envelope::EnvelopeSigner;
-use client::participation::BlockChoice;
 use client::status::{ClusterStatus, EXTERNAL, NodeAccess};
 use client::tls::ClientTls;
 use client::tls::expiry::{ExpiringCertificate, Role, in_configs};
-use client::{ConnectionFile, config_update};
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use futures::future::join_all;
-use protos::ChannelId;
 
 use crate::connect::Wait;
-use crate::lookup::verified_config::config_from_founders;
+use crate::health::{self, by_channel, newest_config};
 use crate::nodes::{Nodes, NodesArgs};
 use crate::table::has_colors;
 use crate::{Failure, output};
-
-/// How long a node may take to deliver a config.
-const CONFIG_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Diagnose a cluster in more depth than status, and suggest fixes.
 ///
 /// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
 /// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the
-/// config and not about to expire; that BFT identities are valid and match the nodes; and that there is a quorum. The
-/// command changes no node or channel. Run orderer doctor on a node's own machine to check its files, ports and settings.
+/// config and not about to expire; that BFT identities are valid and match the nodes; that there is a quorum; that
+/// maintenance mode is off; and that the connection file's administrators can sign. The command changes no node or
+/// channel. Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
@@ -70,7 +65,7 @@ impl Args {
 
 /// Runs all checks. `options` are the flags that specify the connection file, which are included in the advice.
 async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
-    let status = nodes.status().await;
+    let status = health::status(nodes).await;
     // Expired CAs and the causes of forks come first, since the nodes report only their effects.
     let mut findings = Vec::from_iter(check_own_ca(&nodes.certificates(), SystemTime::now()));
     let (solo, of_configs) = check_channels(nodes, &status).await?;
@@ -110,6 +105,7 @@ async fn check_channels(
     let mut solo = Vec::new();
     let mut findings = Vec::new();
     let mut relied_on = nodes.certificates();
+    let signers = file.map(administrators::signers).unwrap_or_default();
     let mut channels = by_channel(&nodes.access, status);
     if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == EXTERNAL)) {
         channels.entry(file.channel.clone()).or_default();
@@ -122,9 +118,10 @@ async fn check_channels(
                 solo.extend(check_solo(&config, &nodes));
                 findings
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
-                let failover = super::failover_check::finding(file, &config, &findings).await;
+                let failover = failover::finding(file, &config, &findings).await;
                 findings.extend(failover);
                 findings.extend(config::findings(&config));
+                findings.extend(administrators::findings(&signers, &config));
                 findings.extend(activity.iter().flatten().find_map(|node| node.finding(&config)));
             }
             Err(reason) => findings.push(Finding::warning(
@@ -181,70 +178,10 @@ fn check_solo(config: &Bundle, nodes: &[&NodeAccess]) -> Option<Finding> {
     })
 }
 
-/// Groups the nodes by channel, sorted by descending height.
-fn by_channel<'a>(access: &'a [NodeAccess], status: &ClusterStatus) -> BTreeMap<String, Vec<&'a NodeAccess>> {
-    let mut found: BTreeMap<String, Vec<(u64, &NodeAccess)>> = BTreeMap::new();
-    for (node, access) in status.nodes.iter().zip(access) {
-        for channel in &node.channels {
-            let nodes = found.entry(channel.said.info.name.clone()).or_default();
-            nodes.push((channel.lag, access));
-        }
-    }
-    let sorted = |mut nodes: Vec<(u64, &'a NodeAccess)>| {
-        nodes.sort_by_key(|(lag, _)| *lag);
-        nodes.into_iter().map(|(_, access)| access).collect()
-    };
-    found
-        .into_iter()
-        .map(|(name, nodes)| (name, sorted(nodes)))
-        .collect()
-}
-
-/// Fetches the config from the admin listener, or else through Deliver, because older Fabric orderers do not serve
-/// blocks on the admin listener.
-async fn newest_config(
-    name: &str,
-    nodes: &[&NodeAccess],
-    file: Option<&ConnectionFile>,
-) -> Result<Bundle, String> {
-    let channel = ChannelId::parse(name).map_err(|error| error.to_string())?;
-    let mut reason = "no admin listener is configured".to_owned();
-    for admin in nodes.iter().filter_map(|node| node.admin.as_ref()) {
-        match admin.block(&channel, BlockChoice::Config).await {
-            Ok(block) => {
-                let block = block.decode().map_err(|error| error.to_string())?;
-                return Bundle::from_block(&block).map_err(|error| error.to_string());
-            }
-            Err(error) => reason = error.to_string(),
-        }
-    }
-    let Some(file) = file else {
-        return Err(reason);
-    };
-    let delivered = tokio::time::timeout(CONFIG_TIMEOUT, delivered_config(file, channel)).await;
-    let delivered = delivered.unwrap_or_else(|_| Err(format!("no block received within {CONFIG_TIMEOUT:?}")));
-    match delivered {
-        Ok(config) => Ok(config),
-        Err(error) => Box::pin(config_from_founders(&file.for_channel(name)))
-            .await
-            .ok_or_else(|| format!("{reason}; {error}")),
-    }
-}
-
-async fn delivered_config(file: &ConnectionFile, channel: ChannelId) -> Result<Bundle, String> {
-    let identity = file.signing_identity().map_err(|error| error.to_string())?;
-    let signer = EnvelopeSigner::new(Arc::new(identity), channel);
-    let targets = crate::connect::targets(&file.for_channel(signer.channel().as_str()))
-        .await
-        .map_err(|error| error.to_string())?;
-    let reached = crate::connect::connect_to_read(&targets, &signer).await;
-    let connection = reached.map_err(|failure| failure.to_string())?.connection;
-    let fetched = config_update::newest_config(&connection, &signer).await;
-    Ok(fetched.map_err(|error| error.to_string())?.bundle)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
