@@ -3,10 +3,10 @@
 //! Both undocumented edges and documented edges that no longer exist are errors. Dev-dependencies and
 //! build-dependencies are ignored.
 //!
-//! The modules of `orderer` are checked in the same way. Their edges are the `crate::` paths in the sources.
+//! The modules of `orderer` and `ordain` are checked too. Their edges are the `crate::` and `super::` paths in the sources.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
@@ -45,17 +45,51 @@ fn orderer_modules_use_only_documented_lower_modules() {
         rows.keys().cloned().collect(),
         "found, and in the document"
     );
-    let mut found = Edges::new();
-    for folder in &folders {
-        let named = modules_named_by(source.as_std_path(), folder);
-        let used = named.intersection(&folders).filter(|used| *used != folder);
-        found.extend(used.map(|used| (folder.clone(), used.clone())));
-    }
+    let found = module_edges(source.as_std_path(), "");
     assert_eq!(found, edges_in(&rows), "found, and in the document");
     assert_lower(&rows);
 }
 
-/// Returns the top-level modules of a crate.
+#[test]
+fn ordain_modules_use_only_lower_levels() {
+    let metadata = workspace();
+    let source = metadata.workspace_root.join("tools/ordain/src");
+    let rows = rows_under("\n### Modules of `ordain`\n", &document(&metadata));
+    let mut levels = BTreeMap::new();
+    for (names, row) in rows {
+        levels.extend(names.split("`, `").map(|name| (name.to_owned(), row.level)));
+    }
+    assert_eq!(
+        folders_in(source.as_std_path()),
+        levels.keys().cloned().collect(),
+        "found, and in the document"
+    );
+    for (user, target) in module_edges(source.as_std_path(), "") {
+        assert!(
+            levels[&target] < levels[&user],
+            "{user} uses {target}, which is not below it"
+        );
+    }
+}
+
+#[test]
+fn ordain_subcommands_form_no_cycle() {
+    let source = workspace().workspace_root.join("tools/ordain/src");
+    for command in ["channel", "config", "network"] {
+        let mut edges = module_edges(source.as_std_path(), command);
+        assert!(!edges.is_empty(), "{command}");
+        while !edges.is_empty() {
+            let before = edges.clone();
+            edges.retain(|(_, target)| before.iter().any(|(user, _)| user == target));
+            assert!(
+                edges.len() < before.len(),
+                "{command} has a cycle among {edges:?}"
+            );
+        }
+    }
+}
+
+/// Returns the modules in a directory.
 fn folders_in(source: &Path) -> BTreeSet<String> {
     let entries = std::fs::read_dir(source).expect("the sources");
     let stems = entries.map(|entry| {
@@ -63,7 +97,7 @@ fn folders_in(source: &Path) -> BTreeSet<String> {
         path.file_stem().expect("a name").to_string_lossy().into_owned()
     });
     stems
-        .filter(|stem| !["lib", "bin", "testing"].contains(&stem.as_str()))
+        .filter(|stem| !["lib", "main", "mod", "bin", "testing"].contains(&stem.as_str()))
         .collect()
 }
 
@@ -73,32 +107,82 @@ fn only_orderer_commands_use_the_operator_library() {
     let source = source.as_std_path();
     let users = folders_in(source).into_iter().filter(|folder| {
         let code = code_of(source, folder);
-        code.iter()
+        code.values()
+            .flat_map(|text| text.lines())
             .any(|line| line.trim_start().starts_with("use client::"))
     });
     assert_eq!(users.collect::<Vec<_>>(), ["tools"]);
 }
 
-/// Returns the modules that a module's non-test sources refer to with `crate::`.
-fn modules_named_by(source: &Path, module: &str) -> BTreeSet<String> {
-    let mut named = BTreeSet::new();
-    for line in code_of(source, module) {
-        for behind in line.split("crate::").skip(1) {
-            assert!(
-                !behind.starts_with('{'),
-                "{module}: one `use` for each module, so that this test can read it"
+/// Returns the dependencies between the children of the module `parent`, which is empty for the crate's root.
+fn module_edges(source: &Path, parent: &str) -> Edges {
+    let parent = source.join(parent);
+    let children = folders_in(&parent);
+    let mut edges = Edges::new();
+    for child in &children {
+        for (file, code) in code_of(&parent, child) {
+            let items: Vec<_> = paths_in(&code)
+                .iter()
+                .map(|path| resolve(source, &file, path))
+                .collect();
+            let is_used = |other: &&String| {
+                *other != child && items.iter().any(|item| item.starts_with(parent.join(other)))
+            };
+            edges.extend(
+                children
+                    .iter()
+                    .filter(is_used)
+                    .map(|other| (child.clone(), other.clone())),
             );
-            let end = behind.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
-            named.insert(behind[..end.unwrap_or(behind.len())].to_owned());
         }
     }
-    named
+    edges
 }
 
-/// The lines of a module's sources, without tests and comments.
-fn code_of(source: &Path, module: &str) -> Vec<String> {
+/// Returns the paths that begin with `crate` or `super`, with one path for each name in braces.
+fn paths_in(code: &str) -> Vec<String> {
+    let is_end = |letter: char| !letter.is_alphanumeric() && !"_:".contains(letter);
+    let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
+    let mut paths = Vec::new();
+    for (start, _) in starts.filter(|(start, _)| !code[..*start].ends_with("::")) {
+        let rest = &code[start..];
+        let (prefix, rest) = rest.split_at(rest.find(is_end).unwrap_or(rest.len()));
+        let list = rest
+            .strip_prefix('{')
+            .and_then(|rest| rest.split('}').next())
+            .unwrap_or_default();
+        assert!(
+            !list.contains('{'),
+            "{prefix}: this test cannot read nested braces"
+        );
+        let names = list
+            .split(',')
+            .map(|name| name.split_whitespace().next().unwrap_or_default());
+        paths.extend(names.map(|name| format!("{prefix}{name}")));
+    }
+    paths
+}
+
+/// Converts a Rust `path` in `file` to a location below `source`.
+fn resolve(source: &Path, file: &Path, path: &str) -> PathBuf {
+    let mut item = file.with_extension("");
+    if item.ends_with("mod") {
+        item.pop();
+    }
+    for segment in path.split("::") {
+        match segment {
+            "crate" => source.clone_into(&mut item),
+            "super" => assert!(item.pop()),
+            name => item.push(name),
+        }
+    }
+    item
+}
+
+/// The files of a module, without tests and comments.
+fn code_of(source: &Path, module: &str) -> BTreeMap<PathBuf, String> {
     let mut paths = vec![source.join(module), source.join(format!("{module}.rs"))];
-    let mut code = Vec::new();
+    let mut code = BTreeMap::new();
     while let Some(path) = paths.pop() {
         let stem = path.file_stem().and_then(|stem| stem.to_str());
         if matches!(stem, Some("tests" | "testing" | "fakes")) {
@@ -111,7 +195,7 @@ fn code_of(source: &Path, module: &str) -> Vec<String> {
             let lines = product
                 .lines()
                 .filter(|line| !line.trim_start().starts_with("//"));
-            code.extend(lines.map(str::to_owned));
+            code.insert(path, lines.collect::<Vec<_>>().join("\n"));
         }
     }
     code
