@@ -73,7 +73,7 @@ pub use key::{
     BatchVerifier, HashFamily, KeyAlgorithm, KeyError, PublicKey, SignatureCheck, Signer, verify_each,
 };
 pub use manager::{IDEMIX_MSP, MspManager, MspManagerError, msp_id};
-pub use msp::{AuthorityFault, BrokenRule, IdentityError, Msp, MspError, MspLevel};
+pub use msp::{AuthorityFault, BrokenRule, IdentityError, ListFault, Msp, MspError, MspLevel};
 pub use principal::Principal;
 pub use signing::{SigningIdentity, SigningIdentityError};
 pub use tls::{TlsAuthorities, TlsCertificateError};

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use configtx::identity::{Certificate, Signer};
 use protos::der::{BIT_STRING, SEQUENCE, encode};
 use serde_json::{Value, json};
@@ -16,6 +18,8 @@ const NEW: &str = "new/peerOrganizations/org1.example.com";
 const ADMIN: &str = "users/Admin@org1.example.com/msp";
 const SET_MSP: &str = "ordain config set-org-msp Org1MSP --yes --org-msp";
 const REVOKE: &str = "ordain config revoke Org1MSP --crl list.crl";
+const WRITE_EDITED: &str = "ordain config diff edited.json --output update.pb";
+const LISTS: &str = "/values/MSP/value/config/revocation_list";
 const ECDSA_WITH_SHA256: &[u8] = b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\x02";
 
 fn network() -> Network {
@@ -83,6 +87,13 @@ impl Network {
             self.issue(org, "X509 CRL", &list),
         )
         .expect("a file");
+    }
+
+    /// Adds a user, and returns the content of a new `list.crl` that revokes the user.
+    fn add_user_and_list(&mut self, user: &str) -> String {
+        self.run(&format!("ordain network add-user {user}"));
+        self.write_list(ORG, self.ca(ORG).subject_key_id(), &format!("users/{user}/msp"));
+        fs::read_to_string(self.folder.path().join("list.crl")).expect("a file")
     }
 
     /// Has the CA of `ORG` issue `certificate` again, with `new` written over the bytes that start with `old`.
@@ -159,6 +170,113 @@ fn revocation_must_take_effect_and_leave_an_administrator() {
     );
     network.run(&format!("{revoke} --msp $ORG/$ADMIN"));
     network.assert_fails("echo hello | ordain broadcast", "revoked");
+}
+
+#[test]
+fn list_must_name_the_ca_that_signed_it() {
+    let mut network = network();
+    let tls = network.certificate(&format!("{ORG}/msp/tlscacerts"));
+    network.write_list(
+        ORG,
+        tls.subject_key_id(),
+        &format!("{ORG}/users/User1@org1.example.com/msp"),
+    );
+    network.run("mkdir edited/crls; cp list.crl edited/crls");
+    let cause = "is not the subject key identifier";
+    for command in [
+        &format!("{REVOKE} --yes"),
+        &format!("{SET_MSP} edited"),
+        "ordain config add-org application Copy --org-msp edited --yes",
+    ] {
+        network.assert_fails(command, cause);
+    }
+    network.assert_prints(
+        "ordain genesis --channel second --orderer-org O=edited --endpoint localhost:1",
+        cause,
+    );
+}
+
+#[test]
+fn every_list_in_an_msp_directory_takes_effect() {
+    let mut network = network();
+    let users = ["first", "second", "binary"];
+    let [first, second, binary] = users.map(|user| network.add_user_and_list(user));
+    network.edit(LISTS, json!([STANDARD.encode(format!("{first}{second}"))]));
+    network.assert_fails(WRITE_EDITED, "only the first counts");
+
+    let crls = network.folder.path().join("edited/crls");
+    fs::create_dir(&crls).expect("a folder");
+    fs::write(crls.join("both.pem"), format!("{first}{}", &second[..100])).expect("a file");
+    network.assert_fails(&format!("{SET_MSP} edited"), "revocation");
+    fs::write(crls.join("both.pem"), format!("Issuer\n{first}Issuer\n{second}")).expect("a file");
+    fs::write(
+        crls.join("binary.crl"),
+        pem::parse(binary).expect("PEM").contents(),
+    )
+    .expect("a file");
+    network.run(&format!("{SET_MSP} edited; order"));
+    for user in users {
+        network.assert_fails(
+            &format!("echo hello | ordain broadcast --msp users/{user}/msp"),
+            "revoked",
+        );
+    }
+}
+
+#[test]
+fn revoked_administrator_is_never_listed() {
+    let mut network = network();
+    let list = network.add_user_and_list("alice");
+    network.run(&format!(
+        "for msp in edited $ORG/msp; do mkdir -p $msp/admincerts; cp users/alice/msp/signcerts/* $msp/admincerts/alice.pem; done
+         {SET_MSP} edited"
+    ));
+    let admins = |network: &mut Network| {
+        network
+            .config()
+            .msps()
+            .msp("Org1MSP")
+            .expect("an MSP")
+            .admins()
+            .len()
+    };
+    assert_eq!(admins(&mut network), 1);
+    network.edit(LISTS, json!([STANDARD.encode(list)]));
+    network.assert_fails(WRITE_EDITED, "as a listed administrator");
+
+    network.run("ordain config revoke Org1MSP --user alice --yes; test ! -e $ORG/msp/admincerts/alice.pem");
+    network.assert_prints(&format!("{SET_MSP} edited"), "the channel has revoked it");
+    assert_eq!(admins(&mut network), 0);
+    network.assert_prints(
+        "cp -r $ORG/msp/crls edited; ordain config add-org application Copy --org-msp edited --yes",
+        "in admincerts: it is revoked",
+    );
+}
+
+#[test]
+fn shared_ca_is_reported_but_cannot_prevent_a_revocation() {
+    let mut network = network();
+    network.add_user_and_list("alice");
+    network.run("ordain config add-org application Copy --org-msp edited --yes");
+    network.assert_prints(&format!("{REVOKE} --dry-run"), "Copy shares a CA with Org1MSP");
+    let revoke = "ordain config revoke Org1MSP --user alice --yes";
+    for command in [revoke, &format!("{REVOKE} --yes"), &format!("{REVOKE} --yes")] {
+        network.assert_fails(command, "revoked certificates: Copy in mychannel");
+    }
+    network.assert_fails("echo hello | ordain broadcast --msp users/alice/msp", "revoked");
+    network.run("ordain config revoke Copy --crl list.crl --yes --sign-as Copy=$ORG/$ADMIN");
+    network.run(revoke);
+}
+
+#[test]
+fn renewed_ca_must_not_undo_revocations() {
+    let mut network = network();
+    network.add_user_and_list("alice");
+    network.run(&format!("{REVOKE} --yes"));
+    let ca = network.ca(ORG);
+    let renewed = network.reissue(&ca, ca.subject_key_id().expect("a key ID"), b"other");
+    fs::write(network.first_file("edited/cacerts"), renewed).expect("a file");
+    network.assert_fails(&format!("{SET_MSP} edited"), "would become valid again");
 }
 
 #[test]

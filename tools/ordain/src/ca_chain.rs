@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use configtx::Bundle;
-use configtx::identity::{BrokenRule, Certificate, IdentityError};
+use configtx::identity::{BrokenRule, Certificate, Identity, IdentityError};
 use prost::Message as _;
 use protos::der::{OBJECT_IDENTIFIER, Reader, SEQUENCE};
 use protos::wire::msp::SerializedIdentity;
@@ -129,11 +129,19 @@ pub(crate) fn validate(
     msp_id: &str,
     certificate: &Certificate,
 ) -> Result<(), IdentityError> {
+    identify(config, msp_id, certificate)?.validate()
+}
+
+pub(crate) fn identify(
+    config: &Bundle,
+    msp_id: &str,
+    certificate: &Certificate,
+) -> Result<Arc<Identity>, IdentityError> {
     let identity = SerializedIdentity {
         mspid: msp_id.to_owned(),
         id_bytes: certificate.to_pem().into(),
     };
-    config.identify(&identity.encode_to_vec())?.validate()
+    config.identify(&identity.encode_to_vec())
 }
 
 pub(crate) fn is_revoked(config: &Bundle, msp_id: &str, certificate: &Certificate) -> bool {

@@ -3,11 +3,13 @@
 //! | module | contents |
 //! |---|---|
 //! | `error` | error types |
+//! | `revocations` | the effect of the revocation lists, for commands |
 //! | `setup` | builds a validated [`Msp`] from settings (`docs/spec/rules.md` §10.1) |
 //! | `units` | organizational units that an identity must have |
 //! | `validity` | validates identities, and finds their roles (`docs/spec/rules.md` §10.2) |
 
 mod error;
+mod revocations;
 mod setup;
 mod units;
 mod validity;
@@ -27,6 +29,7 @@ use super::{Dialect, Identity};
 use units::{NodeOus, UnitIdentifiers};
 
 pub use error::{AuthorityFault, BrokenRule, IdentityError, MspError};
+pub use revocations::ListFault;
 pub(crate) use setup::List;
 pub(crate) use units::NodeRole;
 pub(crate) use validity::IdentityStatus;

@@ -55,6 +55,16 @@ impl NodeOus {
         self.units.iter().all(Option::is_none)
     }
 
+    /// Whether any role is open to certificates with this certifier.
+    pub(super) fn admits(&self, certifier: &[u8]) -> bool {
+        let mut units = self
+            .units
+            .iter()
+            .flatten()
+            .map(|ou| std::slice::from_ref(&ou.unit));
+        units.any(|unit| self.check(unit, certifier, false).is_ok())
+    }
+
     /// Returns the roles whose unit is among `units`, ignoring certifiers.
     pub(super) fn roles(&self, units: &[String]) -> NodeRoles {
         let named = |ou: &Option<NodeOu>| ou.as_ref().is_some_and(|ou| units.contains(&ou.unit));

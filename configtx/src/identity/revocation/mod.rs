@@ -77,6 +77,19 @@ impl RevocationList {
         named.is_some() && named == issuer.subject_key_id()
     }
 
+    /// Whether the list's entries revoke certificates of `issuer`.
+    pub(crate) fn applies_to(&self, issuer: &Certificate, dialect: Dialect) -> bool {
+        self.names(issuer, dialect) && self.is_signed_by(issuer, dialect)
+    }
+
+    pub(crate) fn is_unnamed(&self, dialect: Dialect) -> bool {
+        self.content(dialect).authority_key_id.is_none()
+    }
+
+    pub(crate) fn serials(&self, dialect: Dialect) -> &HashSet<Box<[u8]>> {
+        &self.content(dialect).serials
+    }
+
     /// A list that only one dialect parses applies in both.
     fn content(&self, dialect: Dialect) -> &Content {
         self.0
@@ -168,14 +181,10 @@ pub(crate) fn look_up(
     dialect: Dialect,
 ) -> Verdict {
     for list in lists {
-        let content = list.content(dialect);
-        if content.authority_key_id.is_none() {
+        if list.is_unnamed(dialect) {
             return Verdict::Unknown;
         }
-        if list.names(issuer, dialect)
-            && content.serials.contains(certificate.serial())
-            && list.is_signed_by(issuer, dialect)
-        {
+        if list.serials(dialect).contains(certificate.serial()) && list.applies_to(issuer, dialect) {
             return Verdict::Revoked;
         }
     }

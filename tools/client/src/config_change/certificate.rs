@@ -68,19 +68,6 @@ pub fn day(time: SystemTime) -> String {
     )
 }
 
-/// Returns the encoded issuer and the serial number of each entry of a revocation list (PEM or DER). Not part of the API.
-#[doc(hidden)]
-pub fn revoked_serials(list: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let block = pem::parse(list).ok();
-    let Ok((_, list)) = CertificateRevocationList::from_der(block.as_ref().map_or(list, pem::Pem::contents))
-    else {
-        return Vec::new();
-    };
-    list.iter_revoked_certificates()
-        .map(|entry| (list.issuer().as_raw().to_vec(), entry.raw_serial().to_vec()))
-        .collect()
-}
-
 /// Returns the issuer, date and serial numbers of a revocation list (PEM or DER).
 pub fn revocation_list(list: &[u8]) -> String {
     let block = pem::parse(list).ok();

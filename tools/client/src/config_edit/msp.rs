@@ -1,7 +1,8 @@
 //! An organisation's CAs and revocation lists.
 //!
 //! An organisation that is both an orderer and an application organisation has its MSP in two groups, which must be
-//! equal (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id.
+//! equal (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id. It also removes the listed
+//! administrators that are revoked, because they could still sign.
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, IDEMIX_MSP};
@@ -14,6 +15,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 use super::EditError;
 use super::group::{Group, decode};
 use super::organisation::{no_organisation, parents};
+use crate::msp_folder::{remove_revoked_admins, split_lists};
 
 const X509: i32 = 0;
 
@@ -29,14 +31,11 @@ pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result
                 given: settings.name.clone(),
             });
         }
-        let lists = std::mem::take(&mut old.revocation_list);
-        let new = settings
-            .revocation_list
-            .iter()
-            .filter(|list| !lists.contains(list));
-        let new: Vec<_> = new.cloned().collect();
-        *old = settings.clone();
-        old.revocation_list = [lists, new].concat();
+        *old = FabricMspConfig {
+            revocation_list: std::mem::take(&mut old.revocation_list),
+            ..settings.clone()
+        };
+        add_lists(old, settings.revocation_list.clone());
         Ok(())
     })
 }
@@ -60,11 +59,17 @@ pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditEr
                 authorities: subjects,
             });
         }
-        if !msp.revocation_list.contains(list) {
-            msp.revocation_list.push(list.clone());
-        }
+        add_lists(msp, split_lists(list));
         Ok(())
     })
+}
+
+fn add_lists(msp: &mut FabricMspConfig, lists: Vec<Bytes>) {
+    for list in lists {
+        if !msp.revocation_list.contains(&list) {
+            msp.revocation_list.push(list);
+        }
+    }
 }
 
 /// Returns the issuer of a revocation list.
@@ -107,6 +112,7 @@ fn change_in(
     let old: FabricMspConfig = decode(&path, &msp.config)?;
     let mut new = old.clone();
     change(&path, &mut new)?;
+    remove_revoked_admins(&mut new);
     if new != old {
         let config = new.encode_to_vec().into();
         org.set(keys::MSP, &MspConfig { config, ..msp });

@@ -1,15 +1,12 @@
 //! The CAs, roles and revocation lists of an X.509 MSP.
 
-use bytes::Bytes;
 use configtx::decode::decode;
 use configtx::identity::{Certificate, Msp, MspLevel};
 use configtx::tree::{Content, Key};
 use configtx::{Bundle, keys};
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
-use x509_parser::prelude::{
-    CertificateRevocationList, FromDer as _, ParsedExtension, X509Certificate, X509Extension,
-};
+use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};
 
 pub(crate) struct Definition {
     pub(crate) msp: Msp,
@@ -33,6 +30,13 @@ impl Definition {
             cas: cas.filter_map(|pem| Certificate::from_pem(pem).ok()).collect(),
             settings,
         })
+    }
+
+    /// Returns each MSP that `new` adds or changes, after its definition in `current`.
+    pub(super) fn changed(current: &Bundle, new: &Bundle) -> impl Iterator<Item = (Option<Self>, Self)> {
+        Self::all(new)
+            .map(|after| (Self::find(current, after.msp.name()), after))
+            .filter(|(before, after)| !before.as_ref().is_some_and(|before| before.is_same(after)))
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {
@@ -87,8 +91,7 @@ impl Definition {
 
     /// Describes a revocation list that invalidates all identities (`docs/spec/rules.md` §10.2).
     pub(crate) fn fatal_revocation_list(&self) -> Option<String> {
-        let mut lists = self.settings.revocation_list.iter();
-        let index = lists.position(|list| revocation_key_id(list).is_none())?;
+        let index = self.msp.unnamed_revocation_list()?;
         Some(format!(
             "revocation_list[{index}] of {} has no authority key identifier, which makes every identity of the \
              organisation invalid. Reissue the list; for OpenSSL, set crl_extensions to a section with \
@@ -153,16 +156,6 @@ pub(super) fn is_same_ca(one: &Certificate, other: &Certificate) -> bool {
 fn applies_to(unit: &FabricOuIdentifier, ca: &Certificate) -> bool {
     let is_ca = |bound: Certificate| is_same_ca(&bound, ca) && bound.serial() == ca.serial();
     unit.certificate.is_empty() || Certificate::from_pem(&unit.certificate).is_ok_and(is_ca)
-}
-
-/// Returns the key ID by which a revocation list names its CA, or `None` if the list lacks the extension.
-pub(super) fn revocation_key_id(list: &Bytes) -> Option<Vec<u8>> {
-    let block = pem::parse(list).ok();
-    match CertificateRevocationList::from_der(block.as_ref().map_or(list, pem::Pem::contents)) {
-        Ok((_, list)) => authority_key_id(list.extensions()),
-        // The intake check reports the encoding.
-        Err(_) => Some(Vec::new()),
-    }
 }
 
 fn authority_key_id(extensions: &[X509Extension<'_>]) -> Option<Vec<u8>> {

@@ -9,11 +9,13 @@
 //! | `definition` | the CAs, roles and revocation lists of one MSP |
 //! | `msps` | changes to an MSP that affect all identities of a CA |
 //! | `policies` | the right to change the config, to read and to write |
+//! | `revocations` | revocation lists that would not take effect |
 
 mod definition;
 mod identities;
 mod msps;
 mod policies;
+mod revocations;
 
 use bytes::Bytes;
 use configtx::Bundle;
@@ -22,7 +24,8 @@ use crate::config_change::facts::plain;
 use crate::config_update::UpdateEnvelope;
 pub(crate) use definition::Definition;
 use identities::Known;
-pub use msps::ineffective_revocation;
+pub(crate) use revocations::defective_lists;
+pub use revocations::ineffective_revocation;
 
 /// The effect of an update on access to the channel, one line for each finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,5 @@
 //! Changes to an MSP that affect all identities of a CA, including those that the caller does not know.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use configtx::decode::decode;
 use configtx::identity::{Certificate, IDEMIX_MSP, MspLevel};
@@ -11,16 +9,12 @@ use jiff::Timestamp;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::msp::IdemixMspConfig;
 
-use super::definition::{is_same_ca, msp_config, revocation_key_id};
-use super::{Definition, Impact, Known};
-use crate::config_change::facts::plain;
+use super::definition::{is_same_ca, msp_config};
+use super::{Definition, Impact, Known, revocations};
 
 pub(super) fn check(current: &Bundle, new: &Bundle, known: &Known, impact: &mut Impact) {
-    for after in Definition::all(new) {
-        let before = Definition::find(current, after.msp.name());
-        if before.as_ref().is_some_and(|before| before.is_same(&after)) {
-            continue;
-        }
+    for (before, after) in Definition::changed(current, new) {
+        revocations::check(new, before.as_ref(), &after, impact);
         check_new_defects(before.as_ref(), &after, impact);
         let Some(before) = before else {
             continue;
@@ -148,32 +142,4 @@ fn check_settings(before: &Definition, after: &Definition, impact: &mut Impact) 
         );
         impact.add(is_lockout, &text);
     }
-}
-
-/// Describes a revocation list that `new` adds to an existing MSP, and that nodes would ignore.
-pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> {
-    Definition::all(new).find_map(|after| {
-        let (id, msp) = (after.msp.name(), &after.msp);
-        let existing = BTreeSet::from_iter(Definition::find(current, id)?.settings.revocation_list);
-        let is_known = |key_id: Vec<u8>| {
-            let tls = msp.tls_roots().iter().chain(msp.tls_intermediates());
-            let mut cas = after.cas.iter().chain(tls.map(AsRef::as_ref));
-            cas.any(|ca| ca.subject_key_id() == Some(&key_id))
-        };
-        let lists = after.settings.revocation_list.iter().enumerate();
-        lists
-            .filter(|(_, list)| !existing.contains(*list))
-            .find_map(|(index, list)| {
-                let cause = if !msp.has_signed_revocation_list(list) {
-                    "no CA of the organisation has validly signed it"
-                } else if !revocation_key_id(list).is_none_or(is_known) {
-                    "its authority key identifier is not the subject key identifier of its CA"
-                } else {
-                    return None;
-                };
-                Some(plain(&format!(
-                    "revocation_list[{index}] of {id} would revoke no certificate: {cause}"
-                )))
-            })
-    })
 }

@@ -1,6 +1,7 @@
 //! Reads MSP folders (`docs/spec/tools.md` §2.5), for verification or for signing.
 
 mod config_yaml;
+mod revocations;
 
 use std::fs;
 use std::path::Path;
@@ -10,6 +11,9 @@ use configtx::identity::IDEMIX_MSP;
 use prost::Message as _;
 use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, IdemixMspConfig, MspConfig};
 
+use crate::config_change::certificate;
+use crate::crypto::revocation::RevocationList;
+pub(crate) use revocations::{remove_revoked_admins, split_lists};
 use sdk::msp_folder::files;
 pub use sdk::msp_folder::{MspFolderError, PKCS11_FILE, signing_identity};
 
@@ -23,7 +27,7 @@ pub struct MspFolder {
 }
 
 impl MspFolder {
-    /// Reads `folder` as the MSP `msp_id`, ignoring private keys.
+    /// Reads `folder` as the MSP `msp_id`, ignoring private keys and revoked administrators.
     pub fn read(folder: &Path, msp_id: &str) -> Result<Self, MspFolderError> {
         let mut warnings = Vec::new();
         let mut take = |name: &str| pem_files(&folder.join(name), &mut warnings);
@@ -32,7 +36,7 @@ impl MspFolder {
             root_certs: take("cacerts")?,
             intermediate_certs: take("intermediatecerts")?,
             admins: take("admincerts")?,
-            revocation_list: take("crls")?,
+            revocation_list: take("crls")?.iter().flat_map(split_lists).collect(),
             tls_root_certs: take("tlscacerts")?,
             crypto_config: Some(crypto_config()),
             ..FabricMspConfig::default()
@@ -46,6 +50,10 @@ impl MspFolder {
             settings.tls_intermediate_certs = take("tlsintermediatecerts")?;
         }
         config_yaml::apply(folder, &mut settings, &mut warnings)?;
+        for admin in remove_revoked_admins(&mut settings) {
+            let name = certificate::name(&admin);
+            warnings.push(format!("skipping {name} in admincerts: it is revoked"));
+        }
         Ok(Self { settings, warnings })
     }
 
@@ -85,13 +93,17 @@ pub(crate) fn read_idemix(folder: &Path, msp_id: &str) -> Result<MspConfig, MspF
     })
 }
 
-/// Returns the content of each file that contains a PEM block.
+/// Returns the content of each file that contains a PEM block. Converts revocation lists in DER to PEM.
 fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, MspFolderError> {
     let mut found = Vec::new();
     for path in files(folder)? {
         let content = read(&path)?;
         if pem::parse(&content).is_ok() {
             found.push(content);
+        } else if folder.ends_with("crls")
+            && let Some(list) = RevocationList::parse(content.into())
+        {
+            found.push(list.to_pem().into());
         } else {
             warnings.push(format!("skipping {}: no PEM block found", path.display()));
         }

@@ -62,10 +62,10 @@ impl Directory {
         let cas = self.cas().ok()?;
         // An unreadable file must not prevent a revocation. `record` reports it.
         let saved = self.revocation_lists().unwrap_or_default();
-        saved.into_iter().chain(published).find(|list| {
-            list.contains(certificate)
-                && signed_by(&cas, std::slice::from_ref(list)).is_ok_and(|own| !own.is_empty())
-        })
+        saved
+            .into_iter()
+            .chain(published)
+            .find(|list| list.contains(certificate) && is_effective(&cas, list))
     }
 
     /// Returns the saved lists, including the lists of replaced CAs.
@@ -82,15 +82,25 @@ impl Directory {
         Ok(slot.installed()?.is_some_and(|own| is_listed(&lists, &own)))
     }
 
-    /// Saves those `lists` that this organisation's CAs have signed, for the channels that it joins later. Deletes the
+    /// Saves those `lists` that take effect in this organisation, for the channels that it joins later. Deletes the
     /// requests of revoked users, because a certificate issued for them would be valid again. Returns a message for each
     /// certificate of these users that stays valid.
     pub(crate) fn record(&self, lists: &[RevocationList]) -> Result<Vec<String>, Failure> {
         let cas = self.cas()?;
-        for pem in signed_by(&cas, lists)? {
+        // Invalid CAs must be reported, and would look like a foreign list.
+        cas.validate()?;
+        let mut own = lists.to_vec();
+        own.retain(|list| is_effective(&cas, list));
+        for pem in own.iter().map(RevocationList::to_pem) {
             let name = hex::encode(&data_hash([pem.as_bytes()])[..NAME_BYTES]);
             let file = self.paths.msp().join(format!("crls/{name}.crl"));
             write(&file, &pem, PUBLIC_MODE)?;
+        }
+        // `replace-ca` does not reissue a revoked certificate, which would then make the MSP directory invalid.
+        for file in entries(&self.paths.msp().join("admincerts"))? {
+            if ca_chain::read(&file).is_ok_and(|admin| is_listed(&own, &admin[0])) {
+                remove(&file)?;
+            }
         }
         let mut gaps = Vec::new();
         for user in self.users()? {
@@ -160,4 +170,11 @@ pub(crate) fn signed_by(member: &Member, lists: &[RevocationList]) -> Result<Vec
         msps.any(|msp| msp.has_signed_revocation_list(pem.as_bytes()))
     };
     Ok(lists.iter().map(RevocationList::to_pem).filter(is_own).collect())
+}
+
+/// A member is valid only if its lists take effect.
+fn is_effective(cas: &Member, list: &RevocationList) -> bool {
+    let mut member = cas.clone();
+    member.revocation_lists = vec![list.to_pem()];
+    member.validate().is_ok()
 }

@@ -63,6 +63,8 @@ mod validity;
 
 mod reading;
 
+mod revocations;
+
 proptest! {
     #[test]
     fn arbitrary_settings_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {

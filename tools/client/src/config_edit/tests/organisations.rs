@@ -172,3 +172,23 @@ fn an_msp_in_two_groups_changes_in_both() {
     assert_eq!(msp("Orderer", "Ord1"), msp("Application", "Org1"));
     assert_ne!(msp("Orderer", "Ord1"), org1.values["MSP"].value);
 }
+
+#[test]
+fn revoked_administrator_is_unlisted_with_and_without_node_ous() {
+    let list = file("extra/org1-msp-crl/crls/crl.pem");
+    let admins = |config: &Config| {
+        let config = Bundle::new(bundle("raft-three").channel_id().clone(), config.clone()).unwrap();
+        let msp = config.msps().msp("Org1MSP").unwrap();
+        (msp.admins().len(), msp.revoked_admins(msp).len())
+    };
+    let mut settings = MspFolder::read(&org_folder("org1"), "Org1MSP").unwrap().settings;
+    settings.admins = vec![file("extra/revoked/cert.pem"), file("extra/admin-org1/cert.pem")];
+    for node_ous in [settings.fabric_node_ous.take(), None] {
+        settings.fabric_node_ous = node_ous;
+        let listed = set_msp(config(), "Org1", &settings).unwrap();
+        assert_eq!(admins(&listed), (2, 0));
+        let revoked = revoke(listed, "Org1", &list).unwrap();
+        assert_eq!(admins(&revoked), (1, 0));
+        assert_eq!(admins(&set_msp(revoked, "Org1", &settings).unwrap()), (1, 0));
+    }
+}

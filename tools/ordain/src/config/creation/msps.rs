@@ -1,8 +1,5 @@
 //! Compares the MSPs of a new channel, which come from the system channel, with the MSPs of the channel that it copies.
 
-use std::collections::BTreeSet;
-
-use client::config_change::certificate::revoked_serials;
 use client::config_change::facts::plain;
 use configtx::Bundle;
 use protos::wire::msp::FabricMspConfig;
@@ -61,13 +58,9 @@ fn difference(source: &Bundle, new: &Bundle, msp_id: &str) -> Option<&'static st
     }
 }
 
-/// Compares the entries, because different lists can revoke the same certificates.
 pub(in crate::config) fn lacks_revocations(source: &Bundle, new: &Bundle, msp_id: &str) -> bool {
-    let revoked = |config| -> BTreeSet<_> {
-        let lists = msp_settings(config, msp_id).unwrap_or_default().revocation_list;
-        lists.iter().flat_map(|list| revoked_serials(list)).collect()
-    };
-    !revoked(source).is_subset(&revoked(new))
+    let msps = new.msps().msp(msp_id).zip(source.msps().msp(msp_id));
+    msps.is_some_and(|(new, source)| new.lacks_revocations_of(source))
 }
 
 #[cfg(test)]

@@ -8,13 +8,14 @@ use client::config_edit::organisation::{self, Part};
 use client::connection::Address;
 use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
+use configtx::identity::Certificate;
 use protos::wire::common::{Config, ConfigGroup};
 
 use super::Edit;
 use crate::config::file;
 use crate::lookup::channels::other_memberships;
 use crate::lookup::session::Session;
-use crate::{Failure, output};
+use crate::{Failure, ca_chain, output};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum PartArg {
@@ -186,14 +187,38 @@ pub(in crate::config) struct SetOrgMsp {
     org_msp_id: Option<String>,
 }
 
+impl SetOrgMsp {
+    fn folder(&self) -> Result<MspFolder, Failure> {
+        let id = self.org_msp_id.as_ref().unwrap_or(&self.name);
+        MspFolder::read(&self.org_msp, id).map_err(Failure::new)
+    }
+
+    async fn revoked_admin(&self, session: &Session) -> Option<String> {
+        let settings = self.folder().ok()?.settings;
+        let config = session.config().await.ok()?.bundle;
+        let mut admins = settings
+            .admins
+            .iter()
+            .filter_map(|pem| Certificate::from_pem(pem).ok());
+        let admin = admins.find(|admin| ca_chain::is_revoked(&config, &settings.name, admin))?;
+        Some(format!(
+            "skipping {:?} in admincerts: the channel has revoked it",
+            admin.common_name()
+        ))
+    }
+}
+
 impl Edit for SetOrgMsp {
     async fn warnings(&self, session: &Session) -> Vec<String> {
-        other_channels(session, &self.name).await.into_iter().collect()
+        let others = other_channels(session, &self.name).await;
+        others
+            .into_iter()
+            .chain(self.revoked_admin(session).await)
+            .collect()
     }
 
     fn apply(&self, config: Config) -> Result<Config, Failure> {
-        let id = self.org_msp_id.as_ref().unwrap_or(&self.name);
-        let folder = MspFolder::read(&self.org_msp, id).map_err(Failure::new)?;
+        let folder = self.folder()?;
         output::warn(&folder.warnings);
         Ok(msp::set_msp(config, &self.name, &folder.settings)?)
     }

@@ -21,7 +21,6 @@ mod steps;
 
 use std::path::{Path, PathBuf};
 
-use client::participation::BlockChoice;
 use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::Value;
@@ -29,7 +28,6 @@ use serde_json::Value;
 use super::file;
 use super::plan::{Plan, updates};
 use super::task::ChangeArgs;
-use crate::config_block::config_in_block;
 use crate::connect::{ConnectionArgs, wait_for};
 use crate::lookup::channels::{self, listeners};
 use crate::lookup::session::{self, Login};
@@ -172,7 +170,7 @@ impl Replacement {
                 .iter()
                 .any(|one| one.name == channel.as_str())
             {
-                let config = config_in_block(&admin.block(channel, BlockChoice::Config).await?)?;
+                let config = channels::config_on_node(&admin, channel).await?;
                 steps::require_added(&self.staging, &config)?;
             }
         }

@@ -6,15 +6,16 @@ use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_edit::msp::set_msp;
 use client::connection::Address;
 use configtx::Bundle;
+use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier};
 
 use super::ca::{Ca, is_among};
 use super::staging::Staging;
-use crate::Failure;
 use crate::config::plan::sequence::Draft;
 use crate::lookup::channels::{group_name, msp_settings};
+use crate::{Failure, ca_chain};
 
 fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
     let name = group_name(&config, &msp.name)?.to_owned();
@@ -29,7 +30,10 @@ pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
     let mut msp = msp_settings(&config, &staging.msp_id)?;
     add_cas(staging, &mut msp)?;
     for admin in msp.admins.clone() {
-        if let Some(reissued) = signing.replacement(&admin)? {
+        // A new certificate would undo the revocation.
+        if !ca_chain::is_revoked(&config, &msp.name, &Certificate::from_pem(&admin)?)
+            && let Some(reissued) = signing.replacement(&admin)?
+        {
             insert(&mut msp.admins, reissued);
         }
     }

@@ -1,18 +1,20 @@
 //! `ordain config revoke`
 
+mod effect;
+mod scope;
+
 use std::path::PathBuf;
 
 use client::administrators;
-use client::config_edit::msp;
 use client::crypto::revocation::RevocationList;
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::Config;
 use serde_json::{Value, json};
 
 use super::plan::sequence::Draft;
 use super::plan::updates;
+use super::preflight::new_config;
 use super::report::Report;
 use super::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
@@ -20,7 +22,9 @@ use crate::lookup::channels;
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
 use crate::organisation::revoked::read_lists;
-use crate::{Failure, ca_chain, output};
+use crate::{Failure, output, warnings};
+use effect::Revocation;
+use scope::{Channels, Flags, Scope};
 
 /// Revoke a user or administrator in all channels.
 ///
@@ -58,18 +62,17 @@ pub(super) struct Args {
     connection: ConnectionArgs,
 }
 
-struct Revocation {
-    lists: Vec<RevocationList>,
-    /// The certificate that `--user` names.
-    user: Option<Certificate>,
-}
-
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         self.how.require_confirmation()?;
         let mut revocation = self.revocation()?;
-        let names_channel = self.connection.names_channel();
-        let is_limited = names_channel || self.how.output.is_some();
+        let flags = Flags {
+            channel: self.connection.names_channel(),
+            channels: !self.channels.is_empty(),
+            output: self.how.output.is_some(),
+            dry_run: self.how.dry_run,
+            user: self.user.is_some(),
+        };
         let mut login = Login::resolve(self.connection)?;
         if self.how.submits() {
             revocation.avoid_revoked_identity(&mut login)?;
@@ -84,43 +87,44 @@ impl Args {
         if let Some(list) = revocation.earlier_list(&self.name, &current, &msp_id) {
             revocation.lists = vec![list];
         }
-        let covers_first = is_limited || current.msps().contains(&msp_id);
-        if covers_first {
-            let edit = |config| revocation.apply(config, &current, &msp_id);
+        let scope = Scope::new(flags, current.msps().contains(&msp_id));
+        let mut gaps = Vec::new();
+        let mut accepting = Vec::new();
+        if scope.channels != Channels::Others {
+            // The config may have changed since it was read above.
+            let edit = |config| revocation.edit(&new_config(&current, config)?, &msp_id, &mut accepting);
             self.how.change(&session, edit).await?;
         }
-        let mut gaps = Vec::new();
         if !self.how.dry_run {
-            gaps = revocation.record(&msp_id);
+            gaps.extend(revocation.record(&msp_id));
         }
-        if !is_limited {
-            let mut found = channels::reachable_with_member(&login, &msp_id, &self.channels).await;
-            gaps.extend(found.gaps);
-            found.configs.retain(|config| {
-                config.channel_id() != current.channel_id() && revocation.concerns(config, &msp_id)
-            });
-            if !covers_first && found.configs.is_empty() {
-                output::warn(&gaps);
-                return Err(
-                    Failure::new(format!("no channel has a member {msp_id} with this CA"))
-                        .hint("check the MSP id"),
-                );
-            }
-            let others = revocation.propose_each(found.configs, &msp_id, &login, &self.how);
-            let steps = others.await.inspect_err(|_| output::warn(&gaps))?;
-            if !covers_first {
-                output::summary(&json!({"steps": steps}))?;
-            }
-        } else if !names_channel {
-            output::warn(&[format!(
+        match scope.channels {
+            Channels::Named => {}
+            Channels::First => output::warn(&[format!(
                 "the update covers only {}; write one for each other channel with --channel",
                 current.channel_id()
-            )]);
+            )]),
+            Channels::All | Channels::Others => {
+                let mut found = channels::reachable_with_member(&login, &msp_id, &self.channels).await;
+                gaps.extend(found.gaps);
+                found
+                    .configs
+                    .retain(|config| config.channel_id() != current.channel_id());
+                let others = revocation
+                    .propose_each(found.configs, &msp_id, &login, &self.how, &mut accepting)
+                    .await;
+                let reported = match scope.channels {
+                    Channels::Others => others.and_then(|steps| summarize(&steps, &msp_id)),
+                    _ => others.map(drop),
+                };
+                reported.inspect_err(|_| output::warn(&gaps))?;
+            }
         }
         output::warn(&gaps);
-        // Scripts rely on a plain --crl to succeed while a node is down.
-        let promises_all = revocation.user.is_some() || !self.channels.is_empty();
-        if promises_all && self.how.submits() && !gaps.is_empty() {
+        if self.how.submits() && !accepting.is_empty() {
+            return Err(shared_ca(&accepting));
+        }
+        if scope.must_be_complete && !gaps.is_empty() {
             return Err(Failure::new("the revocation is submitted, but may be incomplete").hint(
                 "resolve the warnings above and run the command again, or select the channels with --channels",
             ));
@@ -139,9 +143,27 @@ impl Args {
         let certificate = directory.user_certificate(self.user.as_deref().unwrap_or_default())?;
         Ok(Revocation {
             lists: vec![directory.revoke(&certificate)?],
-            user: Some(certificate),
+            user: Some(certificate.into()),
         })
     }
+}
+
+/// Any member can copy a CA, so this failure must not come before the update.
+fn shared_ca(accepting: &[String]) -> Failure {
+    Failure::new(format!(
+        "the revocation is submitted, but organisations with the same CA still accept revoked certificates: {}",
+        accepting.join(", ")
+    ))
+    .hint("have each run ordain config revoke --crl with your lists, which are saved in msp/crls, or remove it with ordain config remove-member")
+}
+
+fn summarize(steps: &[Vec<Value>], msp_id: &str) -> Result<(), Failure> {
+    if steps.is_empty() {
+        return Err(
+            Failure::new(format!("no channel has a member {msp_id} with this CA")).hint("check the MSP id"),
+        );
+    }
+    output::summary(&json!({"steps": steps.concat()}))
 }
 
 /// An organisation's name in a config may differ from its MSP id.
@@ -196,35 +218,31 @@ impl Revocation {
             .unwrap_or_else(|cause| vec![format!("the list is not saved for later channels: {cause}")])
     }
 
-    /// In another channel, the MSP id may stand for other CAs.
-    fn concerns(&self, config: &Bundle, msp_id: &str) -> bool {
-        let mut own = config.msps().msps().filter(|msp| msp.name() == msp_id);
-        own.any(|msp| {
-            let mut lists = self.lists.iter();
-            lists.any(|list| msp.has_signed_revocation_list(list.to_pem().as_bytes()))
-        })
-    }
-
-    /// Continues after a failure, so that one stalled channel does not keep the user in the others.
+    /// Continues after a failure, so that one stalled channel does not keep the user in the others. Returns the steps
+    /// of each channel that the revocation concerns.
     async fn propose_each(
         &self,
         configs: Vec<Bundle>,
         msp_id: &str,
         login: &Login,
         how: &ChangeArgs,
-    ) -> Result<Vec<Value>, Failure> {
+        accepting: &mut Vec<String>,
+    ) -> Result<Vec<Vec<Value>>, Failure> {
         let mut steps = Vec::new();
         let mut failed = Vec::new();
         for config in configs {
+            let Some(part) = self.part_for(&config, msp_id) else {
+                continue;
+            };
             let channel = config.channel_id().to_string();
             let proposed = async {
-                let edited = self.apply(config.config().clone(), &config, msp_id)?;
+                let edited = part.edit(&config, msp_id, accepting)?;
                 let mut draft = Draft::new(config);
                 draft.step(|_| Ok::<_, Failure>(edited))?;
                 Box::pin(updates::propose(vec![draft], login, how)).await
             };
             match proposed.await {
-                Ok(summary) => steps.extend(summary.reports.iter().map(Report::json)),
+                Ok(summary) => steps.push(summary.reports.iter().map(Report::json).collect()),
                 Err(cause) => {
                     output::warn(&[format!("channel {channel}: {cause}")]);
                     failed.push(channel);
@@ -241,17 +259,17 @@ impl Revocation {
         )
     }
 
-    fn apply(&self, mut config: Config, current: &Bundle, msp_id: &str) -> Result<Config, Failure> {
-        // The channel may have another list that revokes the user.
-        if let Some(user) = &self.user
-            && ca_chain::is_revoked(current, msp_id, user)
-        {
-            return Ok(config);
+    /// Returns the new config, and adds the organisations that still accept a revoked certificate to `accepting`.
+    fn edit(&self, current: &Bundle, msp_id: &str, accepting: &mut Vec<String>) -> Result<Config, Failure> {
+        let new = self.apply(current, msp_id)?;
+        for policy in effect::open_policies(&new, msp_id) {
+            warnings::warn(&[format!(
+                "{policy} in {} accepts any certificate, even a revoked one; restrict it with ordain config set-policy",
+                new.channel_id()
+            )]);
         }
-        let name = channels::group_name(current, msp_id)?;
-        for list in &self.lists {
-            config = msp::revoke(config, name, &list.to_pem().into())?;
-        }
-        Ok(config)
+        let others = self.remaining_access(&new, msp_id).into_iter();
+        accepting.extend(others.map(|id| format!("{id} in {}", new.channel_id())));
+        Ok(new.config().clone())
     }
 }
