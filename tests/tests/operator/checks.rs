@@ -20,6 +20,7 @@ impl Network {
         let loaded = self.loaded_channels();
         self.check_writers(&loaded);
         self.check_refusals(&loaded);
+        self.is_settled = true;
         self.check_proofs();
         self.check_doctor();
         self.check_channel_creation();
@@ -52,7 +53,7 @@ impl Network {
     fn check_votes(&self, site: usize) -> Result<(), String> {
         let directory = &self.sites[site].directory;
         let status = self.shell.query(directory, "ordain status --json");
-        if !status.status.success() {
+        if !status.status.success() && !status.json().is_ok_and(|status| is_only_in_maintenance(&status)) {
             return Err(self.shell.query(directory, "ordain status --once").describe());
         }
         let status = status.json()?;
@@ -210,4 +211,18 @@ impl Network {
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
+}
+
+/// `check_writers` fails if the mode outlasts a procedure.
+fn is_only_in_maintenance(status: &Value) -> bool {
+    let is_working = |node: &Value| {
+        (node["state"] == "ready" || node["state"] == "external")
+            && items(&node["reasons"]).all(|reason| reason["blocking"] == false)
+    };
+    let channels = items(&status["nodes"]).flat_map(|node| items(&node["channels"]));
+    let reasons = channels.flat_map(|channel| items(&channel["reasons"]));
+    let codes: BTreeSet<_> = reasons.filter_map(|reason| reason["code"].as_str()).collect();
+    items(&status["nodes"]).all(is_working)
+        && codes.contains("maintenance")
+        && !codes.contains("member_missing")
 }

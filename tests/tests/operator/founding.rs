@@ -9,6 +9,7 @@ use crate::shape::{Origin, Shape};
 impl Network {
     pub(crate) fn found(&mut self, shape: &Shape) {
         let consensus = if shape.has_bft { "bft" } else { "etcdraft" };
+        self.needs_bft_cas = shape.has_bft;
         match shape.origin {
             Origin::Init | Origin::System => self.found_alone(shape, consensus),
             Origin::Members(count) => self.found_together(shape, consensus, count),

@@ -31,6 +31,14 @@ pub(crate) struct Network {
     pub(crate) rng: StdRng,
     /// Chooses the interruptions.
     pub(crate) interruptions: StdRng,
+    /// Chooses the kinds of CAs and MSPs.
+    pub(crate) pki: StdRng,
+    /// Whether new signing CAs must suit BFT, which excludes Ed25519.
+    pub(crate) needs_bft_cas: bool,
+    /// The kinds that were chosen, for the seed's summary.
+    pub(crate) kinds: BTreeSet<String>,
+    /// Whether no procedure is half done, so that [`Channel::may_write`] holds.
+    pub(crate) is_settled: bool,
     /// The first site never leaves. It creates the channels, and its user generates the load.
     pub(crate) sites: Vec<Site>,
     /// Application organisations that were added with `add-org`.
@@ -114,7 +122,7 @@ pub(crate) struct Node {
 }
 
 impl Network {
-    pub(crate) fn new(root: &Path) -> Self {
+    pub(crate) fn new(root: &Path, seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -124,6 +132,10 @@ impl Network {
             shell: Shell::new(root),
             rng: StdRng::seed_from_u64(0),
             interruptions: StdRng::seed_from_u64(0),
+            pki: StdRng::seed_from_u64(!seed),
+            kinds: BTreeSet::new(),
+            needs_bft_cas: false,
+            is_settled: false,
             sites: Vec::new(),
             partners: Vec::new(),
             users: Vec::new(),
@@ -289,6 +301,7 @@ impl Network {
     }
 
     pub(crate) fn stop(&mut self, node: usize) {
+        self.is_settled = false;
         self.end_outage();
         let node = &mut self.nodes[node];
         self.shell.note(&format!("stop {}", node.address));
@@ -298,6 +311,7 @@ impl Network {
     }
 
     pub(crate) fn kill(&mut self, node: usize) {
+        self.is_settled = false;
         self.end_outage();
         let node = &mut self.nodes[node];
         self.shell.note(&format!("kill {}", node.address));

@@ -70,13 +70,14 @@ impl Network {
         let output = if name.is_none() || only_prepares {
             self.until(|network| {
                 let result = network.execute(directory, line).success();
-                result.inspect_err(|_| network.end_outage())
+                result.inspect_err(|_| network.check_after_refusal())
             })
         } else if self.interruptions.random_ratio(1, 4) {
             self.interrupt_and_repeat(directory, line)
         } else {
             self.until(|network| network.attempt(directory, line).success())
         };
+        self.is_settled &= name.is_none() || only_prepares;
         // Other procedures also create a node's files, which must not count as an addition of the node.
         if !line.contains("--only-files") {
             self.count(line, |tally| &mut tally.succeeded);
@@ -87,12 +88,32 @@ impl Network {
     /// Runs a command that does a part of its work while a node is stopped, and then fails and asks for a repetition.
     pub(crate) fn run_despite_outage(&mut self, site: usize, line: &str) {
         let directory = self.sites[site].directory.clone();
+        self.is_settled &= self.outage.is_none();
         if self.outage.is_some() && self.execute(&directory, line).status.success() {
             self.count(line, |tally| &mut tally.succeeded);
             return;
         }
         self.wait_until_all_vote();
         self.run(site, line);
+    }
+
+    /// Runs a command that does its work, and then fails with `cause`.
+    pub(crate) fn run_until_failure(&mut self, site: usize, line: &str, cause: &str) {
+        self.is_settled = false;
+        let directory = self.sites[site].directory.clone();
+        self.until(|network| {
+            let output = network.execute(&directory, line);
+            assert!(
+                !output.status.success(),
+                "expected a failure: {}",
+                output.describe()
+            );
+            output
+                .stderr
+                .contains(cause)
+                .then_some(())
+                .ok_or_else(|| output.describe())
+        });
     }
 
     /// Runs a command once. If it fails, nothing may have changed.
@@ -107,9 +128,16 @@ impl Network {
                 "a refusal has changed {changes:?}: {}",
                 output.describe()
             );
-            self.end_outage();
+            self.check_after_refusal();
         }
         output
+    }
+
+    fn check_after_refusal(&mut self) {
+        self.end_outage();
+        if self.is_settled {
+            self.check_writers(&self.loaded_channels());
+        }
     }
 
     /// The interrupted run may have completed the work. The repetition can then be refused, and the checks decide.

@@ -50,11 +50,12 @@ pub(crate) fn seed(
     }
     let shape = scenario.draw_shape(&mut rng, listed[0]);
     let root = tempfile::TempDir::with_prefix(format!("ordain-operator-{seed}-")).expect("a directory");
-    let mut network = Network::new(root.path());
+    let mut network = Network::new(root.path(), seed);
     let mut names = Vec::new();
     let result = catch_unwind(AssertUnwindSafe(|| {
         network.reseed(&mut rng);
         network.found(&shape);
+        procedures::vary_msps(&mut network);
         for step in 0..scenario.steps {
             network.reseed(&mut rng);
             let procedure = choose(&mut network, listed.get(step).copied());
@@ -67,7 +68,12 @@ pub(crate) fn seed(
         }
         network.check_histories();
     }));
-    let summary = format!("after {:.0?}; {shape}; {}", started.elapsed(), names.join(", "));
+    let summary = format!(
+        "after {:.0?}; {shape}; {:?}; {}",
+        started.elapsed(),
+        network.kinds,
+        names.join(", ")
+    );
     let Err(panic) = result else {
         eprintln!("seed {seed}: passed {summary}");
         return Ok(network.tallies);
@@ -111,6 +117,7 @@ fn perform(network: &mut Network, procedure: &Procedure, is_last: bool) {
     if network.rng.random_ratio(1, 4) && network.shape().tolerates_failure() {
         network.begin_outage();
     }
+    network.is_settled = true;
     (procedure.run)(network);
     for (name, before) in procedure.commands.iter().zip(before) {
         assert!(

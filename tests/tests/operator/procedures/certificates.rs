@@ -23,6 +23,10 @@ pub(super) const PROCEDURES: &[Procedure] = &[
 
 fn replace_ca(network: &mut Network) {
     let site = network.any_member();
+    replace_ca_of(network, site);
+}
+
+pub(super) fn replace_ca_of(network: &mut Network, site: usize) {
     let organisation = if network.rng.random_ratio(3, 4) {
         network.sites[site].orderers.clone()
     } else {

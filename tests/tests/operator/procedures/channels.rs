@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use configtx::identity::Certificate;
 use rand::RngExt as _;
 use tests::fixture::recorder::Recorder;
 
 use super::Procedure;
-use crate::network::{Channel, Network, SYSTEM_CHANNEL};
+use super::certificates::replace_ca_of;
+use crate::network::{Channel, Network, SYSTEM_CHANNEL, certificate_in};
 use crate::shape::{Origin, Shape};
 
 /// Bounds the CPU time of the checks.
@@ -128,9 +130,36 @@ fn migrate_to_raft(network: &mut Network) {
 fn migrate_to_bft(network: &mut Network) {
     let channel = network.any_of(&network.loaded_channels());
     let name = network.channels[channel].name.clone();
+    network.needs_bft_cas = true;
+    for site in network.members() {
+        replace_ed25519_ca(network, site, &name);
+    }
     let node = network.any_node();
     network.update(network.nodes[node].site, &name, "migrate-to-bft");
     network.channels[channel].is_bft = true;
+}
+
+/// Nodes would refuse such a CA only in maintenance mode, so the command must not even write the plan.
+fn replace_ed25519_ca(network: &mut Network, site: usize, channel: &str) {
+    let node = &network.nodes[network.nodes_of(site)[0]];
+    let pem = fs::read(certificate_in(&node.directory.join("msp/signcerts"))).expect("a file");
+    if !Certificate::from_pem(&pem).expect("a certificate").uses_ed25519() {
+        return;
+    }
+    network.wait_until_all_vote();
+    let line = format!(
+        "ordain config migrate-to-bft --channel {channel} --output {}",
+        network.new_path("plan")
+    );
+    let output = network.attempt(&network.sites[site].directory.clone(), &line);
+    assert!(
+        !output.status.success(),
+        "an Ed25519 CA was accepted: {}",
+        output.describe()
+    );
+    replace_ca_of(network, site);
+    // The other members learn the new enrolment certificates from the newest block.
+    network.check_writers(&network.loaded_channels());
 }
 
 fn prune(network: &mut Network) {

@@ -1,4 +1,4 @@
-//! Commands that must be refused, and must then have changed nothing.
+//! Commands that must be refused, and must then have changed nothing and stopped no writer.
 
 use rand::seq::IndexedRandom as _;
 
@@ -18,6 +18,7 @@ fn make_mistakes(network: &mut Network) {
     if network.outage == Some(node) {
         network.wait_until_all_vote();
     }
+    network.is_settled = true;
     let mistakes = mistakes(network, node, &outdated);
     let directory = network.sites[0].directory.clone();
     let chosen: Vec<_> = mistakes.sample(&mut network.rng, MISTAKES_PER_RUN).collect();
@@ -62,6 +63,9 @@ fn mistakes(network: &Network, node: usize, outdated: &str) -> Vec<String> {
         format!("orderer ledger accept-copy {settings}"),
         format!("orderer ledger allow-vote {FIRST_CHANNEL} {settings}"),
     ];
+    if !network.is_bft(FIRST_CHANNEL) {
+        lines.push(format!("ordain config migrate-to-bft {user} --yes"));
+    }
     if network.has_system_channel {
         lines.push(format!(
             "ordain network add-node --address {unknown} --timeout 5s"

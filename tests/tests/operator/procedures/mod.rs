@@ -5,6 +5,7 @@ mod certificates;
 mod channels;
 mod config;
 mod mistakes;
+mod msps;
 mod nodes;
 mod organisations;
 mod recovery;
@@ -12,6 +13,7 @@ mod users;
 
 use crate::network::Network;
 use crate::shape::Shape;
+pub(crate) use msps::vary_msps;
 
 pub(crate) struct Procedure {
     pub(crate) name: &'static str,
@@ -53,6 +55,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Procedure> {
         channels::PROCEDURES,
         recovery::PROCEDURES,
         config::PROCEDURES,
+        msps::PROCEDURES,
         mistakes::PROCEDURES,
     ];
     tables.into_iter().flatten()

@@ -42,6 +42,10 @@ fn add_org(network: &mut Network) {
             partner.id
         ),
     );
+    admit_partner(network, partner);
+}
+
+pub(super) fn admit_partner(network: &mut Network, partner: Organisation) {
     for channel in network.all_channels() {
         let edit = format!(
             "add-org {} {} --org-msp {}",

@@ -35,7 +35,7 @@ fn add_user(network: &mut Network) {
 }
 
 /// Returns a user that no operator connects as. Adds a user if there is none.
-fn ordinary_user(network: &mut Network) -> usize {
+pub(super) fn ordinary_user(network: &mut Network) -> usize {
     let is_ordinary = |user: &usize| {
         let User { site, directory, .. } = &network.users[*user];
         network.channels[0].may_write[user] && *directory != network.sites[*site].directory
@@ -48,12 +48,22 @@ fn ordinary_user(network: &mut Network) -> usize {
     network.any_of(&users)
 }
 
-fn revoke(network: &mut Network) {
+fn user_to_revoke(network: &mut Network) -> usize {
     let user = ordinary_user(network);
+    if network.pki.random() {
+        network.list_as_administrator(user);
+    }
+    user
+}
+
+fn revoke(network: &mut Network) {
+    let user = user_to_revoke(network);
+    let list = network.revocation_list(user);
+    network.revoke_in_partners(user, &list);
     let site = network.users[user].site;
     let name = network.users[user].name.clone();
     let source = if network.sites[site].own_ca.is_some() {
-        format!("--crl {}", network.revocation_list(user))
+        format!("--crl {list}")
     } else {
         format!("--user {name}")
     };
@@ -65,23 +75,23 @@ fn revoke(network: &mut Network) {
         ),
     );
     network.expect_refusal(|user| user.name == name);
+    network.check_no_policy_accepts(user);
 }
 
 /// Passes a list from OpenSSL to each application channel, and to a system channel only if a refusal asks for that.
 fn revoke_by_channel(network: &mut Network) {
-    let user = ordinary_user(network);
+    let user = user_to_revoke(network);
+    let list = network.revocation_list(user);
+    network.revoke_in_partners(user, &list);
     let site = network.users[user].site;
     let name = network.users[user].name.clone();
     let organisation = network.sites[site].clients.clone();
-    let edit = format!(
-        "revoke {} --crl {}",
-        organisation.id,
-        network.revocation_list(user)
-    );
+    let edit = format!("revoke {} --crl {list}", organisation.id);
     for channel in network.application_channels() {
         network.update_own(site, &channel, &organisation, &edit);
     }
     network.expect_refusal(|user| user.name == name);
+    network.check_no_policy_accepts(user);
     if network.has_system_channel {
         let request = network.new_path("request");
         let line = format!("ordain channel create copy --from {FIRST_CHANNEL} --request {request}");
