@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         // The names select the descriptor of a message.
         .enable_type_names()
+        .type_attribute(".ordain", "#[non_exhaustive]")
         .compile_fds(descriptors)?;
     Ok(())
 }

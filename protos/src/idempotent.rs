@@ -4,8 +4,15 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::envelope::{OpenError, Opened};
-use crate::wire::common::Status;
+use crate::wire::common::{self, Status};
 use crate::{BlockNumber, Height, limits};
+
+#[allow(clippy::pedantic, reason = "generated code")]
+mod generated {
+    include!(concat!(env!("OUT_DIR"), "/ordain.rs"));
+}
+
+pub use generated::{Disposition, IdempotentRequest, IdempotentResponse};
 
 /// The request metadata that selects these messages, with the value `true`.
 pub const METADATA: &str = "x-idempotent";
@@ -29,17 +36,6 @@ impl Position {
     pub fn new(block: BlockNumber, index: u32) -> Self {
         Self { block, index }
     }
-}
-
-/// One copy of an envelope. A node that does not know this message decodes an envelope without a payload, so it cannot
-/// order the copy.
-#[derive(Clone, PartialEq, prost::Message)]
-#[non_exhaustive]
-pub struct IdempotentRequest {
-    #[prost(uint64, tag = "14")]
-    pub absent_below: u64,
-    #[prost(bytes = "bytes", tag = "15")]
-    pub envelope: Bytes,
 }
 
 impl IdempotentRequest {
@@ -72,46 +68,6 @@ impl IdempotentRequest {
         opened.envelope = opened.envelope.into_idempotent(Height(request.absent_below));
         Ok(opened)
     }
-}
-
-/// What a node did with one copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-#[non_exhaustive]
-#[repr(i32)]
-pub enum Disposition {
-    /// The node does not know the request, and has rejected it.
-    Unrecognized = 0,
-    /// This or another copy is at the position in the response.
-    Ordered = 1,
-    /// Not ordered, because the node cannot check back to the stated height.
-    Stale = 2,
-    /// Not ordered, because the consenter or its current leader does not deduplicate.
-    Unsupported = 3,
-    /// Not ordered. Another node or a later attempt may succeed.
-    Retry = 4,
-    /// Not ordered, because the envelope is invalid.
-    Invalid = 5,
-    /// The copy may be ordered.
-    Unknown = 6,
-}
-
-/// An extension of `orderer.BroadcastResponse`.
-#[derive(Clone, PartialEq, prost::Message)]
-#[non_exhaustive]
-pub struct IdempotentResponse {
-    #[prost(enumeration = "Status", tag = "1")]
-    pub status: i32,
-    #[prost(string, tag = "2")]
-    pub info: String,
-    #[prost(enumeration = "Disposition", tag = "12")]
-    pub disposition: i32,
-    #[prost(uint64, tag = "13")]
-    pub block: u64,
-    #[prost(uint32, tag = "14")]
-    pub index: u32,
-    /// The node's height, with [`Disposition::Stale`].
-    #[prost(uint64, tag = "15")]
-    pub height: u64,
 }
 
 impl IdempotentResponse {
