@@ -42,6 +42,8 @@ pub enum Placement {
     Stale(Height),
     /// This copy is not ordered, because the leader does not deduplicate.
     Unsupported,
+    /// This copy is not ordered, because the node has not reached its height. Contains the node's height.
+    Behind(Height),
 }
 
 impl Placement {
@@ -50,6 +52,11 @@ impl Placement {
             Self::At(position) => Ok(position.block),
             Self::Stale(_) => Err(TicketError::Unknown {
                 reason: "the envelope may be in a block that this node no longer remembers".to_owned(),
+            }),
+            Self::Behind(Height(height)) => Err(TicketError::Unknown {
+                reason: format!(
+                    "the stated height is above this node's height {height}, so the node is behind or the channel was restored"
+                ),
             }),
             Self::Unsupported => Err(TicketError::Dropped {
                 reason: format!(
@@ -68,7 +75,7 @@ impl Placement {
             .unwrap_or_default();
         match (placement, outcome) {
             (Some(Self::At(position)), Ok(_)) => IdempotentResponse::ordered(position),
-            (Some(Self::Stale(height)), _) => IdempotentResponse::stale(height, info),
+            (Some(Self::Stale(height) | Self::Behind(height)), _) => IdempotentResponse::stale(height, info),
             (Some(Self::Unsupported), _) => IdempotentResponse::unavailable(Disposition::Unsupported, info),
             _ => IdempotentResponse::unavailable(Disposition::Unknown, info),
         }

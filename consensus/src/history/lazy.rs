@@ -96,9 +96,10 @@ impl LazyHistory {
         active.unused_for = 0;
         let may_grow = active.bytes_read < READ_BYTES_MAX && active.index.len() < self.requests_max;
         self.wanted = (may_grow && absent_below < active.index.first()).then_some(absent_below);
+        let stated = Some(absent_below);
         self.wanted
             .is_none()
-            .then(|| active.index.look_up(key, Some(absent_below)))
+            .then(|| active.index.look_up(key, stated).unless_ahead(stated, height))
     }
 
     /// Returns the read that a copy waits for, once its blocks are below the `durable` height.

@@ -39,6 +39,19 @@ pub(crate) enum Lookup {
     Ordered(Position),
     /// The envelope may be in a forgotten block.
     TooOld,
+    /// The chain has not reached the stated height.
+    Ahead,
+}
+
+impl Lookup {
+    /// Rules out a new copy that could get into a block below its `stated` height, where later copies would not find it.
+    /// A lagging node cannot be distinguished from a restored channel. `height` is the number of the first undecided block.
+    pub(crate) fn unless_ahead(self, stated: Option<Height>, height: Height) -> Self {
+        match self {
+            Self::New if stated > Some(height) => Self::Ahead,
+            other => other,
+        }
+    }
 }
 
 /// The positions of the envelopes from one height on.

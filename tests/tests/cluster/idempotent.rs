@@ -171,6 +171,11 @@ async fn resend_across_restart(spec: ClusterSpec) {
     let signed = cluster.signer().transaction("once".into());
     let query = send_twice(&cluster, 0, &signed.bytes, QUERY).await;
     assert_eq!((query.disposition(), query.height), (Disposition::Stale, 1));
+    // As on a restored channel.
+    for node in cluster.all() {
+        let ahead = send_twice(&cluster, node, &signed.bytes, Height(2)).await;
+        assert_eq!((ahead.disposition(), ahead.height), (Disposition::Stale, 1));
+    }
     let first = send_twice(&cluster, 0, &signed.bytes, Height(1)).await;
     assert_eq!(
         (first.disposition(), first.block, first.index),

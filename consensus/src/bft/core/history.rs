@@ -123,19 +123,21 @@ impl RequestHistory {
         self.index.position(id.into())
     }
 
-    pub(super) fn look_up(&self, copy: &Request) -> Lookup {
+    /// `decided` may exceed the height of the history by the block that is being written.
+    pub(super) fn look_up(&self, copy: &Request, decided: Height) -> Lookup {
         let envelope = &copy.submission.envelope;
         match self.index.look_up((&copy.id).into(), envelope.absent_below()) {
             Lookup::New if envelope.idempotent_height() == Some(QUERY) => Lookup::TooOld,
-            lookup => lookup,
+            lookup => lookup.unless_ahead(envelope.idempotent_height(), decided),
         }
     }
 
     /// Whether a forwarded copy must be ordered. A sender that has passed the request's block has forgotten that block,
     /// and has accepted a resubmission. Ignoring it would make the sender complain about a correct leader.
     pub(super) fn admits_forwarded(&self, copy: &Request) -> bool {
-        match self.look_up(copy) {
-            Lookup::New => true,
+        match self.look_up(copy, self.height()) {
+            // The sender states its own height, which the channel has reached.
+            Lookup::New | Lookup::Ahead => true,
             Lookup::TooOld => false,
             Lookup::Ordered(first) => {
                 let number = self.block_of(&copy.id).unwrap_or(first.block);

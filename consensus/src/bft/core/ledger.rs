@@ -5,7 +5,7 @@ use prost::Message as _;
 use protos::block::{header_hash, is_config_block};
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;
-use protos::{BlockNumber, ConsenterId};
+use protos::{BlockNumber, ConsenterId, Height};
 
 use super::history::BlockRequests;
 use super::limits::MessageLimits;
@@ -51,6 +51,11 @@ impl Ledger {
 
     pub(super) fn is_writing(&self) -> bool {
         self.writing.is_some()
+    }
+
+    /// The height, including the block that is being written.
+    pub(super) fn decided_height(&self) -> Height {
+        Height::of_tip(self.writing.as_ref().map_or(&self.tip, |(tip, _)| tip).number)
     }
 
     /// Returns the requests in the block that is being written.

@@ -227,7 +227,8 @@ impl BftCore {
             Event::BatchTimerFired { token } => self.batcher.timer_fired(token),
             Event::Submitted { ticket, request } => {
                 let id = request.id;
-                if self.pool.submit(ticket, request, &self.members, ctx) {
+                let decided = self.ledger.decided_height();
+                if self.pool.submit(ticket, request, decided, &self.members, ctx) {
                     self.forwarder.hold(id, ctx.now);
                 }
             }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use protos::ConsenterId;
 use protos::idempotent::QUERY;
 use protos::wire::smartbftprotos::Proposal;
+use protos::{ConsenterId, Height};
 
 use super::history::{BlockRequests, RequestHistory};
 use super::log::Log;
@@ -91,18 +91,20 @@ impl Pool {
         &mut self,
         ticket: TicketId,
         request: Request,
+        decided: Height,
         members: &Membership,
         ctx: &mut Step<'_>,
     ) -> bool {
         let id = request.id;
         let stated = request.submission.envelope.idempotent_height();
         self.reports_positions |= stated.is_some();
-        let placement = match self.history.look_up(&request) {
+        let placement = match self.history.look_up(&request, decided) {
             Lookup::Ordered(position) => Placement::At(position),
             Lookup::TooOld if stated == Some(QUERY) || !self.queue.contains(&id) => {
                 Placement::Stale(self.history.height())
             }
-            Lookup::New | Lookup::TooOld => {
+            Lookup::Ahead if !self.queue.contains(&id) => Placement::Behind(self.history.height()),
+            Lookup::New | Lookup::TooOld | Lookup::Ahead => {
                 if let Err(error) = self.admit(request, members.own(), members, ctx) {
                     let reason = error.to_string();
                     ctx.resolve(vec![ticket], Err(TicketError::Dropped { reason }));

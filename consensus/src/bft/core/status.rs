@@ -220,7 +220,8 @@ impl BftCore {
         let rest = rest
             .into_iter()
             .filter_map(|submission| Request::new(submission).ok());
-        let rest = rest.filter(|request| self.pool.history().look_up(request) == Lookup::New);
+        let decided = self.ledger.decided_height();
+        let rest = rest.filter(|request| self.pool.history().look_up(request, decided) == Lookup::New);
         let rest = rest.map(|request| request.submission);
         let envelopes = accepted.chain(rest).map(|submission| SavedEnvelope {
             envelope: submission.envelope,

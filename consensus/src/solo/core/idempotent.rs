@@ -49,6 +49,7 @@ impl SoloCore {
                 actions.push(Action::Place(ticket, Placement::At(self.last_position)));
             }
             Some(Lookup::Ordered(position)) => self.respond(ticket, Placement::At(position), actions),
+            Some(Lookup::Ahead) => self.respond(ticket, Placement::Behind(self.durable_height()), actions),
             Some(Lookup::TooOld) => self.respond(ticket, Placement::Stale(self.durable_height()), actions),
         }
     }

@@ -33,6 +33,38 @@ fn stating(height: u64, name: &'static str) -> Request {
     copy
 }
 
+fn idempotent(height: u64, name: &'static str) -> Request {
+    let mut copy = request(name);
+    copy.submission.envelope = copy.submission.envelope.into_idempotent(Height(height));
+    copy
+}
+
+#[test]
+fn copy_is_ordered_only_from_its_height_on() {
+    let mut world = World::running(1..=4);
+    for id in 1..=4 {
+        world.submit(id, idempotent(4, "d"));
+        assert_eq!(world.node(id).placements, [Placement::Behind(Height(1))]);
+    }
+    order_three(&mut world);
+    let ticket = world.submit(2, idempotent(4, "d"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(2).outcomes[&ticket], Ok(BlockNumber(4)));
+}
+
+#[test]
+fn unwritten_decision_counts_towards_the_height() {
+    let mut world = World::running(1..=4);
+    world.node(1).is_ledger_slow = true;
+    world.submit(1, request("a"));
+    world.ticks(1);
+    let tickets = [(2, "b"), (3, "c")].map(|(height, name)| world.submit(1, idempotent(height, name)));
+    assert_eq!(world.node(1).placements, [Placement::Behind(Height(1))]);
+    world.node(1).is_ledger_slow = false;
+    world.ticks(SECOND);
+    assert_eq!(world.node(1).outcomes[&tickets[0]], Ok(BlockNumber(2)));
+}
+
 #[test]
 fn copy_from_before_the_history_has_an_unknown_outcome() {
     let mut world = remembering(2);
@@ -95,7 +127,7 @@ fn late_copies_in_the_mailbox_are_not_saved() {
         &crate::bft::testing::TestKeys(2),
         &mut Vec::new(),
     );
-    let rest = [stating(1, "a"), request("b"), request("d")].map(|copy| copy.submission);
+    let rest = [stating(1, "a"), request("b"), request("d"), idempotent(5, "e")].map(|copy| copy.submission);
     let saved = core.last_write(rest.to_vec()).unwrap().saved.unwrap();
     let saved: Vec<_> = saved.envelopes.iter().map(|one| &one.envelope).collect();
     assert_eq!(saved, [&rest[2].envelope]);

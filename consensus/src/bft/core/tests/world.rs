@@ -23,7 +23,7 @@ use crate::bft::testing::{self, TestKeys};
 pub(super) use crate::chain::{Ended, Submission, SubmissionKind};
 use crate::support::Keys;
 use crate::ticket::TimerToken;
-pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
+pub(super) use crate::ticket::{Outcome, Placement, TicketError, TicketId};
 use crate::transport::ClusterMessage;
 use crate::wal::{EnvelopeState, LogState, LogWrite};
 pub(super) use protos::wire::smartbftprotos::message::Content;
@@ -39,6 +39,7 @@ pub(super) struct Node {
     pub(super) config: BftConfig,
     events: VecDeque<Event>,
     pub(super) outcomes: BTreeMap<u64, Outcome>,
+    pub(super) placements: Vec<Placement>,
     pub(super) notices: Vec<Notice>,
     pub(super) ended: Option<Ended>,
     /// All messages that the node has sent.
@@ -436,7 +437,7 @@ impl World {
                     assert_eq!(before, None, "ticket {} is resolved twice", ticket.0);
                 }
             }
-            Action::Place(..) => panic!("this world has no idempotent clients"),
+            Action::Place(_, placement) => node.placements.push(placement),
             Action::Notice(notice) => node.notices.push(notice),
             Action::End(ended) => {
                 let last = node.core.as_ref().and_then(|core| core.last_write(Vec::new()));
@@ -465,6 +466,7 @@ impl Node {
             },
             events: VecDeque::new(),
             outcomes: BTreeMap::new(),
+            placements: Vec::new(),
             notices: Vec::new(),
             ended: None,
             sent: Vec::new(),

@@ -38,6 +38,7 @@ impl PendingQueue {
             None => return false,
             Some(Lookup::Ordered(position)) => Placement::At(position),
             Some(Lookup::TooOld) => Placement::Stale(height),
+            Some(Lookup::Ahead) => Placement::Behind(height),
             Some(Lookup::New) if !leader_deduplicates => Placement::Unsupported,
             Some(Lookup::New) => {
                 if let Some(copy) = self.get_mut(arrival) {

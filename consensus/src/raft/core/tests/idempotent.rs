@@ -1,7 +1,7 @@
 //! Copies of an idempotent submission (`docs/spec/idempotent.md`).
 
-use protos::BlockNumber;
 use protos::idempotent::Position;
+use protos::{BlockNumber, Height};
 
 use super::world::*;
 use crate::testing::copy;
@@ -76,4 +76,19 @@ fn false_height_does_not_leave_a_copy_pending() {
         world.tick(2);
         assert!(world.ticket_outcome(id, ticket).is_some());
     }
+}
+
+#[test]
+fn copy_is_ordered_only_from_its_height_on() {
+    let (mut world, leader, follower) = running();
+    for id in [leader, follower] {
+        world.submit_as(id, copy("b", 2));
+        world.tick(2);
+        assert_eq!(world.nodes[&id].placements, [Placement::Behind(Height(1))]);
+    }
+    for (id, name, height) in [(leader, "a", 1), (follower, "b", 2), (leader, "b", 2)] {
+        world.submit_as(id, copy(name, height));
+        world.tick(2);
+    }
+    assert_eq!(world.names(leader), [["a"], ["b"]]);
 }

@@ -32,3 +32,23 @@ fn copy_is_acknowledged_only_with_a_durable_block() {
         }]
     );
 }
+
+#[test]
+fn copy_above_the_height_is_not_ordered() {
+    let mut core = SoloCore::new(Height(5), ConfigSeq(0), batch_config(1, 1000, 2));
+    let (ticket, submission, mut actions) = (TicketId(1), copy("a", 6), Vec::new());
+    core.step(
+        Event::Submitted { ticket, submission },
+        &Rules(ConfigSeq(0)),
+        &mut actions,
+    );
+    let behind = Placement::Behind(Height(5));
+    let outcome = behind.outcome();
+    assert_eq!(
+        actions,
+        [
+            Action::Place(ticket, behind),
+            Action::ResolveOne { ticket, outcome }
+        ]
+    );
+}

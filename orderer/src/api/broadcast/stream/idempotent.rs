@@ -40,7 +40,7 @@ impl Stream {
                 let placement = copies.tickets.placement();
                 match (&outcome, placement) {
                     (Ok(_), _) => copies.processed.inc(),
-                    (Err(_), Some(Placement::Stale(_) | Placement::Unsupported)) => {}
+                    (Err(_), Some(Placement::Stale(_) | Placement::Behind(_) | Placement::Unsupported)) => {}
                     (Err(error), _) => self.log(&Refusal::unavailable(
                         &copies.channel,
                         copies.kind,
