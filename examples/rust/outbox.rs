@@ -1,11 +1,12 @@
 //! Orders each file NAME.data of a directory exactly once, in the order of the names. Safe to kill and to run again.
+//! The result is in NAME.receipt or NAME.refused.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::SystemTime;
 
-use sdk::{Client, Prepared};
+use sdk::{Client, Error, Prepared};
 
 /// Creates a file atomically. If another process was faster, its file is kept.
 fn create(path: &Path, content: &[u8]) -> io::Result<()> {
@@ -29,7 +30,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let entries = fs::read_dir(&outbox)?.map(|entry| Ok(entry?.path()));
     let mut rows = entries.collect::<io::Result<Vec<_>>>()?;
-    rows.retain(|row| row.extension() == Some("data".as_ref()) && !row.with_extension("receipt").exists());
+    rows.retain(|row| row.extension() == Some("data".as_ref()));
+    rows.retain(|row| !row.with_extension("receipt").exists() && !row.with_extension("refused").exists());
     rows.sort();
     for row in rows {
         let saved = row.with_extension("tx");
@@ -37,12 +39,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             create(&saved, &client.prepare(fs::read(&row)?).await?.to_bytes())?;
         }
         // Only a transaction that survives a power failure may be submitted.
-        File::open(&outbox)?.sync_all()?;
-        let receipt = client
-            .submit_prepared(&Prepared::from_bytes(&fs::read(saved)?)?)
-            .await?;
-        let position = format!("{} {}\n", receipt.block, receipt.index);
-        create(&row.with_extension("receipt"), position.as_bytes())?;
+        sdk::atomic_file::sync_parent(&saved)?;
+        let prepared = Prepared::from_bytes(&fs::read(saved)?)?;
+        let (extension, result) = match client.submit_prepared(&prepared).await {
+            Ok(receipt) => ("receipt", format!("{} {}\n", receipt.block, receipt.index)),
+            Err(refusal @ Error::Refused { .. }) => ("refused", format!("{refusal}\n")),
+            // The row may still be ordered, so later rows must wait.
+            Err(error) => return Err(error.into()),
+        };
+        create(&row.with_extension(extension), result.as_bytes())?;
     }
     Ok(())
 }

@@ -180,6 +180,8 @@ impl Client {
     ///
     /// Reads the blocks since its preparation if the orderers have forgotten them. [`Error::Refused`] means that no copy is
     /// in a block or pending. After [`Error::Unknown`], call it again. Fabric and Ordain 0.2.0 order no prepared transaction.
+    ///
+    /// On a channel that was restored to a height below that of the preparation, the outcome is unknown until it has grown again.
     pub async fn submit_prepared(&self, prepared: &Prepared) -> Result<Receipt, Error> {
         Box::pin(self.discovered().await.submit_prepared(prepared)).await
     }

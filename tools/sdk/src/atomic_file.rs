@@ -1,9 +1,12 @@
 //! Replaces a file so that a crash leaves either its old content or the complete new content. The file keeps its
 //! owner, so that a service can still read a file that root has replaced.
+//!
+//! On Windows, modes and owners are ignored. Directories cannot be synced there, so a power failure can undo a replacement.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::ErrorKind::{InvalidInput, PermissionDenied};
 use std::io::{self, Write as _};
+#[cfg(unix)]
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
@@ -19,14 +22,17 @@ pub struct AtomicFile {
 
 impl AtomicFile {
     /// Creates a temporary file named `target` plus `suffix`, replacing any leftover from a crash.
+    #[cfg_attr(not(unix), expect(unused_variables))]
     pub fn create(target: &Path, suffix: &str, mode: u32) -> io::Result<Self> {
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(suffix);
         let temporary = target.with_file_name(name);
         let _ = fs::remove_file(&temporary); // any relevant error is reported when the file is created below
         let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        options.mode(mode);
         Ok(Self {
-            file: options.write(true).create_new(true).mode(mode).open(&temporary)?,
+            file: options.write(true).create_new(true).open(&temporary)?,
             temporary,
             target: target.to_owned(),
             directory_sync_is_optional: false,
@@ -71,7 +77,9 @@ impl Drop for AtomicFile {
 }
 
 /// Gives `file` the owner and group of `original`, if that exists, as far as this user is permitted to.
+#[cfg_attr(not(unix), expect(unused_variables))]
 pub fn copy_owner(original: &Path, file: &File) {
+    #[cfg(unix)]
     if let Ok(original) = fs::metadata(original) {
         // Only root may give a file away, but its owner may be able to set the group.
         let _ = fchown(file, Some(original.uid()), Some(original.gid()))
@@ -88,6 +96,9 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Makes the creation, renaming or removal of `path` durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
+    if cfg!(windows) {
+        return Ok(());
+    }
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }

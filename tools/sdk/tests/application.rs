@@ -528,3 +528,14 @@ async fn different_genesis_block_is_untrusted() {
     let error = outcome.unwrap_err();
     assert!(matches!(error, Error::Untrusted { .. }), "{error:?}");
 }
+
+#[tokio::test]
+async fn concurrent_preparations_share_their_height_query() {
+    const CALLS: usize = 200;
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
+    let client = client_without_silence_timeout(&[address]);
+    for prepared in join_all((0..CALLS).map(|_| client.prepare("a"))).await {
+        prepared.unwrap();
+    }
+    assert!(orderer.seeks.lock().len() < CALLS / 4);
+}

@@ -30,13 +30,15 @@ use tonic::{Request, Status, Streaming};
 use crate::connection::{Connection, describe};
 
 pub use group::BroadcastGroup;
-// Not part of the API: exported for the simulation.
+// Not part of the API: exported for the simulation and for `ordain`.
 pub(crate) use group::{NONE_ACCEPTED, TOO_FEW, is_undecided};
 pub(crate) use protos::status::OUTCOME_UNKNOWN;
 #[doc(hidden)]
 pub use {
     crate::submit::attempt::{Attempt, Conclusion},
+    crate::submit::idempotent::BFT_CONSENTERS_MIN,
     crate::submit::link::{SendOutcome, Verdicts},
+    crate::submit::prepared::{is_first_saved_line, is_saved},
     crate::submit::watch::{Watch, WatchGuard},
     group::Tally,
 };

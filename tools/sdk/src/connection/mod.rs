@@ -164,6 +164,22 @@ pub enum ConnectError {
     },
 }
 
+impl ConnectError {
+    /// Whether the certificates or protocols do not match, as opposed to an outage. Not part of the API.
+    #[doc(hidden)]
+    pub fn is_misconfiguration(&self) -> bool {
+        match self {
+            Self::Tcp { .. } | Self::Timeout { .. } => false,
+            // A load balancer closes the connection during the handshake if its node is down.
+            Self::Tls { source, .. } => source.kind() == io::ErrorKind::InvalidData,
+            Self::Http { reason, .. } => {
+                [transport::REQUIRES_TLS, transport::USES_HTTP_1].contains(&reason.as_str())
+            }
+            Self::Name(_) => true,
+        }
+    }
+}
+
 /// A server and how to connect to it. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Target {

@@ -20,11 +20,14 @@ const TLS_ALERT: u8 = 0x15;
 /// First byte of `HTTP/1.1`.
 const STATUS_LINE: u8 = b'H';
 
+pub(super) const REQUIRES_TLS: &str = "the server requires TLS";
+pub(super) const USES_HTTP_1: &str = "the server uses HTTP/1";
+
 /// Returns the reason if this first byte shows that the server does not use HTTP/2.
 pub(super) fn fault(first_byte: u8) -> Option<&'static str> {
     match first_byte {
-        TLS_ALERT => Some("the server requires TLS"),
-        STATUS_LINE => Some("the server uses HTTP/1"),
+        TLS_ALERT => Some(REQUIRES_TLS),
+        STATUS_LINE => Some(USES_HTTP_1),
         _ => None,
     }
 }

@@ -250,6 +250,15 @@ pub(super) async fn select(
         }
     }
     selection.update(config, &responding);
+    let unused = responding
+        .iter()
+        .find(|address| !selection.used.contains(address));
+    if let Some(address) = unused.filter(|_| !config.has_majority(&responding)) {
+        errors.push(format!(
+            "{address} responds, but a majority of the endpoints does not; if it is still a member, run ordain config \
+             fetch --refresh --orderer {address}"
+        ));
+    }
     errors
 }
 

@@ -18,10 +18,11 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard, Semaphore, oneshot};
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Prepared;
 use super::attempt::{Attempt, Conclusion, Purpose};
 use super::copies::{CopyStream, lost};
 use super::link::lock;
-use super::{Prepared, search};
+use super::search::{self, Searches};
 use crate::broadcast::status_name;
 use crate::channel::{Channel, NodeError};
 use crate::consensus::{CONFIG_TTL, Consensus};
@@ -34,7 +35,7 @@ const HEIGHT_AGE_MAX: Duration = Duration::from_secs(1);
 /// Time before the client checks again whether it may read the config, or whether the orderers were upgraded.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// The smallest BFT cluster that tolerates a faulty member.
-const BFT_CONSENTERS_MIN: usize = 4;
+pub const BFT_CONSENTERS_MIN: usize = 4;
 /// Delay between a search of the blocks and the next copies.
 const SEARCH_DELAY: Duration = Duration::from_millis(100);
 const NO_GUARANTEE: &str =
@@ -68,6 +69,9 @@ pub(super) struct IdempotentSubmissions {
     window: Semaphore,
     /// Locked by the submission that requests the config or the height, so that others can use its results.
     query: AsyncMutex<()>,
+    /// The same for `prepare`, which may need `query` meanwhile.
+    preparing: AsyncMutex<()>,
+    pub(super) searches: Searches,
     recent: Mutex<Recent>,
     /// Continues stalled submissions with the channel's successor.
     next: OnceLock<Box<Self>>,
@@ -114,6 +118,8 @@ impl IdempotentSubmissions {
             orderers,
             window: Semaphore::new(channel.options.window()),
             query: AsyncMutex::default(),
+            preparing: AsyncMutex::default(),
+            searches: Searches::new(Arc::clone(&channel)),
             recent: Mutex::default(),
             next: OnceLock::new(),
             channel,
@@ -137,7 +143,8 @@ impl IdempotentSubmissions {
             // One task may run thousands of submissions, and would poll them all again after each exhausted budget.
             let concluding = unconstrained(Self::conclude_or_move(&mut current, &mut attempt, &sign));
             let Ok(concluded) = timeout(time_left, concluding).await else {
-                break current.last_error();
+                let ahead = attempt.as_ref().and_then(Attempt::ahead_reason);
+                break ahead.unwrap_or_else(|| current.last_error());
             };
             time_left = time_left.saturating_sub(started_at.elapsed());
             let in_doubt = attempt.as_mut().filter(|attempt| attempt.is_in_doubt());
@@ -204,15 +211,14 @@ impl IdempotentSubmissions {
     ) -> Result<Option<Position>, Error> {
         let started_at = Instant::now();
         let mut transaction = Prepared::new(sign(HeaderType::Message)?, attempt.height())?;
-        let end = if attempt.is_ruled_out() {
-            search::covering_height(&self.channel, attempt.faulty()).await
-        } else {
-            search::reached_height(&self.channel, attempt.faulty()).await
+        let end = async {
+            if attempt.is_ruled_out() {
+                search::covering_height(&self.channel, attempt.faulty()).await
+            } else {
+                search::reached_height(&self.channel, attempt.faulty()).await
+            }
         };
-        let found = match end {
-            Ok(end) => search::find(&self.channel, &mut transaction, end).await,
-            Err(error) => Err(error),
-        };
+        let found = self.searches.find(&mut transaction, end, *time_left).await;
         if transaction.height == attempt.height() {
             *time_left = time_left.saturating_sub(started_at.elapsed());
         }
@@ -227,6 +233,7 @@ impl IdempotentSubmissions {
         probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
     ) -> Result<(Height, HeaderType), Error> {
         let work = async {
+            let _preparing = self.preparing.lock().await;
             let cluster = self.usable_cluster().await.ok_or_else(no_guarantee)?;
             let known = lock(&self.recent).fresh_height();
             let faulty = bft::faulty_max(cluster.consenters);

@@ -11,9 +11,9 @@
 pub(crate) mod attempt;
 pub(crate) mod confirmed;
 mod copies;
-mod idempotent;
+pub(crate) mod idempotent;
 pub(crate) mod link;
-mod prepared;
+pub(crate) mod prepared;
 mod search;
 pub(crate) mod watch;
 
@@ -214,8 +214,11 @@ impl Submissions {
 
     async fn find_plain_copy(&self, mut prepared: Prepared) -> Result<Option<Position>, Error> {
         let faulty = configtx::bft::faulty_max(self.channel.distinct_nodes().count());
-        let end = search::reached_height(&self.channel, faulty).await?;
-        search::find(&self.channel, &mut prepared, end).await
+        let end = search::reached_height(&self.channel, faulty);
+        let searches = &self.idempotent().searches;
+        searches
+            .find(&mut prepared, end, self.channel.options.patience)
+            .await
     }
 
     async fn submit_plain(&self, draft: &Draft) -> Result<Receipt, Error> {
@@ -224,7 +227,11 @@ impl Submissions {
             self.channel.consensus().await;
             Watch::open(self.channel.clone()).await
         });
-        let watch = watch.await?;
+        // After a failure, the waiting calls try one after another.
+        let watch = timeout(self.channel.options.patience, watch).await;
+        let watch = watch.map_err(|_| Error::Unavailable {
+            reason: self.channel.last_error(),
+        })??;
         let first = draft.sign(&self.channel, self.channel.data_type())?;
         let mut progress = Progress::default();
         let work = async {

@@ -41,9 +41,20 @@ fn content(saved: &[u8]) -> Option<&[u8]> {
     (Sha256::digest(covered)[..] == checksum[..]).then_some(content)
 }
 
+/// Whether `data` is a saved transaction.
+pub fn is_saved(data: &[u8]) -> bool {
+    content(data).is_some()
+}
+
+/// Whether `line` is the first line of a saved transaction: the flag and the height, whose first byte is 0 in any real
+/// chain. The envelope starts with a line feed.
+pub fn is_first_saved_line(line: &[u8]) -> bool {
+    matches!(line.strip_prefix(MAGIC), Some([0 | 1, 0, rest @ ..]) if rest.len() < size_of::<u64>())
+}
+
 /// Rejects a saved transaction as the data of a new one, which would be ordered again on each attempt.
 pub(super) fn check_not_saved(data: &[u8]) -> Result<(), Error> {
-    if content(data).is_some() {
+    if is_saved(data) {
         return Err(invalid(
             "it was passed as the data of a new transaction; load it with Prepared::from_bytes",
         ));

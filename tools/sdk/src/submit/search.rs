@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use protos::idempotent::Position;
 use protos::{BlockNumber, Height};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Prepared;
 use super::attempt::overlapping_quorum;
@@ -16,6 +17,8 @@ use crate::channel::{Channel, NodeError, StaleReads};
 
 /// How long the remaining orderers are awaited once enough have reported their heights.
 const GRACE: Duration = Duration::from_millis(500);
+/// Concurrent searches of one client. Each has a connection to every orderer, and buffers blocks.
+const SEARCHES_MAX: usize = 32;
 
 /// Returns a height that a correct orderer has reached.
 pub(super) async fn reached_height(channel: &Arc<Channel>, faulty: usize) -> Result<Height, Error> {
@@ -66,33 +69,124 @@ fn too_few(last: Option<&NodeError>) -> NodeError {
     NodeError::Temporary(format!("too few orderers reported their height{cause}"))
 }
 
-/// Searches the verified blocks from the transaction's height to below `end`. Raises that height past each block that
-/// lacks the transaction, so that it stays true after an error.
-pub(super) async fn find(
-    channel: &Arc<Channel>,
-    transaction: &mut Prepared,
-    end: Height,
-) -> Result<Option<Position>, Error> {
-    if transaction.height >= end {
-        return Ok(None);
-    }
-    let first = FirstBlock::Number(BlockNumber(transaction.height.0));
-    let mut blocks = Blocks::open(Arc::clone(channel), first, StaleReads::Never).await?;
-    // Allows for a failover. A faulty orderer may have reported a block that does not exist.
-    let time_limit = channel.options.silence.saturating_mul(3);
-    while transaction.height < end {
-        let next = timeout(time_limit, blocks.next()).await.unwrap_or(Ok(None))?;
-        let block = next.ok_or_else(|| Error::Unavailable {
-            reason: format!("timed out waiting for block {}", transaction.height.0),
-        })?;
-        let decoded = block.decode().map_err(|error| Error::Untrusted {
-            reason: error.to_string(),
-        })?;
-        let entries = decoded.data.unwrap_or_default().data;
-        if let Some((index, _)) = (0..).zip(&entries).find(|(_, entry)| transaction.matches(entry)) {
-            return Ok(Some(Position::new(block.number(), index)));
+/// Bounds the searches in flight.
+#[derive(Debug)]
+pub(super) struct Searches {
+    channel: Arc<Channel>,
+    permits: Semaphore,
+    /// Changes with each block that any search has read.
+    progress: watch::Sender<()>,
+}
+
+impl Searches {
+    pub(super) fn new(channel: Arc<Channel>) -> Self {
+        Self {
+            channel,
+            permits: Semaphore::new(SEARCHES_MAX),
+            progress: watch::Sender::default(),
         }
-        transaction.height = Height::of_tip(block.number());
     }
-    Ok(None)
+
+    /// Searches the verified blocks from the transaction's height to below `end`. Raises that height past each block that
+    /// lacks the transaction, so that it stays true after an error. `time_limit` bounds the time without progress.
+    pub(super) async fn find(
+        &self,
+        transaction: &mut Prepared,
+        end: impl Future<Output = Result<Height, Error>>,
+        time_limit: Duration,
+    ) -> Result<Option<Position>, Error> {
+        let start = async {
+            let permit = self.permits.acquire().await;
+            let end = end.await?;
+            if transaction.height >= end {
+                return Ok(None);
+            }
+            let first = FirstBlock::Number(BlockNumber(transaction.height.0));
+            let blocks = Blocks::open(Arc::clone(&self.channel), first, StaleReads::Never).await;
+            blocks.map(|blocks| Some((permit, blocks, end)))
+        };
+        let started = tokio::select! {
+            biased;
+            started = Box::pin(start) => started,
+            () = self.stalled(time_limit) => Err(Error::Unavailable { reason: "timed out waiting for the orderers".to_owned() }),
+        };
+        let Some((_permit, mut blocks, end)) = started? else {
+            return Ok(None);
+        };
+        // Allows for a failover. A faulty orderer may have reported a block that does not exist.
+        let time_limit = time_limit.min(self.channel.options.silence.saturating_mul(3));
+        self.scan(&mut blocks, transaction, end, time_limit).await
+    }
+
+    /// Returns once no search has read a block for `time_limit`.
+    async fn stalled(&self, time_limit: Duration) {
+        let mut progress = self.progress.subscribe();
+        loop {
+            sleep(time_limit).await;
+            if !progress.borrow_and_update().has_changed() {
+                return;
+            }
+        }
+    }
+
+    async fn scan(
+        &self,
+        blocks: &mut Blocks,
+        transaction: &mut Prepared,
+        end: Height,
+        time_limit: Duration,
+    ) -> Result<Option<Position>, Error> {
+        while transaction.height < end {
+            let next = timeout(time_limit, blocks.next()).await.unwrap_or(Ok(None))?;
+            let block = next.ok_or_else(|| Error::Unavailable {
+                reason: format!("timed out waiting for block {}", transaction.height.0),
+            })?;
+            let decoded = block.decode().map_err(|error| Error::Untrusted {
+                reason: error.to_string(),
+            })?;
+            let entries = decoded.data.unwrap_or_default().data;
+            if let Some((index, _)) = (0..).zip(&entries).find(|(_, entry)| transaction.matches(entry)) {
+                return Ok(Some(Position::new(block.number(), index)));
+            }
+            transaction.height = Height::of_tip(block.number());
+            self.progress.send_replace(());
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::fake_orderer::connection_file;
+    use crate::{Client, Options};
+
+    #[tokio::test(start_paused = true)]
+    async fn searches_are_bounded_and_time_out_without_progress() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = connection_file(folder.path(), ([127, 0, 0, 1], 1).into());
+        let client = Client::new(&file, Options::default()).unwrap();
+        let searches = Searches::new(Arc::clone(&client.current().channel));
+        let envelope = client.signer().transaction("a".into()).bytes;
+        let started = Cell::new(0);
+        let search = async || {
+            let mut transaction = Prepared::new(envelope.clone(), Height(1)).unwrap();
+            let end = async {
+                started.set(started.get() + 1);
+                std::future::pending().await
+            };
+            searches.find(&mut transaction, end, 2 * GRACE).await
+        };
+        let mut all = join_all((0..2 * SEARCHES_MAX).map(|_| search()));
+        for _ in 0..4 {
+            timeout(GRACE, &mut all).await.unwrap_err();
+            searches.progress.send_replace(());
+        }
+        assert_eq!(started.get(), SEARCHES_MAX);
+        assert!(all.await.iter().all(Result::is_err));
+    }
 }

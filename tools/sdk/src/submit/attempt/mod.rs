@@ -67,8 +67,9 @@ pub struct Attempt {
     is_disclosed: bool,
     /// Whether the caller can search the blocks, which is faster than waiting for an orderer with a longer history.
     can_search: bool,
-    /// Whether BFT members are first asked for the position. A lagging member would forward a copy of an ordered envelope,
-    /// possibly to a leader that ignores stated heights.
+    /// Whether the orderers are first asked for their heights and the position. Ordain 0.4.0 would order a copy below its
+    /// height on a restored channel. A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader
+    /// that ignores stated heights.
     is_asking: bool,
 }
 
@@ -81,12 +82,23 @@ struct OrdererState {
     may_have_copy: bool,
     /// Whether the orderer gets queries instead of copies. A BFT member answers a query with the position, if it has one.
     is_polled: bool,
+    /// Whether `response` reported a height below the one that copies stated at that time.
+    is_behind: bool,
     response: Option<IdempotentResponse>,
 }
 
 impl OrdererState {
     fn disposition(&self) -> Option<Disposition> {
         self.response.as_ref().map(IdempotentResponse::disposition)
+    }
+
+    fn reported_height(&self) -> Option<Height> {
+        let response = self.response.as_ref()?;
+        match response.disposition() {
+            Disposition::Stale => Some(Height(response.height)),
+            Disposition::Ordered => Some(Height(response.block.saturating_add(1))),
+            _ => None,
+        }
     }
 
     fn is_unsupported(&self) -> bool {
@@ -175,6 +187,28 @@ impl Attempt {
         self.stale() > self.faulty
     }
 
+    /// Explains the delay if the orderers have not reached the stated height.
+    pub(super) fn ahead_reason(&self) -> Option<String> {
+        let Height(stated) = self.height;
+        let (Height(reached), _) = self
+            .reached()
+            .filter(|(_, orderer)| self.orderers[*orderer].is_behind)?;
+        Some(format!(
+            "its height {stated} is above the channel's height {reached}, so the orderers are behind or the channel was \
+             restored; no copy is ordered before the channel has reached that height"
+        ))
+    }
+
+    /// Returns the greatest height that more than f responses reach, and an orderer that reports it.
+    fn reached(&self) -> Option<(Height, usize)> {
+        let reports = self.orderers.iter().enumerate();
+        let mut heights: Vec<_> = reports
+            .filter_map(|(index, one)| Some((one.reported_height()?, index)))
+            .collect();
+        heights.sort_unstable();
+        heights.into_iter().nth_back(self.faulty)
+    }
+
     /// Whether no copy can be ordered after the blocks that a quorum has now.
     pub(super) fn is_ruled_out(&self) -> bool {
         self.count(OrdererState::has_rejected_by_config)
@@ -184,7 +218,7 @@ impl Attempt {
     /// Starts again with another cluster size. Earlier copies may still be ordered.
     pub(super) fn restart(&mut self, consenters: usize) {
         self.faulty = bft::faulty_max(consenters);
-        self.is_asking = self.purpose == Purpose::Saved && self.faulty > 0;
+        self.is_asking = self.purpose == Purpose::Saved;
         self.quorum = if self.faulty == 0 {
             1
         } else {
@@ -254,7 +288,7 @@ impl Attempt {
     pub fn tick(&mut self) -> Option<Conclusion> {
         self.ticks = self.ticks.saturating_add(1);
         let conclusion = self.conclude();
-        self.may_hedge = self.height == QUERY;
+        self.may_hedge = self.height == QUERY || self.is_asking;
         for orderer in &mut self.orderers {
             orderer.is_tried = orderer.is_in_flight;
         }
@@ -279,6 +313,9 @@ impl Attempt {
                 Disposition::Unknown | Disposition::Ordered
             );
         (orderer.is_in_flight, orderer.response) = (false, Some(response));
+        orderer.is_behind = orderer
+            .reported_height()
+            .is_some_and(|height| height < self.height);
         self.conclude()
     }
 
@@ -322,17 +359,17 @@ impl Attempt {
         {
             return Some(conclusion);
         }
-        if self.is_asking && self.count(OrdererState::is_unsupported) <= self.faulty {
+        if self.is_asking && (self.faulty == 0 || self.count(OrdererState::is_unsupported) <= self.faulty) {
             self.finish_asking();
-            return None;
         }
         if self.is_in_doubt() {
             let forgotten = self.forgotten();
             if forgotten.is_some() || (self.has_live_copy() && !self.is_asking) {
                 return forgotten;
             }
-        } else if let Some((orderer, height)) =
-            self.attested_height().filter(|(_, height)| *height > self.height)
+        } else if let Some((orderer, height)) = self
+            .attested_height()
+            .filter(|(_, height)| ![QUERY, self.height].contains(height))
         {
             if self.purpose == Purpose::Height {
                 return Some(Conclusion::Reached(height));
@@ -341,15 +378,20 @@ impl Attempt {
             self.orderers.fill(OrdererState::default());
         }
         let unsupported = self.count(OrdererState::is_unsupported);
-        let is_final = self.faulty > 0 || self.have_all_responded() || self.ticks >= FALLBACK_TICKS;
+        let has_waited = self.have_all_responded() || self.ticks >= FALLBACK_TICKS;
+        // An orderer that is behind offers the guarantee later.
+        let is_final = self.faulty > 0 || (has_waited && self.count(|one| one.is_behind) == 0);
         (unsupported > self.faulty && is_final).then_some(Conclusion::Unsupported)
     }
 
-    /// Starts to send copies once the members are unlikely to report a position.
+    /// Starts to send copies once the channel has reached their height, and the orderers are unlikely to report a position.
     fn finish_asking(&mut self) {
+        let Some((_, first)) = self.reached().filter(|(height, _)| *height >= self.height) else {
+            return;
+        };
         let without_position = self.count(|one| one.disposition() == Some(Disposition::Stale));
         if without_position >= self.quorum || self.have_all_responded() || self.ticks > 0 {
-            self.is_asking = false;
+            (self.is_asking, self.next) = (false, first);
             for orderer in &mut self.orderers {
                 *orderer = OrdererState {
                     may_have_copy: orderer.may_have_copy,
@@ -421,7 +463,7 @@ impl Attempt {
     }
 
     fn stale(&self) -> usize {
-        self.count(|one| !one.is_polled && one.disposition() == Some(Disposition::Stale))
+        self.count(|one| !one.is_polled && !one.is_behind && one.disposition() == Some(Disposition::Stale))
     }
 
     /// Ends the attempt once no orderer can check back to the stated height, or a search is more promising.
@@ -453,3 +495,5 @@ fn most_common<'a>(
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod vectors;

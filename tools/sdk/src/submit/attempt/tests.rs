@@ -135,6 +135,12 @@ fn saved(orderers: usize, consenters: usize) -> Attempt {
     attempt
 }
 
+fn answer_query(attempt: &mut Attempt) {
+    let orderer = attempt.next_recipient().unwrap();
+    let response = IdempotentResponse::stale(Height(90), String::new());
+    assert_eq!(attempt.receive(orderer, QUERY, response), None);
+}
+
 /// Gives each orderer in turn the same response.
 fn repeat(attempt: &mut Attempt, orderers: usize, response: &IdempotentResponse) -> Option<Conclusion> {
     recipients(attempt);
@@ -148,6 +154,7 @@ fn repeat(attempt: &mut Attempt, orderers: usize, response: &IdempotentResponse)
 #[test]
 fn saved_envelope_keeps_its_height_until_a_search() {
     let mut attempt = saved(3, 1);
+    answer_query(&mut attempt);
     let conclusion = respond(&mut attempt, "SNS");
     assert!(matches!(
         conclusion,
@@ -160,14 +167,18 @@ fn saved_envelope_keeps_its_height_until_a_search() {
     assert_eq!(attempt.height(), STATED);
     attempt.searched_to(Height(40));
     assert_eq!(attempt.height(), Height(40));
+    attempt.searched_to(Height(95));
+    assert!(attempt.is_forgotten() && attempt.ahead_reason().is_none());
 }
 
 #[test]
 fn attempt_without_readable_blocks_waits_for_a_longer_history() {
     let mut attempt = saved(3, 1);
+    answer_query(&mut attempt);
     respond(&mut attempt, "SNS").unwrap();
     assert!(attempt.search_failed());
     attempt.restart(1);
+    answer_query(&mut attempt);
     assert_eq!(respond(&mut attempt, "SNS"), None);
     assert!(!attempt.search_failed());
 }
