@@ -176,6 +176,39 @@ fn default_network_migrates_to_bft_after_refused_mistakes() {
 }
 
 #[test]
+fn broadcast_of_a_revoked_user_names_the_cause_after_a_migration() {
+    let mut network = Network::ordering(4, "");
+    network.run("ordain network add-user alice; ordain config revoke Org1MSP --user alice --yes");
+    network.run(&format!("ordain config migrate-to-bft {AS_ADMIN} --yes"));
+    network.assert_orders_with_bft();
+    for mode in [
+        "",
+        "--acknowledge committed",
+        "--acknowledge committed --in-flight 1",
+    ] {
+        let command = format!("echo x | ordain broadcast -c users/alice/connection.json {mode}");
+        network.assert_fails(&command, "FORBIDDEN");
+    }
+}
+
+#[test]
+fn retrying_broadcast_waits_for_a_node_but_not_for_a_wrong_ca() {
+    let mut network = Network::ordering(1, "");
+    let broadcast = "echo x | ordain broadcast --in-flight 1 --acknowledge committed --timeout 1h";
+    // With a genesis block, the client would trust the CAs in its config too.
+    network.run("grep -v genesis connection.json > plain.json");
+    network.assert_fails(
+        &format!("{broadcast} -c plain.json --ca orderer1/msp/cacerts/*"),
+        "untrusted CA",
+    );
+    network.run(&format!(
+        "stop_node 1; {broadcast} 2> retry.log & retrying=$!
+         until grep -qs 'cannot connect' retry.log; do sleep 0.1; done
+         start_node 1; wait $retrying"
+    ));
+}
+
+#[test]
 fn channel_stuck_with_wrong_identities_returns_to_raft() {
     let mut network = Network::ordering(4, "");
     network.write_connection_of(1, "first.json");
@@ -193,7 +226,8 @@ fn channel_stuck_with_wrong_identities_returns_to_raft() {
 
     network.run("BFT_BLOCK=3");
     network.follow("Wrong identities");
-    network.run("until ordain status --once > status.log; do sleep 0.2; done");
+    // The warning is maintenance mode.
+    network.run("until ordain status --once | grep -q '4 of 4 nodes ready, 1 warning$'; do sleep 0.2; done");
     network.run(&format!("ordain config migrate-to-bft {AS_ADMIN} --yes"));
     network.assert_orders_with_bft();
     let verified = network.run("ordain deliver --format table");

@@ -5,6 +5,7 @@ mod program;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
@@ -237,5 +238,31 @@ async fn update_is_not_computed_from_an_unconfirmed_config() {
         let errors = stderr(&ordain(folder, &format!("config {command} --output update.pb")));
         assert!(errors.contains("nothing was signed"), "{command}: {errors}");
         assert!(!folder.join("update.pb").exists());
+    }
+}
+
+const SAVED: &[u8] = include_bytes!("../../../tests/vectors/saved/transaction.bin");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broadcast_refuses_a_saved_transaction_in_every_mode() {
+    let network = Network::start().await;
+    network.serve(&network.raft.blocks, &network.raft.blocks);
+    let row = network.folder.path().join("row.tx");
+    fs::write(&row, SAVED).unwrap();
+    for mode in ["", "--in-flight 1 --acknowledge committed"] {
+        for input in ["row.tx", "--raw row.tx", ""] {
+            let output = Command::new(env!("CARGO_BIN_EXE_ordain"))
+                .current_dir(network.folder.path())
+                .args(format!("broadcast {mode} {input}").split_whitespace())
+                .stdin(fs::File::open(&row).unwrap())
+                .output()
+                .unwrap();
+            let error = stderr(&output);
+            assert!(
+                error.contains("contains a saved transaction"),
+                "{mode} {input}: {error}"
+            );
+            assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
+        }
     }
 }

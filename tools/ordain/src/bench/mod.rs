@@ -194,6 +194,9 @@ impl Args {
     /// Validates `--pid` up front, so that a long run is not wasted.
     fn check_pid(&self) -> Result<(), Failure> {
         match self.pid {
+            Some(_) if !cfg!(target_os = "linux") => {
+                Err(Failure::usage("--pid: CPU times are available only on Linux").hint("omit --pid"))
+            }
             Some(pid) if load::cpu_time(pid).is_none() => {
                 let failure = Failure::usage(format!("--pid: there is no process {pid} on this machine"));
                 Err(failure.hint(

@@ -5,6 +5,7 @@ mod report;
 mod route;
 mod stream;
 
+use std::fmt::Display;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,13 +145,26 @@ async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>
     if files.is_empty() {
         let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
         while let Some(line) = lines.next_segment().await.map_err(Failure::new)? {
+            if sdk::broadcast::is_first_saved_line(&line) {
+                return Err(saved_transaction("standard input"));
+            }
             send(line, None).await?;
         }
     }
     for file in files {
         let content = tokio::fs::read(&file).await;
         let content = content.map_err(|error| Failure::unreadable(&file, &error))?;
+        if sdk::broadcast::is_saved(&content) {
+            return Err(saved_transaction(file.display()));
+        }
         send(content, raw.then(|| file.display().to_string())).await?;
     }
     Ok(())
+}
+
+fn saved_transaction(source: impl Display) -> Failure {
+    Failure::new(format!(
+        "cannot send {source}: it contains a saved transaction, which each run would order again"
+    ))
+    .hint("load it with from_bytes and submit it with the SDK, or with the Python or Node.js package")
 }

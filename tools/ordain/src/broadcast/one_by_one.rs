@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::ConnectionFile;
 use client::broadcast::BroadcastError;
+use client::connection::{ConnectError, Target};
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, Status};
 use tokio::sync::mpsc;
@@ -11,7 +12,7 @@ use tokio::sync::mpsc;
 use super::Input;
 use super::report::{EnvelopeName, Position, Report};
 use crate::Failure;
-use crate::connect::{Wait, connect_to_write, lenient_client_with, targets_of};
+use crate::connect::{NOTICE_DELAY, Wait, in_turn, lenient_client_with, targets_of, unreachable};
 
 /// Submits the inputs in order. Returns the first one that needs a plain stream, which has not been sent.
 pub(super) async fn run(
@@ -23,8 +24,7 @@ pub(super) async fn run(
     let mut options = sdk::Options::default();
     options.patience = timeout.unwrap_or(options.patience);
     let client = lenient_client_with(file, options)?;
-    // The client would retry until its timeout, and hide a cause such as a wrong address or CA.
-    connect_to_write(&targets_of(&client).await, client.signer()).await?;
+    check_connection(targets_of(&client).await, options.patience.min(NOTICE_DELAY)).await?;
     while let Some(input) = inputs.recv().await {
         let submitting = Box::pin(submit(&client, &input));
         match Wait::default()
@@ -37,6 +37,30 @@ pub(super) async fn run(
         }
     }
     Ok(None)
+}
+
+/// Reports why no node is reachable, because the client retries silently. Fails only if a retry cannot help.
+async fn check_connection(targets: Vec<Target>, time_limit: Duration) -> Result<(), Failure> {
+    let attempts = targets
+        .into_iter()
+        .map(|target| async move { target.connect().await.err() });
+    let Ok(results) = tokio::time::timeout(time_limit, in_turn(attempts, Option::is_none)).await else {
+        return Ok(());
+    };
+    let Some(errors) = results
+        .into_iter()
+        .map(|(_, error)| error)
+        .collect::<Option<Vec<_>>>()
+    else {
+        return Ok(());
+    };
+    if errors.iter().all(ConnectError::is_misconfiguration) {
+        return Err(unreachable(errors));
+    }
+    for error in errors {
+        eprintln!("{error}; retrying");
+    }
+    Ok(())
 }
 
 async fn submit(client: &sdk::Client, input: &Input) -> Result<Option<(EnvelopeName, Position)>, sdk::Error> {

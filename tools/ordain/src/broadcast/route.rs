@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use client::ConnectionFile;
 use client::broadcast::{
-    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastOptions, BroadcastSender,
+    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastGroup, BroadcastOptions, BroadcastSender,
 };
 use client::connection::Target;
 use client::envelope::EnvelopeSigner;
 use protos::status::Condition;
 use protos::wire::common::HeaderType;
+use sdk::broadcast::BFT_CONSENTERS_MIN;
 
 use crate::Failure;
 use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targets};
@@ -42,6 +43,8 @@ pub(super) struct Route {
     rejections: usize,
     /// Whether the last query has found no BFT channel.
     is_crash_tolerant: bool,
+    /// Whether a node has rejected the header type, as only BFT members do.
+    needs_endorser: bool,
     maintenance_since: Option<Instant>,
 }
 
@@ -59,6 +62,7 @@ impl Route {
             timeout,
             rejections: 0,
             is_crash_tolerant: false,
+            needs_endorser: false,
             maintenance_since: None,
         })
     }
@@ -107,10 +111,15 @@ impl Route {
             connect_to_write(&self.targets, &self.signer).await
         });
         let mut wait = Wait::at_most(self.timeout.map(|timeout| timeout.max(OPEN_TIMEOUT_MIN)));
-        let group = tokio::select! {
+        let mut group = tokio::select! {
             opened = wait.until("the channel's consensus type", opening) => opened??,
             Err(failure) = reachable => return Err(failure),
         };
+        // An identity that may not read, such as a revoked one, cannot learn of a migration from the config.
+        if group.is_none() && self.needs_endorser {
+            let consenters = self.targets.len().max(BFT_CONSENTERS_MIN);
+            group = Some(BroadcastGroup::new(self.targets.clone()).open(consenters, self.options));
+        }
         self.is_crash_tolerant = group.is_none();
         Ok(group)
     }
@@ -140,12 +149,8 @@ impl Route {
         match Condition::from_info(info) {
             // The channel has migrated to BFT.
             Condition::OnlyTransactions => {
-                self.is_crash_tolerant = false;
-                return self
-                    .open()
-                    .await
-                    .ok()
-                    .filter(|link| link.kind != HeaderType::Message);
+                (self.is_crash_tolerant, self.needs_endorser) = (false, true);
+                return self.open().await.ok();
             }
             Condition::Maintenance if self.maintenance_since.is_none() => {
                 eprintln!("waiting for maintenance mode to end");
