@@ -38,8 +38,13 @@ const START_HEAD: &str = r#"#!/bin/sh
 set -eu
 cd "$(dirname "$0")"
 
+# macOS has no /proc, and a minimal Linux has no ps.
+command_line() {
+    if [ -e /proc/self ]; then cat "/proc/$1/cmdline"; else ps -ww -o args= -p "$1"; fi 2> /dev/null
+}
+
 runs() {
-    [ -e "$1.pid" ] && grep -qs 'orderer\|ordain-agent' "/proc/$(cat "$1.pid")/cmdline"
+    [ -s "$1.pid" ] && command_line "$(cat "$1.pid")" | grep -Eq 'orderer|ordain-agent'
 }
 
 start() {    # name, folder, command
@@ -252,5 +257,26 @@ Channel:
 
     fn partners(&self, agent: &AgentSpec) -> impl Iterator<Item = &AgentSpec> {
         self.agents.iter().filter(|other| other.name != agent.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn script_finds_its_programs_with_and_without_proc() {
+        const CHECK: &str = "echo $$ > own.pid; runs own; true & echo $! > ended.pid; wait; ! runs ended";
+        let folder = tempfile::tempdir().unwrap();
+        let script = folder.path().join("orderer");
+        for proc in ["/proc/", "missing/"] {
+            fs::write(&script, START_HEAD.replace("/proc/", proc) + CHECK).unwrap();
+            assert!(
+                Command::new("sh").arg(&script).status().unwrap().success(),
+                "{proc}"
+            );
+        }
     }
 }
