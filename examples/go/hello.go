@@ -102,40 +102,55 @@ func (c *channel) sign(message []byte) []byte {
 	return must(asn1.Marshal(struct{ R, S *big.Int }{r, s}))
 }
 
-func (c *channel) envelope(kind common.HeaderType, data []byte) (txID string, envelope *common.Envelope) {
+func newNonce() []byte {
 	nonce := make([]byte, 24)
 	must(rand.Read(nonce))
+	return nonce
+}
+
+func (c *channel) txID(nonce []byte) string {
 	hash := sha256.Sum256(append(nonce, c.creator...))
-	txID = hex.EncodeToString(hash[:])
+	return hex.EncodeToString(hash[:])
+}
+
+func (c *channel) envelope(kind common.HeaderType, nonce, data []byte) *common.Envelope {
 	channelHeader := &common.ChannelHeader{
-		Type: int32(kind), ChannelId: c.name, TxId: txID, Timestamp: timestamppb.Now(),
+		Type: int32(kind), ChannelId: c.name, TxId: c.txID(nonce), Timestamp: timestamppb.Now(),
 	}
 	payload := encode(&common.Payload{Data: data, Header: &common.Header{
 		ChannelHeader:   encode(channelHeader),
 		SignatureHeader: encode(&common.SignatureHeader{Creator: c.creator, Nonce: nonce}),
 	}})
-	return txID, &common.Envelope{Payload: payload, Signature: c.sign(payload)}
+	return &common.Envelope{Payload: payload, Signature: c.sign(payload)}
 }
 
-// submit returns once the envelope is in a block. After an error the envelope may still be ordered, so submitting
+// submit returns once the transaction is in a block. After an error it may still be ordered, so submitting
 // the same text again can repeat it.
-func (c *channel) submit(envelope *common.Envelope) error {
+func (c *channel) submit(nonce, data []byte) error {
+	response, err := c.broadcast(c.envelope(common.HeaderType_MESSAGE, nonce, data))
+	// BFT channels order only this type. Elsewhere it is avoided, because it ends the event streams of Fabric's peers.
+	if err == nil && response.Status == common.Status_BAD_REQUEST {
+		response, err = c.broadcast(c.envelope(common.HeaderType_ENDORSER_TRANSACTION, nonce, data))
+	}
+	if err == nil && response.Status != common.Status_SUCCESS {
+		err = fmt.Errorf("%v: %s", response.Status, response.Info)
+	}
+	return err
+}
+
+func (c *channel) broadcast(envelope *common.Envelope) (*orderer.BroadcastResponse, error) {
 	committed := metadata.AppendToOutgoingContext(context.Background(), "x-acknowledge", "committed")
 	stream, err := c.orderer.Broadcast(committed)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := stream.Send(envelope); err != nil {
-		return err
+		return nil, err
 	}
 	if err := stream.CloseSend(); err != nil {
-		return err
+		return nil, err
 	}
-	answer, err := stream.Recv()
-	if err == nil && answer.Status != common.Status_SUCCESS {
-		err = fmt.Errorf("%v: %s", answer.Status, answer.Info)
-	}
-	return err
+	return stream.Recv()
 }
 
 // follow calls take for each transaction, starting at block first, until take returns false.
@@ -146,7 +161,7 @@ func (c *channel) follow(first uint64, take func(block uint64, txID string, text
 		}}
 	}
 	seek := encode(&orderer.SeekInfo{Start: at(first), Stop: at(math.MaxUint64)})
-	_, request := c.envelope(common.HeaderType_DELIVER_SEEK_INFO, seek)
+	request := c.envelope(common.HeaderType_DELIVER_SEEK_INFO, newNonce(), seek)
 	stream := must(c.orderer.Deliver(context.Background()))
 	check(stream.Send(request))
 	for {
@@ -173,9 +188,10 @@ func main() {
 	if len(os.Args) > 2 {
 		text = os.Args[2]
 	}
-	submitted, envelope := channel.envelope(common.HeaderType_MESSAGE, []byte(text))
+	nonce := newNonce()
+	submitted := channel.txID(nonce)
 	fmt.Println("submitting", submitted)
-	if err := channel.submit(envelope); err != nil {
+	if err := channel.submit(nonce, []byte(text)); err != nil {
 		log.Fatalf("transaction %s: %v", submitted, err)
 	}
 	fmt.Println("submitted", submitted)

@@ -9,7 +9,10 @@ import io.grpc.Channel;
 import io.grpc.ClientInterceptors;
 import io.grpc.Grpc;
 import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.StatusRuntimeException;
 import io.grpc.TlsChannelCredentials;
+import io.grpc.protobuf.ProtoUtils;
 import io.grpc.stub.ClientCalls;
 import io.grpc.stub.MetadataUtils;
 import java.io.ByteArrayInputStream;
@@ -27,28 +30,49 @@ import java.security.Signature;
 import java.security.cert.CertificateFactory;
 import java.security.interfaces.ECPrivateKey;
 import java.security.spec.PKCS8EncodedKeySpec;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 import msp.Identities.SerializedIdentity;
+import ordain.Idempotent.Disposition;
+import ordain.Idempotent.IdempotentRequest;
+import ordain.Idempotent.IdempotentResponse;
 import orderer.Ab;
 import orderer.AtomicBroadcastGrpc;
 
-/** Submits a transaction, and prints the transactions of the channel up to this one. */
+/** Submits a transaction exactly once, and prints the transactions of the channel up to this one. */
 public final class Hello {
   private static final int NONCE_BYTES = 24;
   /** The maximum value when read as unsigned. */
   private static final long FOR_EVER = -1;
 
+  private static final Duration TIMEOUT = Duration.ofMinutes(3);
+  /** The time after which the next node gets a copy. */
+  private static final long RESPONSE_SECONDS = 5;
+  private static final long RETRY_DELAY_MILLIS = 100;
+  /** Broadcast, with the messages of idempotent submission. */
+  private static final MethodDescriptor<IdempotentRequest, IdempotentResponse> BROADCAST =
+      AtomicBroadcastGrpc.getBroadcastMethod().toBuilder(
+              ProtoUtils.marshaller(IdempotentRequest.getDefaultInstance()),
+              ProtoUtils.marshaller(IdempotentResponse.getDefaultInstance()))
+          .build();
+
   private final String channel;
   private final ByteString creator;
   private final PrivateKey key;
-  private final Channel orderer;
+  /** The first node is the current one. */
+  private final List<Channel> nodes = new ArrayList<>();
+  private long nextBlock = 1;
 
-  /** Opens the channel of a connection file, using its first node. */
+  /** Opens the channel of a connection file. */
   private Hello(Path path) throws IOException, GeneralSecurityException {
     JsonObject file = JsonParser.parseString(Files.readString(path)).getAsJsonObject();
     JsonObject identity = file.getAsJsonObject("identity");
@@ -68,12 +92,13 @@ public final class Hello {
     key = privateKey(certificate, msp.resolve("keystore"));
     String authorities = file.getAsJsonObject("tls").get("ca").getAsString();
     var tls = TlsChannelCredentials.newBuilder().trustManager(path.resolveSibling(authorities).toFile());
-    JsonObject node = file.getAsJsonArray("orderers").get(0).getAsJsonObject();
-    orderer =
-        Grpc.newChannelBuilder(node.get("address").getAsString(), tls.build())
-            // Blocks may be larger than the 4 MB that gRPC accepts by default.
-            .maxInboundMessageSize(Integer.MAX_VALUE)
-            .build();
+    for (var node : file.getAsJsonArray("orderers")) {
+      nodes.add(
+          Grpc.newChannelBuilder(node.getAsJsonObject().get("address").getAsString(), tls.build())
+              // Blocks may be larger than the 4 MB that gRPC accepts by default.
+              .maxInboundMessageSize(Integer.MAX_VALUE)
+              .build());
+    }
   }
 
   /** The files of a folder that have a PEM block with this label, in order of name. */
@@ -158,42 +183,111 @@ public final class Hello {
     return ByteString.copyFrom(nonce);
   }
 
-  /**
-   * Prints the transaction ID, and returns it once the transaction is in a block. After an error it may still be
-   * ordered, so submitting the same text again can repeat it.
-   */
-  private String submit(String text) throws GeneralSecurityException {
-    ByteString nonce = nonce();
-    String txId = txId(nonce);
-    System.out.println("submitting " + txId);
-    try {
-      broadcast(envelope(HeaderType.MESSAGE, nonce, ByteString.copyFromUtf8(text)));
-    } catch (RuntimeException error) {
-      throw new IllegalStateException("transaction " + txId + ": " + error.getMessage(), error);
+  /** Follows the recipe in docs/spec/idempotent.md, and returns once the transaction is in a block. */
+  private void submit(ByteString nonce, ByteString data) throws GeneralSecurityException, InterruptedException {
+    var request = IdempotentRequest.newBuilder().setEnvelope(envelope(HeaderType.MESSAGE, nonce, data).toByteString());
+    IdempotentResponse response = sendUntilAgreed(request.build());
+    // BFT channels order only this type. Elsewhere it is avoided, because it ends the event streams of Fabric's peers.
+    if (response.getStatus() == Common.Status.BAD_REQUEST) {
+      request.setEnvelope(envelope(HeaderType.ENDORSER_TRANSACTION, nonce, data).toByteString());
+      response = sendUntilAgreed(request.build());
     }
-    return txId;
+    if (response.getDisposition() == Disposition.DISPOSITION_ORDERED) {
+      return; // a faulty BFT member has submitted the envelope of the query
+    }
+    if (response.getDisposition() == Disposition.DISPOSITION_UNRECOGNIZED) {
+      throw new IllegalStateException("not ordered, because the nodes lack idempotent submission");
+    }
+    if (response.getDisposition() != Disposition.DISPOSITION_STALE) {
+      throw new IllegalStateException("refused with " + response.getStatus() + ": " + response.getInfo());
+    }
+    // To survive a crash, save this request now, and send it unchanged after the restart.
+    IdempotentRequest copy = request.setAbsentBelow(response.getHeight()).build();
+    response = sendUntilAgreed(copy);
+    if (response.getDisposition() != Disposition.DISPOSITION_ORDERED) {
+      throw new IllegalStateException("the outcome is unknown: " + response.getInfo());
+    }
   }
 
-  private void broadcast(Common.Envelope envelope) {
+  /** Tries the nodes in turn, until enough of them agree on a position, a rejection, or the result of a query. */
+  private IdempotentResponse sendUntilAgreed(IdempotentRequest request) throws InterruptedException {
+    int faulty = (nodes.size() - 1) / 3;
+    var responses = new HashMap<Channel, IdempotentResponse>();
+    Instant deadline = Instant.now().plus(TIMEOUT);
+    while (true) {
+      IdempotentResponse response = send(nodes.get(0), request);
+      responses.put(nodes.get(0), response);
+      int needed =
+          switch (response.getDisposition()) {
+            case DISPOSITION_ORDERED, DISPOSITION_INVALID -> faulty + 1;
+            case DISPOSITION_STALE -> request.getAbsentBelow() == 0 ? 2 * faulty + 1 : nodes.size();
+            case DISPOSITION_UNRECOGNIZED, DISPOSITION_UNSUPPORTED -> nodes.size();
+            default -> Integer.MAX_VALUE;
+          };
+      var byHeight = Comparator.comparingLong(IdempotentResponse::getHeight);
+      var agreeing = responses.values().stream().filter(other -> agree(response, other)).sorted(byHeight).toList();
+      if (agreeing.size() >= needed) {
+        // Faulty nodes cannot choose the median height.
+        return agreeing.get(faulty);
+      }
+      if (Instant.now().isAfter(deadline)) {
+        throw new IllegalStateException("timed out, and the outcome is unknown: " + response.getInfo());
+      }
+      Collections.rotate(nodes, -1);
+      Thread.sleep(RETRY_DELAY_MILLIS);
+    }
+  }
+
+  private static boolean agree(IdempotentResponse one, IdempotentResponse other) {
+    return one.getDisposition() == other.getDisposition()
+        && one.getStatus() == other.getStatus()
+        && one.getBlock() == other.getBlock()
+        && one.getIndex() == other.getIndex();
+  }
+
+  private static IdempotentResponse send(Channel node, IdempotentRequest request) {
+    if (request.getAbsentBelow() > 0) {
+      System.err.println("sending a copy to " + node.authority());
+    }
     var metadata = new Metadata();
-    metadata.put(Metadata.Key.of("x-acknowledge", Metadata.ASCII_STRING_MARSHALLER), "committed");
-    Channel committed = ClientInterceptors.intercept(orderer, MetadataUtils.newAttachHeadersInterceptor(metadata));
-    Ab.BroadcastResponse answer =
-        ClientCalls.blockingServerStreamingCall(
-                committed, AtomicBroadcastGrpc.getBroadcastMethod(), CallOptions.DEFAULT, envelope)
-            .next();
-    if (answer.getStatus() != Common.Status.SUCCESS) {
-      throw new IllegalStateException(answer.getStatus() + ": " + answer.getInfo());
+    metadata.put(Metadata.Key.of("x-idempotent", Metadata.ASCII_STRING_MARSHALLER), "true");
+    Channel idempotent = ClientInterceptors.intercept(node, MetadataUtils.newAttachHeadersInterceptor(metadata));
+    var options = CallOptions.DEFAULT.withDeadlineAfter(RESPONSE_SECONDS, TimeUnit.SECONDS);
+    try {
+      return ClientCalls.blockingUnaryCall(idempotent, BROADCAST, options, request);
+    } catch (StatusRuntimeException lost) {
+      System.err.println(node.authority() + ": " + lost.getMessage());
+      var unknown = IdempotentResponse.newBuilder().setDisposition(Disposition.DISPOSITION_UNKNOWN);
+      return unknown.setInfo(lost.getMessage()).build();
     }
   }
 
-  /** Prints the transactions from block 1 up to the transaction with this ID. */
+  /** Prints the transactions up to the one with this ID. Continues with the next node if one fails. */
   private void follow(String last) throws GeneralSecurityException, IOException {
-    var seek = Ab.SeekInfo.newBuilder().setStart(position(1)).setStop(position(FOR_EVER)).build();
+    for (int untried = nodes.size() - 1; untried > 0; untried--) {
+      try {
+        followCurrentNode(last);
+        return;
+      } catch (StatusRuntimeException | IllegalStateException error) {
+        System.err.println(nodes.get(0).authority() + ": " + error.getMessage());
+        Collections.rotate(nodes, -1);
+      }
+    }
+    followCurrentNode(last);
+  }
+
+  private void followCurrentNode(String last) throws GeneralSecurityException, IOException {
+    var seek =
+        Ab.SeekInfo.newBuilder()
+            .setStart(position(nextBlock))
+            .setStop(position(FOR_EVER))
+            // Keeps the stream open during an election.
+            .setErrorResponse(Ab.SeekInfo.SeekErrorResponse.BEST_EFFORT)
+            .build();
     Common.Envelope request = envelope(HeaderType.DELIVER_SEEK_INFO, nonce(), seek.toByteString());
     var messages =
         ClientCalls.blockingServerStreamingCall(
-            orderer, AtomicBroadcastGrpc.getDeliverMethod(), CallOptions.DEFAULT, request);
+            nodes.get(0), AtomicBroadcastGrpc.getDeliverMethod(), CallOptions.DEFAULT, request);
     while (true) {
       Ab.DeliverResponse message = messages.next();
       if (!message.hasBlock()) {
@@ -210,6 +304,7 @@ public final class Hello {
           return;
         }
       }
+      nextBlock++;
     }
   }
 
@@ -222,7 +317,14 @@ public final class Hello {
       throw new IllegalArgumentException("usage: Hello CONNECTION-FILE [TEXT]");
     }
     Hello channel = new Hello(Path.of(arguments[0]));
-    String txId = channel.submit(arguments.length > 1 ? arguments[1] : "hello");
+    ByteString nonce = nonce();
+    String txId = channel.txId(nonce);
+    System.out.println("submitting " + txId);
+    try {
+      channel.submit(nonce, ByteString.copyFromUtf8(arguments.length > 1 ? arguments[1] : "hello"));
+    } catch (IllegalStateException error) {
+      throw new IllegalStateException("transaction " + txId + ": " + error.getMessage(), error);
+    }
     System.out.println("submitted " + txId);
     channel.follow(txId);
     System.exit(0); // the connection's threads would keep the JVM alive

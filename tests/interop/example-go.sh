@@ -4,3 +4,4 @@ source lib/check.sh
 source lib/example.sh
 
 example go
+on_clusters go

@@ -4,3 +4,4 @@ source lib/check.sh
 source lib/example.sh
 
 example java
+on_clusters java killed-leader

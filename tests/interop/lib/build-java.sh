@@ -21,7 +21,7 @@ common=$("$PYTHON" -c 'import grpc_tools, pathlib; print(pathlib.Path(grpc_tools
 LD_LIBRARY_PATH=$(echo "$tools"/usr/lib/*-linux-gnu) "$tools/usr/bin/protoc" -I ../../protos/proto -I "$common" \
     --plugin=protoc-gen-grpc-java="$tools/usr/bin/grpc_java_plugin" \
     --java_out="$tools/messages" --grpc-java_out="$tools/messages" \
-    common/common.proto msp/identities.proto orderer/ab.proto
+    common/common.proto msp/identities.proto orderer/ab.proto ordain/idempotent.proto
 
 cp -r "$tools/usr/share/java" "$result/libraries"
 javac -nowarn -d "$result/classes" -cp "$result/libraries/*" "$tools"/messages/*/*.java ../../examples/java/Hello.java

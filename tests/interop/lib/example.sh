@@ -52,3 +52,12 @@ example() {
     done
     submits "the quickstart's user" "$INTEROP_QUICKSTART/connection.json" "$program"
 }
+
+# on_clusters LANGUAGE [killed-leader] : runs the example against its own Raft and BFT clusters.
+on_clusters() {
+    local program consensus
+    program=$(realpath "$(lib/build.sh "$1")")
+    for consensus in etcdraft bft; do
+        works "the example on $consensus" python3 -B lib/conditions/examples.py "$program" "$consensus" "${@:2}"
+    done
+}
