@@ -1,6 +1,8 @@
-//! Transfers Raft and BFT leadership to other nodes while this node cannot write blocks: a write fails or hangs, disk
-//! space is low, its HSM is failing, it has no file descriptors, or a channel refuses its signing identity. Such a leader
-//! would soon stall its channel. A chain that a failed write stops resigns as part of its shutdown.
+//! Transfers Raft and BFT leadership to other nodes while this node cannot write blocks: a write fails or hangs, its HSM
+//! is failing, it has no file descriptors, or a channel refuses its signing identity. Such a leader would soon stall its
+//! channel. A chain that a failed write stops resigns as part of its shutdown.
+//!
+//! Low disk space is no reason: all members store the same blocks, so equal disks run low together.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,7 +63,6 @@ impl WriteMonitor {
         let channels = manager.channels();
         let affects_all = has_write_failed
             || node.metrics.open_writes.hang().is_some()
-            || node.space.low().is_some()
             || node.identity.fault().is_some()
             || node.descriptors.shortage().is_some();
         let affected = channels

@@ -54,7 +54,7 @@ fn main() -> ExitCode {
         consortium::bft_loses_nothing_from_founding_to_expiry,
         owners::files_renewed_by_root_keep_owner_and_mode,
         full_disk::intake_stops_before_disk_is_full_and_resumes_with_margin,
-        full_disk::leader_low_on_space_is_replaced_and_later_recovers,
+        full_disk::leader_low_on_space_keeps_ordering_for_the_others,
         full_disk::leader_with_suddenly_full_disks_does_not_block_cluster,
         full_disk::full_disk_pauses_intake_until_space_is_freed,
         full_disk::node_started_on_full_log_disk_orders_once_space_is_freed,
