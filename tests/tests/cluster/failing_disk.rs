@@ -1,14 +1,15 @@
-//! Leaders whose writes fail although their disk has free space. No timeout can replace them.
+//! Leaders whose writes fail, which no timeout can replace, and leaders whose disks are only low on space.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rustix::io::Errno;
-use tests::fixture::cluster::ClusterSpec;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::member::Member;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 use crate::hung_disk::start_preloading;
 
@@ -173,4 +174,27 @@ pub(crate) async fn bft_leader_hands_over_after_an_io_error_in_its_log() {
         Errno::IO,
     )
     .await;
+}
+
+pub(crate) async fn low_disks_do_not_pass_leadership_around() {
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let all = cluster.all();
+    cluster.orders(&all, &oracle()).await;
+    for member in &mut cluster.members {
+        member.node.kill();
+        member
+            .node
+            .set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "1000000 GB");
+    }
+    cluster.launch(&all);
+    cluster.leader().await;
+    // A node that cannot write offers its leadership every five seconds.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    for member in &cluster.members {
+        let log = member.node.stderr();
+        assert!(
+            log.contains("intake stops: ") && !log.contains("Transferring leadership"),
+            "{log}"
+        );
+    }
 }

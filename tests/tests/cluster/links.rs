@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use client::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::cluster::byzantine::ByzantineStream;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -51,6 +52,32 @@ pub(crate) async fn killed_leader_of_three_is_replaced_without_a_timeout() {
 
 pub(crate) async fn killed_leader_of_five_is_replaced_without_a_timeout() {
     killed_leaders_are_replaced_without_a_timeout(5).await;
+}
+
+pub(crate) async fn early_election_keeps_strict_deliver_streams_open() {
+    let mut cluster = Cluster::start(&ClusterSpec::with_members(3).without_leader_timeout()).await;
+    let oracle = oracle();
+    cluster.orders(&cluster.all(), &oracle).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let connection = cluster.connect(follower).await.expect("a connection");
+    let seek = Seek::follow(Position::Oldest);
+    let mut stream = DeliverStream::new(&connection, cluster.signer(), seek, Resume::NEVER);
+    stream.next().await.expect("the genesis block");
+
+    cluster.members[leader].node.kill();
+    cluster.leader_other_than(leader).await;
+    cluster.orders(&[follower], &oracle).await;
+    let info = cluster.info(follower).await.expect("the node should respond");
+    for _ in 1..info.height {
+        assert!(
+            stream
+                .next()
+                .await
+                .expect("the stream should stay open")
+                .is_some()
+        );
+    }
 }
 
 async fn term(cluster: &Cluster, node: usize) -> u64 {

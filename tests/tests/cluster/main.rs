@@ -227,6 +227,8 @@ fn main() -> ExitCode {
         failing_disk::bft_leader_hands_over_after_an_io_error_in_its_log,
         links::killed_leader_of_three_is_replaced_without_a_timeout,
         links::killed_leader_of_five_is_replaced_without_a_timeout,
+        links::early_election_keeps_strict_deliver_streams_open,
+        failing_disk::low_disks_do_not_pass_leadership_around,
         links::restarted_proxies_do_not_depose_the_leader,
         links::new_leader_sends_a_large_block_once_over_a_slow_link,
         links::member_fetches_a_large_block_over_slow_links,

@@ -5,10 +5,14 @@
 //! unchanged, so a false alarm cannot affect safety.
 //!
 //! All members start at the same time. To avoid a split vote, each grants a pre-vote only to a candidate that precedes it.
+//!
+//! If the leader returns between the pre-vote and the vote, the candidate cannot win, but its term deposes the leader.
+//! That leader has the newest log, so it campaigns in turn, and its followers release it from its own lease.
 
 use protos::ConsenterId;
 
 use super::context::StepContext;
+use super::shutdown::RunState;
 use super::{Action, RaftCore};
 use crate::raft::node::{Node, mix};
 use crate::raft::wire::Incoming;
@@ -18,6 +22,8 @@ pub(super) struct Failover {
     /// The peers that the transport last reported as lost.
     lost: Vec<ConsenterId>,
     suspicion: Option<Suspicion>,
+    /// The tick at which a higher term deposed this member, until it learns of a leader.
+    deposed_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -36,6 +42,10 @@ impl Failover {
         if message.is_from_leader() && message.term >= node.term() {
             self.suspicion = None;
         }
+    }
+
+    pub(super) fn leader_found(&mut self) {
+        self.deposed_at = None;
     }
 
     /// Returns the suspicion until this member leaves the lost leader, through an election or a timeout.
@@ -57,8 +67,7 @@ impl RaftCore {
     pub(super) fn peers_lost(&mut self, lost: Vec<ConsenterId>, ctx: &mut StepContext<'_>) {
         let before = std::mem::replace(&mut self.failover.lost, lost);
         let is_newly_lost = |leader| self.failover.lost.contains(&leader) && !before.contains(&leader);
-        let lacks_majority = self.reachable_voters() <= self.node.voters().len() / 2;
-        if lacks_majority {
+        if !self.reaches_majority() {
             // The fault is probably in this node's network or in a shared proxy. When it ends, the leader must get the
             // time to reconnect.
             self.failover.suspicion = None;
@@ -74,22 +83,54 @@ impl RaftCore {
         }
     }
 
+    fn reaches_majority(&self) -> bool {
+        self.reachable_voters() > self.node.voters().len() / 2
+    }
+
     fn reachable_voters(&self) -> usize {
         let voters = self.node.voters().iter();
         voters.filter(|id| !self.failover.lost.contains(id)).count()
     }
 
-    /// Called on each tick, because a pre-vote may be lost or ignored, and a vote may be split.
-    pub(super) fn repeat_early_campaign(&mut self) {
+    /// Called on each tick, because a request may be lost or ignored, and a vote may be split.
+    pub(super) fn tick_failover(&mut self) {
+        self.repeat_early_campaign();
+        // A vote in progress is not restarted, because it can take longer than a tick.
+        if self.is_reclaiming() {
+            self.node.repeat_vote_requests();
+        }
+    }
+
+    fn repeat_early_campaign(&mut self) {
         let current = self.failover.leader_suspicion(&self.node);
         let is_unanswered = current.is_some_and(|suspicion| !suspicion.has_yielded);
         let candidacy = self.failover.candidacy_suspicion(&self.node);
-        if is_unanswered || candidacy.is_some_and(|suspicion| suspicion.has_rival) {
+        let has_rival = candidacy.is_some_and(|suspicion| suspicion.has_rival);
+        let is_voting = self.node.is_candidate() && !self.is_vote_split();
+        if is_unanswered || has_rival || (self.is_reclaiming() && !is_voting) {
             self.campaign_early();
         }
     }
 
+    /// Whether this member campaigns because it was deposed. Regular elections take over after one election timeout.
+    fn is_reclaiming(&self) -> bool {
+        let is_recent = |tick| self.clock.now - tick < self.clock.election;
+        self.state == RunState::Running && self.failover.deposed_at.is_some_and(is_recent)
+    }
+
+    /// A response with a higher term deposes a leader without naming a successor.
+    pub(super) fn step_response(&mut self, response: Incoming) {
+        let wants_to_lead = self.node.leads() && self.node.transferee().is_none();
+        self.node.step(response);
+        if wants_to_lead && !self.node.leads() {
+            self.failover.deposed_at = Some(self.clock.now);
+        }
+    }
+
     pub(super) fn step_vote_request(&mut self, request: Incoming) {
+        if self.node.leader() == Some(request.sender()) && request.term > self.node.term() {
+            return self.node.step_without_lease(request);
+        }
         let precedes = self.may_campaign_early() && self.precedes(&request);
         if let Some(suspicion) = self.failover.candidacy_suspicion(&self.node) {
             suspicion.has_rival |=
@@ -111,12 +152,18 @@ impl RaftCore {
         self.node.step_without_lease(request);
     }
 
-    /// The vote is split if this member is still a candidate after all reachable voters have responded.
     pub(super) fn step_vote_response(&mut self, response: Incoming) {
-        self.node.step(response);
-        if self.node.is_candidate() && self.node.vote_count() >= self.reachable_voters() {
+        self.step_response(response);
+        if self.is_vote_split() {
             self.repeat_early_campaign();
         }
+    }
+
+    /// Whether this member is still a candidate after all reachable voters have responded.
+    fn is_vote_split(&self) -> bool {
+        self.node.is_candidate()
+            && self.reaches_majority()
+            && self.node.vote_count() >= self.reachable_voters()
     }
 
     fn may_campaign_early(&self) -> bool {

@@ -101,6 +101,7 @@ impl RaftCore {
                 match incoming.class {
                     MessageClass::VoteRequest => self.step_vote_request(incoming),
                     MessageClass::VoteResponse => self.step_vote_response(incoming),
+                    MessageClass::Response => self.step_response(incoming),
                     _ => self.step_or_delay(from, incoming),
                 }
                 if may_omit_response && self.node.commit() > commit {

@@ -270,7 +270,7 @@ impl RaftCore {
         if may_campaign && !self.node.is_candidate() && self.is_campaign_due() {
             self.node.campaign();
         }
-        self.repeat_early_campaign();
+        self.tick_failover();
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
         self.forwarding
             .retransmit_if_late(view!(self), &mut self.pending, ctx);
@@ -342,6 +342,7 @@ impl RaftCore {
         self.active.forget();
         if self.tracker.has_leader() {
             self.voting.leader_found();
+            self.failover.leader_found();
             self.active.refresh_metadata(view!(self), &self.seen);
         }
     }

@@ -12,6 +12,10 @@ use super::{Action, Notice};
 use crate::raft::node::Node;
 use crate::transport::Peer;
 
+/// Covers the three ticks that a false alarm can cost, and the election's round trips. A longer time would keep readers
+/// on an isolated member.
+const SHORT_ELECTION_TICKS: u64 = 5;
+
 /// This member's view of its peers.
 #[derive(Debug, Default)]
 pub(super) struct PeerTracker {
@@ -66,6 +70,13 @@ impl PeerTracker {
             Some(_) => 0,
             None => now - self.leader_since,
         }
+    }
+
+    /// While a majority responds, the member with the newest log may still be waiting for its election timeout.
+    pub(super) fn has_outage(&self, view: View<'_>) -> bool {
+        let has_majority = self.responsive_count(view) > view.members.ids().len() / 2;
+        let ticks_max = SHORT_ELECTION_TICKS + if has_majority { view.clock.election } else { 0 };
+        self.has_lost_quorum || self.leaderless_for(view.clock.now) > ticks_max
     }
 
     /// Updates the tracked leader from raft. Returns whether the leader has changed.

@@ -55,6 +55,12 @@ impl RaftCore {
         self.leadership.leads()
     }
 
+    /// Whether readers should move to another node, because this member has lacked a leader for longer than a short
+    /// election. With one or two members, the loss of a leader is only logged (`docs/spec/behaviour.md` §5.8).
+    pub(crate) fn has_outage(&self) -> bool {
+        self.members.ids().len() > 2 && self.tracker.has_outage(view!(self))
+    }
+
     /// Returns the index and term of the newest entry that this member considers committed.
     pub fn committed_entry(&self) -> (u64, u64) {
         self.node.committed_entry()

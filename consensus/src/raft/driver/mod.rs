@@ -352,12 +352,9 @@ impl ClusterDriver for Driver {
         let mut status = self.core.status();
         if status.leader.is_some() {
             self.queries.stop_channel_query();
-        }
-        // With one or two members, the loss of a leader is only logged (`docs/spec/behaviour.md` §5.8).
-        match status.leader {
-            Some(_) => self.shared.lifecycle.set_errored(false),
-            None if status.members.len() > 2 => self.shared.lifecycle.set_errored(true),
-            None => {}
+            self.shared.lifecycle.set_errored(false);
+        } else if self.core.has_outage() {
+            self.shared.lifecycle.set_errored(true);
         }
         if let Some(text) = self.queries.waits_for() {
             let reason = status.trouble.take().unwrap_or_default();

@@ -2,6 +2,7 @@
 //! a failed attempt does not delay the regular election.
 
 use raft::StateRole;
+use raft::eraftpb::{Message, MessageType};
 
 use super::{ELECTION_UNITS, Node};
 use crate::raft::wire::Incoming;
@@ -21,6 +22,24 @@ impl Node {
     /// Whether this member's latest campaign was started by [`campaign_early`](Self::campaign_early).
     pub(in crate::raft) fn has_campaigned_early(&self) -> bool {
         self.has_campaigned_early
+    }
+
+    /// Sends a candidate's requests again, in the same term, to the voters that have not responded.
+    pub(in crate::raft) fn repeat_vote_requests(&mut self) {
+        if !self.is_candidate() {
+            return;
+        }
+        let mut request = Message::default();
+        request.set_msg_type(MessageType::MsgRequestVote);
+        (request.from, request.term) = (self.id().0, self.term());
+        (request.index, request.log_term) = (self.last_index(), self.last_term());
+        (request.commit, request.commit_term) = self.committed_entry();
+        for voter in &self.voters {
+            if !self.raw.raft.prs().votes().contains_key(&voter.0) {
+                request.to = voter.0;
+                self.raw.raft.msgs.push(request.clone());
+            }
+        }
     }
 
     /// Ignores further responses to an early pre-vote.

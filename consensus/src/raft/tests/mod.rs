@@ -159,6 +159,16 @@ async fn requested_leadership_transfer_loses_no_envelopes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_without_a_majority_becomes_errored() {
+    let world = World::started(3);
+    let follower = world.leader().await % 3 + 1;
+    let errored = world.chain(follower).errored();
+    assert!(!*errored.borrow());
+    world.net.cut(follower);
+    until("the errored state", || (*errored.borrow()).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submissions_are_rejected_in_time_without_quorum() {
     let world = World::started(3);
     let leader = world.leader().await;

@@ -180,8 +180,7 @@ impl<P: Protocol> World<P> {
 
     /// Cuts the selected links for a random time. Returns the partition's number.
     fn cut_temporarily(&mut self, millis_max: u64, cuts: impl FnMut(usize, usize) -> bool) -> u64 {
-        let (partition, links) = self.network.cut(cuts);
-        self.report_links(links, LinkEvent::Cut);
+        let partition = self.begin_partition(cuts);
         let duration = self.rng.millis(100, millis_max);
         self.schedule(duration, move |world| {
             world.end_partition(partition);
@@ -190,7 +189,14 @@ impl<P: Protocol> World<P> {
         partition
     }
 
-    fn end_partition(&mut self, partition: u64) {
+    /// Cuts the selected links. Returns the partition's number.
+    pub fn begin_partition(&mut self, cuts: impl FnMut(usize, usize) -> bool) -> u64 {
+        let (partition, links) = self.network.cut(cuts);
+        self.report_links(links, LinkEvent::Cut);
+        partition
+    }
+
+    pub fn end_partition(&mut self, partition: u64) {
         let links = self.network.restore(partition);
         self.report_links(links, LinkEvent::Restored);
     }

@@ -68,7 +68,7 @@ pub(super) struct Scenarios {
 
 #[derive(Debug)]
 pub(super) struct ChannelOptions {
-    raft: etcdraft::Options,
+    pub(super) raft: etcdraft::Options,
     batch_size: BatchSize,
     batch_timeout: Micros,
 }

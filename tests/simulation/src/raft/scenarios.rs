@@ -37,6 +37,10 @@ impl World<Raft> {
             }
             self.settle("after progress on each member")?;
         }
+        if self.protocol.options.false_alarms.is_some() {
+            self.bound_pauses_after_false_alarms()?;
+            self.settle("after false alarms")?;
+        }
         let scenarios = self.protocol.options.scenarios;
         if scenarios.add_member {
             self.rely_on_new_member()?;

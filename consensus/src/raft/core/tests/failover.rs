@@ -162,6 +162,115 @@ fn lost_early_pre_votes_are_repeated_at_the_next_tick() {
     assert!(world.leader().is_some());
 }
 
+/// The leader's heartbeat reaches its followers after one of them has won the pre-vote, and before its vote requests.
+fn abandoned_early_election(members: u64) -> (World, u64) {
+    let (mut world, leader, followers) = running(members);
+    world.cut_off(leader);
+    for id in &followers {
+        world.report_lost(*id, &[leader]);
+        world.nodes.get_mut(id).unwrap().is_log_slow = true;
+    }
+    world.run();
+    assert!(followers.iter().any(|id| world.core(*id).node.is_candidate()));
+    world.cut.clear();
+    world.step(leader, Event::Tick);
+    world.run();
+    for id in &followers {
+        world.report_lost(*id, &[]);
+        world.nodes.get_mut(id).unwrap().is_log_slow = false;
+    }
+    world.run();
+    assert!((1..=members).all(|id| !world.core(id).node.leads()));
+    (world, leader)
+}
+
+#[test]
+fn leader_deposed_by_a_false_alarm_is_reelected_at_the_next_tick() {
+    for members in 3..=7 {
+        let (mut world, leader) = abandoned_early_election(members);
+        world.tick(1);
+        assert_eq!(world.leader(), Some(leader));
+        assert_orders_immediately(&mut world, leader);
+    }
+}
+
+#[test]
+fn deposed_leader_repeats_lost_pre_votes_without_an_outage() {
+    let (mut world, leader) = abandoned_early_election(5);
+    world.cut_off(leader);
+    world.tick(3);
+    assert!((1..=5).all(|id| !world.core(id).has_outage()));
+    world.cut.clear();
+    world.tick(1);
+    assert_eq!(world.leader(), Some(leader));
+}
+
+#[test]
+fn deposed_leader_repeats_lost_vote_requests_in_the_same_term() {
+    let (mut world, leader) = abandoned_early_election(5);
+    world.report_lost(leader, &[1, 2, 3, 4, 5]);
+    world.step(leader, Event::Tick);
+    while !world.core(leader).node.is_candidate() {
+        assert!((1..=5).any(|id| world.sync(id)) || world.deliver());
+    }
+    let term = world.core(leader).status().term;
+    world.cut_off(leader);
+    world.run();
+    world.cut.clear();
+    world.tick(1);
+    assert_eq!(world.leader(), Some(leader));
+    assert_eq!(world.core(leader).status().term, term);
+}
+
+#[test]
+fn replacement_of_a_frozen_leader_is_no_outage() {
+    let (mut world, leader, followers) = running(3);
+    let (lagging, newer) = (followers[0], followers[1]);
+    world.cut.insert((leader, lagging));
+    world.submit(leader, "a");
+    world.run();
+    world.crash(leader);
+    // The other follower rejects the pre-vote, and campaigns as late as it can.
+    let core = world.nodes.get_mut(&newer).unwrap().core.as_mut().unwrap();
+    core.node.step_down();
+    while world.core(lagging).status().leader.is_some() {
+        world.step(lagging, Event::Tick);
+    }
+    for _ in 0..ELECTION {
+        world.run();
+        world.step(lagging, Event::Tick);
+        assert!(!world.core(lagging).has_outage());
+    }
+    assert_eq!(world.elect(), newer);
+}
+
+#[test]
+fn long_election_is_an_outage_until_it_ends() {
+    let (mut world, leader) = abandoned_early_election(3);
+    world.cut_off(leader);
+    world.tick(ELECTION + 1);
+    assert!(world.core(leader).has_outage());
+    world.cut.clear();
+    world.elect();
+    assert!(!world.core(leader).has_outage());
+}
+
+#[test]
+fn deposed_leader_does_not_disturb_its_successor() {
+    let (mut world, leader, followers) = running(3);
+    world.cut_off(leader);
+    for id in &followers {
+        world.report_lost(*id, &[leader]);
+    }
+    world.run();
+    let elected = world.core(followers[0]).status();
+    let successor = elected.leader.unwrap().0;
+    world.cut = [(successor, leader)].into();
+    world.tick(2 * ELECTION);
+    assert!(world.core(successor).node.leads());
+    assert_eq!(world.core(leader).status().term, elected.term);
+}
+
 /// A message with its sender, receiver and kind.
 type HeldMessage = (u64, u64, MessageKind, ClusterMessage);
 
