@@ -17,8 +17,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// Response header of `ReadStatement`: the block from which the agent's booking history is complete.
 pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 
-/// Trailer of a failed call that moves funds: `failed` if no party can still make the funds move, and otherwise
-/// `undecided` or absent.
+/// Trailer of a failed call that moves funds: `failed` if no party can still make the funds move, `unknown` if
+/// repeating the call will not reveal the outcome, and otherwise `undecided` or absent.
 pub const OUTCOME: &str = "ordain-outcome";
 
 /// Response header set by calls that move funds on an ordering channel. It has one `CHANNEL BLOCK TXID` value for each

@@ -16,8 +16,9 @@
 //! | `key_file`, `setup_file` | the account's key; a setup that administrators sign |
 //! | `demo` | demos on a local channel with four members |
 //! | `lookup` | payment channels by partner or id |
+//! | `in_flight` | the check for a repeated payment |
 //! | `messages` | messages of the channel's modules as JSON |
-//! | `orderers` | the orderers' heights |
+//! | `orderers` | the orderers' heights and config |
 //! | `refusal` | gRPC statuses for rejected calls |
 //! | `failure` | hints for errors |
 //! | `format` | human-readable ids and durations |
@@ -34,6 +35,7 @@ mod demo;
 mod failure;
 mod finding;
 mod format;
+mod in_flight;
 mod key_file;
 mod lookup;
 mod messages;
@@ -101,7 +103,8 @@ Settings are in agent.yaml, and each has an environment variable: Channel.Connec
 FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT configure logging, as for the orderer.
 
 Help and examples for a command: ordain-agent COMMAND --help
-Exit status: 0 success or requested shutdown; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found"
+Exit status: 0 success or requested shutdown; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found;
+4 undecided: funds may have moved or may still move; 5 unknown: like 4, but repeating will not reveal the outcome"
 )]
 struct Cli {
     #[command(flatten)]
@@ -188,7 +191,7 @@ pub fn run_with(rules: &Rules, arbitrator: &Extensions) -> ExitCode {
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(PREFIX),
+        Err(failure) => commands::outcome::report(&failure, PREFIX),
     }
 }
 

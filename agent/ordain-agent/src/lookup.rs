@@ -42,6 +42,14 @@ pub(crate) fn sub_channel(channel: &PaymentChannel, name: &str) -> Result<String
     }
 }
 
+/// Returns the partner's name from the settings, or its account if it has no name.
+pub(crate) fn partner(channel: &PaymentChannel) -> &String {
+    match channel.partner_name.as_str() {
+        "" => &channel.partner,
+        _ => &channel.partner_name,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,11 +1,13 @@
-//! Queries the block heights of a channel's orderers.
+//! Queries a channel's orderers for their block heights and the config.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
+use configtx::Bundle;
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -31,6 +33,18 @@ pub(crate) async fn heights(file: &ConnectionFile) -> Result<Vec<HeightResult>, 
         .into_iter()
         .map(|target| query_height(target, signer.clone()));
     Ok(join_all(asked).await)
+}
+
+/// Returns the channel's verified config, or the last known one if no orderer delivers it.
+pub(crate) async fn config(file: &ConnectionFile) -> Option<Arc<Bundle>> {
+    let client = sdk::Client::new(file, sdk::Options::default()).ok()?;
+    let fetching = async {
+        let number = client.verified_config().await.ok()??;
+        let block = client.blocks(number).await.ok()?.next().await.ok()??;
+        Bundle::from_block(&block.decode().ok()?).ok().map(Arc::new)
+    };
+    let current = timeout(RESPONSE_TIMEOUT, fetching).await.ok().flatten();
+    current.or_else(|| client.starting_config())
 }
 
 /// Returns a hint for an orderer whose Deliver call failed with `reason`.

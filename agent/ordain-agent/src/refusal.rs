@@ -11,6 +11,7 @@ pub(crate) const CODE: &str = "ordain-code";
 /// The values of the trailer [`OUTCOME`](crate::api::OUTCOME).
 pub(crate) const FAILED: &str = "failed";
 pub(crate) const UNDECIDED: &str = "undecided";
+pub(crate) const UNKNOWN: &str = "unknown";
 
 /// Converts a result code to a `Result`. A duplicate of an already applied message counts as success.
 pub(crate) fn accept(code: Code) -> Result<(), Status> {

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use super::Payments;
 use super::pair::Pair;
 use crate::preimages::Hash;
+use crate::wire::payments::Pay;
 use crate::wire::payments::request::Change;
-use crate::wire::payments::{Pay, Request};
 use state::modules::settlement::states::Id;
 
 /// Maximum number of payments listed per payment channel, which keeps an API response small.
@@ -24,8 +24,6 @@ struct Lists {
     taken: Vec<Listed>,
     /// The requests that wait for the task.
     queued: Vec<Weak<Vec<Listed>>>,
-    /// The last request number of the payment channel and of each sub-channel when the agent started.
-    at_start: Vec<(Option<Id>, u64)>,
 }
 
 #[derive(Clone)]
@@ -33,7 +31,6 @@ pub(super) struct Listed {
     pay: Pay,
     /// Set for the payment of an invoice.
     hash: Option<Hash>,
-    is_resumed: bool,
 }
 
 /// Keeps the payments of a request listed until the task takes the request.
@@ -45,7 +42,6 @@ impl Listed {
             Change::Pay(pay) => Some(Self {
                 pay: pay.clone(),
                 hash: None,
-                is_resumed: false,
             }),
             Change::AddLock(lock) => Self::from_lock(lock.asset, lock.amount, &lock.hash),
             _ => None,
@@ -61,20 +57,13 @@ impl Listed {
         Some(Self {
             pay,
             hash: Some(hash.try_into().ok()?),
-            is_resumed: false,
         })
     }
 }
 
 impl UndecidedPayments {
     pub(super) fn from_pair(pair: &Pair) -> Self {
-        let at_start = pair
-            .records()
-            .map(|(sub, record)| (sub.cloned(), record.last_number));
-        let payments = Self(Mutex::new(Lists {
-            at_start: at_start.collect(),
-            ..Lists::default()
-        }));
+        let payments = Self(Mutex::default());
         payments.update(pair);
         payments
     }
@@ -100,18 +89,8 @@ impl UndecidedPayments {
     /// Call this once the pair's complete states are stored.
     pub(super) fn update(&self, pair: &Pair) {
         let mut lists = self.0.lock();
-        let is_resumed = |sub: Option<&Id>, request: &Request| {
-            let mut at_start = lists.at_start.iter();
-            at_start.any(|(id, last)| id.as_ref() == sub && request.number <= *last)
-        };
-        let records = pair.records();
-        let open = records.flat_map(|(sub, record)| record.open.iter().map(move |request| (sub, request)));
-        let requests = open.filter_map(|(sub, request)| {
-            Some(Listed {
-                is_resumed: is_resumed(sub, request),
-                ..Listed::from_change(request.change.as_ref()?)?
-            })
-        });
+        let open = pair.records().flat_map(|(_, record)| &record.open);
+        let requests = open.filter_map(|request| Listed::from_change(request.change.as_ref()?));
         let outgoing = pair
             .complete()
             .locks
@@ -150,9 +129,10 @@ impl Payments {
         self.listed(id, |listed| listed.hash.is_none_or(is_open))
     }
 
-    /// Returns the undecided payments in payment channel `id` that were made before the agent started.
+    /// Returns the undecided payments in payment channel `id`, except those of invoices.
+    #[deprecated(note = "use `undecided`")]
     pub fn resumed(&self, id: &Id) -> Vec<Pay> {
-        self.listed(id, |listed| listed.is_resumed && listed.hash.is_none())
+        self.listed(id, |listed| listed.hash.is_none())
     }
 
     /// Returns whether a payment of the invoice with this hash has been made or may still be made.

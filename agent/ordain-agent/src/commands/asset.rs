@@ -4,7 +4,7 @@ use clap::Subcommand;
 use cli::{Failure, output};
 use serde_json::json;
 
-use super::keys::KeyArg;
+use super::keys::{self, KeyArg};
 use super::orders::Recipient;
 use super::receipts::Receipts;
 use super::{AgentArgs, arguments, orders};
@@ -107,7 +107,13 @@ enum Action {
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let channel = agent.channel();
-        let mut api = agent.connect().await?;
+        let has_key = match &self.action {
+            Action::List { .. } => false,
+            Action::Issue { key, .. } | Action::Transfer { key, .. } | Action::Redeem { key, .. } => {
+                key.key.is_some()
+            }
+        };
+        let mut api = keys::connect(agent, has_key).await?;
         let (order, key, verb, asset, amount) = match self.action {
             Action::List { json } => {
                 let reply = api.list_assets(ChannelRequest { channel }).await?;
@@ -128,7 +134,7 @@ impl Args {
                     account: to.map(|to| to.name).unwrap_or_default(),
                     asset: asset.clone(),
                     amount,
-                    once: !again && key.is_none(),
+                    once: !again,
                 };
                 (Operation::Issue(request), key, "issued", asset, amount)
             }
@@ -149,7 +155,7 @@ impl Args {
                     amount,
                     note,
                     known_only: to.known_only,
-                    once: !again && key.is_none(),
+                    once: !again,
                 };
                 (Operation::Transfer(request), key, "transferred", asset, amount)
             }
@@ -165,7 +171,7 @@ impl Args {
                     asset: asset.clone(),
                     amount,
                     to,
-                    once: !again && key.is_none(),
+                    once: !again,
                 };
                 (Operation::Redeem(request), key, "redeemed", asset, amount)
             }

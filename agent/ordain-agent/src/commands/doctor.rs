@@ -8,7 +8,9 @@ use cli::{Failure, output};
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, TlsFiles};
 use client::diagnostics::{Code, Diagnosis, Finding};
+use sdk::tls::ClientTls;
 use services::listeners::Settings;
+use services::member::MemberTls;
 
 use super::{AgentArgs, chain, escrow, freshness};
 use crate::api::{AgentClient, v1};
@@ -148,7 +150,7 @@ async fn check_channel(channel: &ChannelConfig) -> Vec<Finding> {
             findings.extend(responses.into_iter().map(orderer_finding));
         }
     }
-    findings.extend(check_other_agents(channel).await);
+    findings.extend(check_other_agents(channel, &file).await);
     findings.extend(check_challengers(channel.relay.challengers.len()));
     let listeners = channel.listeners.iter();
     findings.extend(listeners.filter_map(|(name, settings)| check_listener(name, settings)));
@@ -195,18 +197,27 @@ fn orderer_finding((target, height): orderers::HeightResult) -> Finding {
     }
 }
 
+/// Like the agent, trusts the CAs in the channel's config as well as those in the settings.
+async fn client_tls(tls: &MemberTls, connection: &ConnectionFile) -> Result<ClientTls, Failure> {
+    let files = TlsFiles {
+        ca: tls.ca.clone(),
+        certificate: Some(tls.certificate.clone()),
+        key: Some(tls.key.clone()),
+        server_name: None,
+    };
+    let configured = files.load()?;
+    match orderers::config(connection).await {
+        Some(config) => Ok(tls.client(&config)?),
+        None => Ok(configured),
+    }
+}
+
 /// Connects to guards and partners.
-async fn check_other_agents(channel: &ChannelConfig) -> Vec<Finding> {
+async fn check_other_agents(channel: &ChannelConfig, connection: &ConnectionFile) -> Vec<Finding> {
     let Some(files) = &channel.tls else {
         return Vec::new();
     };
-    let files = TlsFiles {
-        ca: files.ca.clone(),
-        certificate: Some(files.certificate.clone()),
-        key: Some(files.key.clone()),
-        server_name: None,
-    };
-    let tls = match files.load() {
+    let tls = match client_tls(files, connection).await {
         Ok(tls) => tls,
         Err(error) => {
             return vec![

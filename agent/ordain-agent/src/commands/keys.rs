@@ -1,10 +1,9 @@
 //! The option `--key`, which makes it safe to repeat a command.
 
-use std::error::Error as _;
-
 use cli::Failure;
 use tonic::{Code, Status};
 
+use super::{Agent, AgentArgs, outcome};
 use crate::api::OUTCOME;
 use crate::refusal::FAILED;
 
@@ -16,6 +15,15 @@ pub(super) struct KeyArg {
     pub(super) key: Option<String>,
 }
 
+/// Connects to the agent. A command with a key or an invoice `may_repeat` an operation, whose outcome stays undecided if
+/// the agent is unreachable.
+pub(super) async fn connect(agent: &AgentArgs, may_repeat: bool) -> Result<Agent, Failure> {
+    match agent.connect().await {
+        Err(failure) if may_repeat => Err(outcome::undecided(failure)),
+        connected => connected,
+    }
+}
+
 /// Returns the advice for an operation whose outcome the command has not learned.
 pub(super) fn undecided_hint(key: &str) -> String {
     format!("to learn the outcome, repeat the command with --key {key:?}, which never pays twice")
@@ -23,14 +31,6 @@ pub(super) fn undecided_hint(key: &str) -> String {
 
 /// Converts the error of an operation with a key. `is_chosen` is set if the user has given the key.
 pub(super) fn failure(status: Status, key: &str, is_chosen: bool) -> Failure {
-    // A status sent by the agent has no source.
-    if status.source().is_some() {
-        let what = format!(
-            "the connection to the agent was lost before it responded: {}",
-            status.message()
-        );
-        return Failure::new(what).hint(undecided_hint(key));
-    }
     let is_final = status
         .metadata()
         .get(OUTCOME)
@@ -39,12 +39,9 @@ pub(super) fn failure(status: Status, key: &str, is_chosen: bool) -> Failure {
         _ if is_final && is_chosen => {
             Failure::from(status).hint("no funds were moved; a new attempt needs a new --key")
         }
-        _ if is_final => status.into(),
         Code::Unimplemented => {
             Failure::new("the agent is too old to support --key").hint("restart the agent with this version")
         }
-        // The agent has refused the key or the channel's name.
-        Code::InvalidArgument | Code::NotFound => status.into(),
-        _ => Failure::from(status).hint(undecided_hint(key)),
+        _ => outcome::failure(status, &undecided_hint(key)),
     }
 }

@@ -17,6 +17,7 @@ mod keys;
 pub(crate) mod listeners;
 pub(crate) mod module;
 mod orders;
+pub(crate) mod outcome;
 pub(crate) mod payment;
 mod payment_channels;
 mod receipts;

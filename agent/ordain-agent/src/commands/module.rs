@@ -12,7 +12,7 @@ use serde_json::json;
 use services::member::MESSAGE_BYTES_MAX;
 use tonic::transport::Channel;
 
-use super::AgentArgs;
+use super::{AgentArgs, outcome};
 use crate::api::ModulesClient;
 use crate::api::v1::{GetModuleRecordRequest, ListModuleRecordsRequest, SubmitMessageRequest};
 
@@ -79,7 +79,8 @@ impl Args {
                     module,
                     data,
                 };
-                let code = api.submit_message(request).await?.into_inner().code;
+                let response = outcome::call(api.submit_message(request), "module list").await?;
+                let code = response.into_inner().code;
                 match code.as_str() {
                     "OK" | "SAME" => output::result(&code, &json!({"code": code})),
                     _ => Err(Failure::new(format!(

@@ -11,8 +11,8 @@ use tokio::signal;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Response};
 
-use super::waiting::{BLOCK_QUIET_TIME, QUIET_TIME, call_failure};
-use super::{Agent, keys};
+use super::waiting::{BLOCK_QUIET_TIME, QUIET_TIME};
+use super::{Agent, keys, outcome};
 use crate::api::v1::run_once_request::Operation;
 use crate::api::v1::{ChannelRequest, Done, OpenOrder, RunOnceRequest, TakeBackOrderRequest};
 
@@ -131,7 +131,7 @@ async fn call(
                 Operation::Redeem(redeem) => api.redeem(redeem).await,
                 Operation::Pay(_) => Err(status),
             };
-            response.map_err(|status| call_failure(status, "statement"))
+            response.map_err(|status| outcome::failure(status, &outcome::check_with("statement")))
         }
         response => response.map_err(|status| keys::failure(status, key, is_chosen)),
     }
@@ -192,7 +192,7 @@ async fn cancel(api: &mut Agent, channel: &str, order: &Operation, key: &str) ->
         ));
     }
     let what = format!("the {kind} of {amount} {asset} will still be executed if it is included in a block");
-    Failure::interrupted(what).hint(keys::undecided_hint(key))
+    outcome::undecided(Failure::new(what)).hint(keys::undecided_hint(key))
 }
 
 #[cfg(test)]

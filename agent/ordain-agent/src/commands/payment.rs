@@ -6,14 +6,16 @@ use clap::Subcommand;
 use cli::{Failure, output};
 use serde_json::{Value, json};
 
-use super::payment_channels::{describe, find, list, partner};
+use super::payment_channels::{find, list};
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
-use super::{Agent, AgentArgs, arguments, closed, contracts, orders, received, send, sub};
+use super::{Agent, AgentArgs, arguments, closed, contracts, keys, orders, outcome, received, send, sub};
 use crate::api::v1::{
     ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
     RequestPaymentRequest, SubChannel,
 };
+use crate::in_flight::describe;
+use crate::lookup::partner;
 
 /// Pay another member through a payment channel. Payments complete in milliseconds, without waiting for a block.
 ///
@@ -108,7 +110,8 @@ enum Action {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let mut api = match self.action {
+        let mut api = match &self.action {
+            Action::Send(args) => keys::connect(agent, args.may_repeat()).await?,
             Action::Close { .. } => agent.connect_urgently().await?,
             _ => agent.connect().await?,
         };
@@ -189,7 +192,9 @@ impl Args {
                 let outcome_hint = "the agent will keep trying, and the payment channel will close as soon as an orderer \
                      accepts the request";
                 let response = waiting.work(closing, outcome_hint).await?;
-                contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response)).await
+                contracts::print_closed(&mut api, &channel, &id, &Receipts::read(&response))
+                    .await
+                    .map_err(outcome::undecided)
             }
             Action::List { json } => print_list(&mut api, &channel, json).await,
             Action::Watch => watch(&mut api, channel).await,

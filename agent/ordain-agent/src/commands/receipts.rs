@@ -6,6 +6,7 @@ use cli::{Failure, output};
 use serde_json::{Value, json};
 use tonic::Response;
 
+use super::outcome::undecided;
 use crate::api::RECEIPT;
 
 struct Transaction {
@@ -59,7 +60,7 @@ impl Receipts {
     pub(super) fn print(&self, text: &str, result: Value) -> Result<(), Failure> {
         let lines = self.0.iter().map(Transaction::to_string);
         let lines: Vec<_> = std::iter::once(text.to_owned()).chain(lines).collect();
-        output::result(lines.join("\n"), &self.add_to(result))
+        output::result(lines.join("\n"), &self.add_to(result)).map_err(undecided)
     }
 
     /// Prints the id to standard output and the transactions to standard error, so that scripts can capture the id
@@ -68,7 +69,7 @@ impl Receipts {
         if !output::is_json() {
             self.0.iter().for_each(|transaction| eprintln!("{transaction}"));
         }
-        output::result(id, &self.add_to(json!({"id": id})))
+        output::result(id, &self.add_to(json!({"id": id}))).map_err(undecided)
     }
 
     fn add_to(&self, mut result: Value) -> Value {

@@ -1,21 +1,16 @@
 //! `ordain-agent payment send`: pays a partner directly, or an invoice through intermediaries.
 
-use std::time::Duration;
-
 use cli::Failure;
 use futures::stream;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
-use super::waiting::{CommandWaiter, Limit, QUIET_TIME, Subject};
-use super::{Agent, arguments, payment_channels};
+use super::waiting::{CommandWaiter, Limit, Subject};
+use super::{Agent, arguments, outcome, payment_channels};
 use crate::api::v1::run_once_request::Operation;
-use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, PaymentChannel, RunOnceRequest, SinglePayment};
-use crate::lookup;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, RunOnceRequest, SinglePayment};
+use crate::{in_flight, lookup};
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
@@ -60,6 +55,10 @@ pub(super) struct Args {
 }
 
 impl Args {
+    pub(super) fn may_repeat(&self) -> bool {
+        self.key.key.is_some() || self.invoice.is_some()
+    }
+
     pub(super) async fn run(self, api: &mut Agent, channel: String) -> Result<(), Failure> {
         if let Some(invoice) = self.invoice {
             let mut waiting = CommandWaiter::new(api, &channel, Subject::Route, self.limit);
@@ -87,6 +86,7 @@ impl Args {
                 to,
                 sub: self.sub.unwrap_or_default(),
                 payment: Some(payment),
+                once: !self.again,
             };
             return pay_once(api, &key, payment, self.limit).await;
         }
@@ -117,8 +117,10 @@ impl Args {
         match response.results.first() {
             Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
             Some(result) => Err(Failure::new(&result.error)),
-            None => Err(Failure::new("the agent closed the stream without a response")
-                .hint("run ordain-agent payment list to check whether the payment was made")),
+            None => Err(
+                outcome::undecided(Failure::new("the agent closed the stream without a response"))
+                    .hint("run ordain-agent payment list to check whether the payment was made"),
+            ),
         }
     }
 }
@@ -139,38 +141,17 @@ async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Lim
     Receipts::default().print("paid", paid)
 }
 
-/// Fails if a payment to the same partner with the same reference is in flight, in any payment channel. Payments without
-/// a reference are compared by amount, and get time to complete, because they may come from concurrent commands.
 async fn refuse_repetition(
-    api: &mut Agent,
+    api: &Agent,
     channel: &str,
     partner: &str,
     payment: &Payment,
 ) -> Result<(), Failure> {
-    let is_same = |pending: &&Payment| {
-        pending.reference == payment.reference
-            && (!payment.reference.is_empty() || pending.amount == payment.amount)
-    };
-    let describe = |found: &PaymentChannel| {
-        let pending = found.pending.iter().find(is_same);
-        pending.map(|pending| payment_channels::describe(found, pending))
-    };
-    let deadline = Instant::now() + QUIET_TIME;
-    loop {
-        let all = payment_channels::list(api, channel).await?;
-        let Some(pending) = all
-            .iter()
-            .filter(|found| found.partner == partner)
-            .find_map(describe)
-        else {
-            return Ok(());
-        };
-        if !payment.reference.is_empty() || Instant::now() >= deadline {
-            let what = format!("nothing was paid: {pending} is in flight and can still be paid");
-            return Err(Failure::new(what).hint(
-                "run ordain-agent payment list to track the pending payment, or pass --again to pay a second time",
-            ));
-        }
-        sleep(POLL_INTERVAL).await;
+    let list = || async { payment_channels::list(&mut api.clone(), channel).await };
+    match in_flight::refusal(list, partner, payment).await? {
+        Some(refusal) => Err(Failure::new(refusal)
+            .hint(in_flight::HINT)
+            .with_status(outcome::UNKNOWN)),
+        None => Ok(()),
     }
 }

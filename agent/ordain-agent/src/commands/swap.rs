@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 
 use super::receipts::Receipts;
 use super::waiting::Limit;
-use super::{AgentArgs, STARTUP_TIMEOUT, arguments};
+use super::{AgentArgs, STARTUP_TIMEOUT, arguments, outcome};
 use crate::api::SwapsClient;
 use crate::api::v1::{
     AcceptExchangeRequest, ListSwapChannelsRequest, OfferExchangeRequest, OpenSwapChannelRequest, SwapAmount,
@@ -180,7 +180,7 @@ impl Args {
                     exchange,
                     valid_for_ms,
                 };
-                caller.offer_exchange(request).await?;
+                outcome::call(caller.offer_exchange(request), "swap list").await?;
                 output::result(
                     format_args!("offered for {}", format::duration(valid_for_ms)),
                     &json!({"id": id, "valid_for_ms": valid_for_ms}),
@@ -202,9 +202,8 @@ impl Args {
             }
             Action::Withdraw { with } => {
                 let id = find(api, &with).await?;
-                caller
-                    .withdraw_offer(SwapChannelRequest { id: id.clone() })
-                    .await?;
+                let withdrawing = caller.withdraw_offer(SwapChannelRequest { id: id.clone() });
+                outcome::call(withdrawing, "swap list").await?;
                 output::result("withdrawn", &json!({"id": id}))
             }
             Action::List { json: false } => table(&list(api).await?),
@@ -225,9 +224,8 @@ impl Args {
             }
             Action::Close { with } => {
                 let id = find(api, &with).await?;
-                caller
-                    .close_swap_channel(SwapChannelRequest { id: id.clone() })
-                    .await?;
+                let closing = caller.close_swap_channel(SwapChannelRequest { id: id.clone() });
+                outcome::call(closing, "swap list").await?;
                 Receipts::default().print(
                     "closing; keep the agent running, and run ordain-agent swap list to see when the payout is due",
                     json!({"id": id}),
@@ -245,8 +243,8 @@ async fn wait<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
     next: &str,
 ) -> Result<Response<T>, Failure> {
-    if let Ok(response) = timeout(limit.timeout, call).await {
-        return Ok(response?);
+    if let Ok(response) = timeout(limit.timeout, outcome::call(call, "swap list")).await {
+        return response;
     }
     let channels = timeout(STARTUP_TIMEOUT, list(api))
         .await
@@ -259,7 +257,7 @@ async fn wait<T>(
         |channel| channel.trouble,
     );
     let time = format::duration(millis(limit.timeout));
-    Err(Failure::new(format!("timed out after {time}: {why}")).hint(next))
+    Err(outcome::undecided(Failure::new(format!("timed out after {time}: {why}"))).hint(next))
 }
 
 async fn list(api: &Api) -> Result<Vec<SwapChannel>, Failure> {

@@ -1,14 +1,12 @@
 //! Waits for partners, guards and blocks, with a progress message after two seconds and a timeout.
 
-use std::error::Error as _;
 use std::time::Duration;
 
 use cli::Failure;
-use tokio::signal;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Agent, arguments, payment_channels};
+use super::{Agent, arguments, outcome, payment_channels};
 use crate::api::v1::PaymentChannel;
 use crate::format::duration;
 
@@ -89,9 +87,9 @@ impl CommandWaiter {
     ) -> Result<T, Failure> {
         tokio::select! {
             biased;
-            done = work => done.map_err(|status| call_failure(status, "payment list")),
-            Ok(()) = signal::ctrl_c() => Err(Failure::interrupted("interrupted, but the agent has already received the request").hint(outcome_hint)),
-            late = self.until_timeout() => Err(late.hint(outcome_hint)),
+            done = work => done.map_err(|status| outcome::failure(status, &outcome::check_with("payment list"))),
+            interrupted = outcome::interruption() => Err(interrupted.hint(outcome_hint)),
+            late = self.until_timeout() => Err(outcome::undecided(late).hint(outcome_hint)),
         }
     }
 
@@ -174,22 +172,6 @@ impl Subject {
             Self::Route | Self::Block => false,
         }
     }
-}
-
-/// Converts the error of a mutating call. `command` names the command that shows the call's outcome.
-pub(super) fn call_failure(status: Status, command: &str) -> Failure {
-    // A status sent by the agent has no source.
-    if status.source().is_none() {
-        return status.into();
-    }
-    let what = format!(
-        "the connection to the agent was lost before it responded: {}",
-        status.message()
-    );
-    Failure::new(what).hint(format!(
-        "the request may have been executed, or may be executed when the agent restarts; check with \
-         ordain-agent {command} before retrying"
-    ))
 }
 
 /// Returns the reason that the agent gives for blocked payments, if any.

@@ -19,7 +19,7 @@ use std::time::Duration;
 use ::settings::{Assembly, Effective, Environment, Listen, ServerTls, SettingsError};
 use client::connection_file::{ConnectionFile, ConnectionFileError};
 use services::listeners::Settings;
-use services::member::UnknownChannels;
+use services::member::{MemberTls, UnknownChannels};
 use services::replica::history::Retention;
 
 pub(crate) use relay::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig, RelayConfig};
@@ -67,7 +67,7 @@ pub(crate) struct ChannelConfig {
     /// Listen address for other members' agents.
     pub(crate) listen: Option<SocketAddr>,
     /// TLS files for connections between agents.
-    pub(crate) tls: Option<AgentTls>,
+    pub(crate) tls: Option<MemberTls>,
     /// Addresses of other members' agents, by name.
     pub(crate) partners: BTreeMap<String, String>,
     /// Maximum deposit by this member in a payment channel that another member opens, by asset.
@@ -100,17 +100,6 @@ pub(crate) struct ChannelConfig {
     pub(crate) relay: RelayConfig,
     /// Settings of the listeners, by name.
     pub(crate) listeners: BTreeMap<String, Settings>,
-}
-
-/// TLS files for connections between agents.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct AgentTls {
-    /// Path to the PEM certificate.
-    pub(crate) certificate: PathBuf,
-    /// Path to the PEM private key.
-    pub(crate) key: PathBuf,
-    /// PEM file with the CA certificates of all members.
-    pub(crate) ca: PathBuf,
 }
 
 impl Config {
@@ -330,7 +319,7 @@ fn is_address(text: &str) -> bool {
 }
 
 /// Reads the TLS settings for connections between agents. Either all three files or none must be set.
-fn agent_tls(assembly: &mut Assembly<'_>) -> Option<AgentTls> {
+fn agent_tls(assembly: &mut Assembly<'_>) -> Option<MemberTls> {
     let names = ["Certificate", "PrivateKey", "RootCAs"].map(|name| format!("Channel.TLS.{name}"));
     let missing = names.iter().filter(|name| !assembly.values.is_set(name));
     let missing: Vec<_> = missing.cloned().collect();
@@ -344,7 +333,7 @@ fn agent_tls(assembly: &mut Assembly<'_>) -> Option<AgentTls> {
         );
     }
     let [certificate, key, ca] = names.map(|name| PathBuf::from(assembly.values.text(&name)));
-    Some(AgentTls { certificate, key, ca })
+    Some(MemberTls { certificate, key, ca })
 }
 
 /// Listens on loopback by default, because any API client can spend the account's funds.

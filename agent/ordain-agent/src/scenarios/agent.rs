@@ -25,7 +25,7 @@ use super::chain::rules;
 use super::coverage::Coverage;
 use super::host::{Host, Switch};
 use super::member::{self, Done, User};
-use super::network::{CHANNELS, PARTNER, key, temporary_folder};
+use super::network::{CHANNELS, PARTNER, key, renew, temporary_folder};
 use super::orderers::Orderers;
 use crate::config::Config;
 use crate::server::{self, channels::Channels};
@@ -43,6 +43,8 @@ pub(super) enum Outage {
     Isolate,
     /// The process is killed.
     Crash,
+    /// A crash, after which the agent signs with another certificate.
+    Renew,
     /// A crash followed by `state rebuild`.
     Rebuild,
     /// A crash followed by `state import` of another member's snapshot.
@@ -196,6 +198,11 @@ impl Agent {
                 _ => drop(self.is_isolated.send_replace(false)),
             }
             return false;
+        }
+        if outage == Outage::Renew {
+            for channel in &mut self.config.channels {
+                renew(&mut channel.connection);
+            }
         }
         let folder = self.folder.path();
         if matches!(outage, Outage::Rollback | Outage::Restore) {

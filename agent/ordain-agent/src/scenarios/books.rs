@@ -45,6 +45,8 @@ pub(super) struct Books {
     pub(super) was_rolled_back_silently: bool,
     /// Whether the operator has imported a snapshot, so that statements are incomplete.
     pub(super) has_imported: bool,
+    /// Whether the member has repeated every key at the end, and none was undecided.
+    pub(super) has_repeated_keys: bool,
 }
 
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! The member's intentions to move money. Each must move it at most once, must have moved it if the agent reported it as
-//! done, and must not have moved it if the agent reported every attempt as failed.
+//! done, and must not have moved it if the agent reported every attempt as failed. Identical orders are
+//! audited together.
 
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(super) struct Intention {
     pub(super) kind: Kind,
     pub(super) amount: u64,
     pub(super) has_key: bool,
+    /// The index of the first intention with an identical order, whose payee this one shares.
+    pub(super) same_as: Option<usize>,
     /// When the member stops waiting, and cancels the order or closes the payment channel.
     pub(super) timeout: Option<Duration>,
     /// The request of the latest attempt. `None` if the next step is a new attempt.
@@ -34,8 +37,12 @@ pub(super) struct Intention {
     pub(super) problem: Option<String>,
     attempts_left: u64,
     /// Whether the money has moved, once the member has finished.
-    is_done: Option<bool>,
-    is_abandoned: bool,
+    pub(super) is_done: Option<bool>,
+    /// Whether the agent has reported that the outcome cannot be learned.
+    is_unknown: bool,
+    /// Whether an import may have skipped the block with the order.
+    is_skipped: bool,
+    pub(super) is_abandoned: bool,
     /// Whether the member had finished when the agent's folder was last copied.
     is_in_copy: bool,
     /// Whether the agent's records of this intention were lost. Only the audit knows this.
@@ -65,11 +72,14 @@ impl Intention {
             amount: 1 + random % amount_max,
             has_key: style.is_multiple_of(2),
             timeout: timeouts[usize::from(timeout) % timeouts.len()].map(Duration::from_millis),
+            same_as: None,
             request: None,
             calls: 0,
             problem: None,
             attempts_left: u64::from(attempts % 2),
             is_done: None,
+            is_unknown: false,
+            is_skipped: false,
             is_abandoned: false,
             is_in_copy: false,
             is_forgotten: false,
@@ -87,6 +97,12 @@ impl Intention {
         true
     }
 
+    /// Returns true, because the manual advises against repeating.
+    pub(super) fn note_unknown(&mut self) -> bool {
+        (self.is_unknown, self.is_abandoned) = (true, true);
+        true
+    }
+
     /// Returns whether the member gives up.
     pub(super) fn note_failure(&mut self) -> bool {
         if self.attempts_left == 0 {
@@ -98,22 +114,36 @@ impl Intention {
         false
     }
 
-    fn check(&self, was_moved: bool, times: u64) -> Result<(), String> {
-        match (&self.problem, self.is_done) {
-            (Some(problem), _) => Err(problem.clone()),
-            _ if times > 1 => Err(format!("the money has moved {times} times")),
-            (_, Some(true)) if !was_moved => {
-                Err("it was reported as done, but no money has moved".to_owned())
-            }
-            (_, Some(false)) if times > 0 => {
-                Err("it was reported as failed, but the money has moved".to_owned())
-            }
-            _ => Ok(()),
+    fn check_reports(&self) -> Result<(), String> {
+        if self.is_forgotten {
+            return Ok(());
         }
+        if self.is_unknown && !self.is_skipped {
+            return Err("its outcome is unknown, although no records were lost".to_owned());
+        }
+        self.problem.clone().map_or(Ok(()), Err)
     }
 }
 
-/// Each transfer and issuance has its own payee, whose balance shows how often it was executed.
+/// Compares the reports for identical intentions with the number of times that the money has moved.
+fn check_movements(group: &[&Intention], was_signed: bool, times: u64) -> Result<(), String> {
+    let count = |is_done| {
+        group
+            .iter()
+            .filter(|intention| !intention.is_forgotten && intention.is_done == is_done)
+            .count() as u64
+    };
+    let (done, undecided) = (count(Some(true)), count(None));
+    let is_bounded = group.iter().all(|intention| !intention.is_forgotten);
+    if (is_bounded && times > done + undecided) || (times < done && !was_signed) {
+        return Err(format!(
+            "the money has moved {times} times, but {done} were reported as done and {undecided} are undecided"
+        ));
+    }
+    Ok(())
+}
+
+/// Only identical transfers and issuances share a payee, whose balance shows how often they were executed.
 pub(super) fn payee(index: usize) -> Account {
     key(&format!("payee {index}")).account()
 }
@@ -139,6 +169,29 @@ impl Intentions {
         self.0.len() - 1
     }
 
+    /// Adds an order with a new key that is identical to the last order with a key, if there is one.
+    pub(super) fn add_identical(&mut self) -> Option<usize> {
+        let is_keyed_order =
+            |other: &Intention| other.has_key && other.kind != Kind::Pay && !other.is_forgotten;
+        let index = self.0.iter().rposition(is_keyed_order)?;
+        let Intention {
+            kind,
+            amount,
+            same_as,
+            ..
+        } = self.0[index];
+        Some(self.add(Intention {
+            amount,
+            has_key: true,
+            same_as: same_as.or(Some(index)),
+            ..Intention::new(kind, 0)
+        }))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn get(&mut self, index: usize) -> &mut Intention {
         &mut self.0[index]
     }
@@ -152,6 +205,12 @@ impl Intentions {
     pub(super) fn abandon(&mut self) {
         for intention in &mut self.0 {
             intention.is_abandoned = true;
+        }
+    }
+
+    pub(super) fn note_import(&mut self) {
+        for intention in &mut self.0 {
+            intention.is_skipped |= intention.is_done.is_none() && intention.kind != Kind::Pay;
         }
     }
 
@@ -171,7 +230,17 @@ impl Intentions {
     pub(super) fn audit(&self, chain: &Chain, partner: &Partner, has_forked: bool) -> Result<Spent, String> {
         let mut spent = Spent::default();
         for (index, intention) in self.0.iter().enumerate() {
-            let Intention { kind, amount, .. } = *intention;
+            let Intention {
+                kind,
+                amount,
+                same_as: None,
+                ..
+            } = *intention
+            else {
+                continue;
+            };
+            let identical = self.0.iter().filter(|other| other.same_as == Some(index));
+            let group: Vec<_> = identical.chain([intention]).collect();
             let received = |name| chain.read(|state| asset::balance(state, payee(index), name)) / amount;
             // The partner may let an old state stand, and so give up a payment that it has.
             let (was_signed, times) = match kind {
@@ -186,10 +255,11 @@ impl Intentions {
                 Kind::Pay if intention.is_done != Some(false) => spent.euros += amount,
                 Kind::Pay | Kind::Issue => {}
             }
-            if intention.is_forgotten || (kind == Kind::Pay && has_forked) {
+            if kind == Kind::Pay && has_forked {
                 continue;
             }
-            let checked = intention.check(was_signed || times > 0, times);
+            let checked = group.iter().try_for_each(|member| member.check_reports());
+            let checked = checked.and_then(|()| check_movements(&group, was_signed, times));
             checked.map_err(|problem| format!("intention {index} ({kind:?} of {amount}): {problem}"))?;
         }
         Ok(spent)

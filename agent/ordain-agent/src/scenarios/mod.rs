@@ -13,6 +13,7 @@
 //! - Each intention of the member moves money at most once, although the member repeats whatever the manual allows. It
 //!   has moved the money if it was reported as done, and has not if it was reported as failed. This does not hold for an
 //!   intention whose records the agent has lost.
+//! - Every key ends as done or failed, and keeps that outcome. If its records were lost, it may end as unknown instead.
 //! - Every collected payment is reported once, unless the agent's records are replaced by an old copy. The member reads
 //!   every reported payment from its stored position, unless the records are rolled back without `restore`.
 //! - Every account can still transfer at the end, every channel can be closed, and no message stays pending.

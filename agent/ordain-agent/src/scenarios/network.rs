@@ -26,6 +26,8 @@ pub(super) const PARTNER: &str = "partner";
 pub(super) const CLIENTS: [&str; 4] = [MEMBER, GUARDS[0], GUARDS[1], PARTNER];
 /// The ordering channels. Only swap channels use the second one.
 pub(super) const CHANNELS: [&str; 2] = ["first", "second"];
+/// The extension of a connection file with another certificate of the same organisation.
+const RENEWED: &str = "renewed";
 /// Port of the first orderer. The other orderers use consecutive ports.
 pub(super) const FIRST_PORT: u16 = 7050;
 
@@ -75,6 +77,9 @@ impl Network {
             let file = network::connection_of(root, &spec, org).unwrap();
             let file = ConnectionFile { tls: None, ..file };
             file.write(&root.join(format!("{org}.json"))).unwrap();
+            let identity = file.identities.last().unwrap().clone();
+            let renewed = ConnectionFile { identity, ..file };
+            renewed.write(&root.join(org).with_extension(RENEWED)).unwrap();
         }
         let genesis = fs::read(network::genesis_file(root)).unwrap();
         let genesis = SealedBlock::from_bytes(genesis.into()).unwrap();
@@ -116,6 +121,14 @@ impl Network {
     }
 }
 
+/// Switches to the organisation's other certificate.
+pub(super) fn renew(connection_file: &mut PathBuf) {
+    let is_renewed = connection_file
+        .extension()
+        .is_some_and(|extension| extension == RENEWED);
+    connection_file.set_extension(if is_renewed { "json" } else { RENEWED });
+}
+
 /// Returns an organisation's account key.
 pub(super) fn key(org: &str) -> AccountKey {
     let mut seed = [0; 32];
@@ -132,7 +145,7 @@ pub(super) fn temporary_folder() -> TempDir {
 fn spec(channel: &str, consensus: ConsensusKind, nodes: u16, node_keys: KeyType) -> NetworkSpec {
     let organisation = |org: &str, keys| Organisation {
         msp_id: org.to_owned(),
-        identities: OrgSpec::new(kind(org), &format!("{org}.example"), keys).with_users(1),
+        identities: OrgSpec::new(kind(org), &format!("{org}.example"), keys).with_users(2),
     };
     let node = |index: u16| NodeSpec {
         name: format!("o{index}"),

@@ -98,7 +98,7 @@ pub(super) enum Custom {
 }
 
 const INTERRUPTIONS: &[Outage] = &[Outage::Pause, Outage::Suspend, Outage::Isolate];
-const RESTARTS: &[Outage] = &[Outage::Crash, Outage::Rebuild];
+const RESTARTS: &[Outage] = &[Outage::Crash, Outage::Renew, Outage::Rebuild];
 const IMPORTS: &[Outage] = &[Outage::Import];
 const LOSSES: &[Outage] = &[Outage::Rollback, Outage::Rollback, Outage::Restore];
 const OPENINGS: &[Event] = &[Member(Action::Open), Partner(Move::Open)];

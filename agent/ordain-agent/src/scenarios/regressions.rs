@@ -111,3 +111,12 @@ fn payments_of_a_stalling_partner_are_reported_after_the_payout() {
         }
     }
 }
+
+#[test]
+fn pending_and_identical_orders_are_decided_after_a_restart() {
+    for order in [Action::Transfer, Action::Issue, Action::Redeem] {
+        for outage in [&[Outage::Renew], &[Outage::Rebuild]] {
+            run(false, &[(0, Member(order)), (100, MemberOutage(outage))]);
+        }
+    }
+}

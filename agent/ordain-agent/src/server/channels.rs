@@ -11,9 +11,7 @@ use futures::future::{join_all, select_all};
 use metrics::Counter;
 use services::AccountKey;
 use services::arbitrator::Extensions;
-use services::member::{
-    Member, MemberOptions, MemberSettings, MemberTls, ReceivedPayment, Terms, WithoutGuard,
-};
+use services::member::{Member, MemberOptions, MemberSettings, ReceivedPayment, Terms, WithoutGuard};
 use services::modules::Rules;
 use services::swaps::{SwapLedger, Swaps};
 use supervisor::Task;
@@ -235,11 +233,7 @@ fn member_settings(settings: &ChannelConfig, folder: &Path, key: &AccountKey) ->
         folder: folder.to_owned(),
         key: key.clone(),
         listen: settings.listen,
-        tls: settings.tls.as_ref().map(|tls| MemberTls {
-            certificate: tls.certificate.clone(),
-            key: tls.key.clone(),
-            ca: tls.ca.clone(),
-        }),
+        tls: settings.tls.clone(),
         partners: settings.partners.clone(),
         guards: settings.guards.clone(),
         guard_for: settings.guard_for.clone(),

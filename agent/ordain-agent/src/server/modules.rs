@@ -9,6 +9,7 @@ use services::store::StoreError;
 use tonic::{Request, Response, Status};
 
 use super::channels::Channels;
+use super::outcomes::message_error;
 use crate::api::v1::modules_server::Modules;
 use crate::api::v1::{
     GetModuleRecordRequest, ListModuleRecordsRequest, ListModuleRecordsResponse, ModuleRecord,
@@ -49,7 +50,9 @@ impl Modules for Service {
         let request = request.into_inner();
         let member = &self.channels.get(&request.channel)?.member;
         let code = member.submit_message(&request.module, &request.data).await;
-        let code = code.map_err(status)?.to_string();
+        let code = code
+            .map_err(|error| message_error(status(error.clone()), &error))?
+            .to_string();
         Ok(Response::new(SubmitMessageResponse { code }))
     }
 

@@ -14,13 +14,22 @@ pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<
     let operation = request.operation.ok_or_else(|| {
         Status::invalid_argument("the operation is missing; set one of issue, transfer, redeem and pay")
     })?;
-    let (name, arguments) = channel_and_arguments(operation.clone());
+    let (name, once, arguments) = split(operation.clone());
     let channel = channels.get(&name)?;
     let member = &channel.member;
     // The key is looked up first, because a partner's name or a payment channel may no longer be known.
-    let key = match member.submitter().keys().claim(&request.key, &arguments).await {
+    let key = match member
+        .submitter()
+        .keys()
+        .claim_with(&request.key, &arguments, !once)
+        .await
+    {
         Ok(Claim::New(key)) => key,
         Ok(Claim::Repeated(outcome)) => return outcomes::respond(member, &outcome),
+        Ok(Claim::Replayable(key, order)) => {
+            let outcome = member.submitter().replay_outcome(order);
+            return outcomes::finish(member, Some(key), Ok(outcome)).await;
+        }
         Err(error @ (KeyError::Length(_) | KeyError::OtherArguments(_))) => {
             return Err(Status::invalid_argument(error.to_string()));
         }
@@ -35,29 +44,25 @@ pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<
     outcomes::finish(member, Some(key), result).await
 }
 
-/// Returns the channel's name, and the arguments that a repeated call must match. These omit the optional checks.
-fn channel_and_arguments(mut operation: Operation) -> (String, Vec<u8>) {
-    let channel = match &mut operation {
+/// Returns the channel's name, the field `once`, and the arguments that a repeated call must match. These omit the
+/// optional checks.
+fn split(mut operation: Operation) -> (String, bool, Vec<u8>) {
+    let (channel, once) = match &mut operation {
         Operation::Issue(issue) => {
-            issue.once = false;
             issue.known_only = false;
-            &mut issue.channel
+            (&mut issue.channel, &mut issue.once)
         }
         Operation::Transfer(transfer) => {
-            transfer.once = false;
             transfer.known_only = false;
-            &mut transfer.channel
+            (&mut transfer.channel, &mut transfer.once)
         }
-        Operation::Redeem(redeem) => {
-            redeem.once = false;
-            &mut redeem.channel
-        }
-        Operation::Pay(payment) => &mut payment.channel,
+        Operation::Redeem(redeem) => (&mut redeem.channel, &mut redeem.once),
+        Operation::Pay(payment) => (&mut payment.channel, &mut payment.once),
     };
-    let channel = std::mem::take(channel);
+    let (channel, once) = (std::mem::take(channel), std::mem::take(once));
     let arguments = RunOnceRequest {
         key: String::new(),
         operation: Some(operation),
     };
-    (channel, arguments.encode_to_vec())
+    (channel, once, arguments.encode_to_vec())
 }

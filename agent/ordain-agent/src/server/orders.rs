@@ -52,7 +52,10 @@ async fn send(
     let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
         if once { check_once(new, open) } else { Ok(()) }
     };
-    let sending = member.queue(order, (asset, amount), key, check)?;
+    let sending = match member.queue(order, (asset, amount), key, check) {
+        Ok(sending) => sending,
+        Err(reason) => return Ok(Outcome::Duplicate(reason)),
+    };
     let explain = |code| {
         let reason = member
             .replica()
@@ -111,7 +114,7 @@ fn is_duplicate(new: &member::OpenOrder, open: &member::OpenOrder) -> bool {
 }
 
 /// Rejects an order while an identical one is pending.
-fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(), Status> {
+fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(), String> {
     let Some(open) = open.into_iter().find(|open| is_duplicate(new, open)) else {
         return Ok(());
     };
@@ -119,11 +122,11 @@ fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(
         "" => String::new(),
         note => format!(" with the note '{note}'"),
     };
-    Err(failed(format!(
+    Err(format!(
         "the {} of {} {} to {}{note} is pending and will still be executed: {}. \
          Next: wait for it, or pass --again to submit a second one",
         open.kind, open.amount, open.asset, open.to, open.waits_for
-    )))
+    ))
 }
 
 /// Explains a rejection with the balance, the issuer or the unknown asset.

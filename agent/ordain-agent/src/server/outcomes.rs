@@ -4,7 +4,7 @@
 //! counts as undecided.
 
 use services::Code;
-use services::member::{Member, MemberError, PaymentError};
+use services::member::{Member, MemberError, MessageError, PaymentError};
 use services::state::operations::{Key, Outcome};
 use services::state::receipt::Receipt;
 use services::swaps::SwapError;
@@ -14,19 +14,18 @@ use tonic::{Response, Status};
 use super::receipts;
 use crate::api::OUTCOME;
 use crate::api::v1::Done;
-use crate::refusal::{FAILED, UNDECIDED, failed, refuse_because};
+use crate::refusal::{FAILED, UNDECIDED, UNKNOWN, failed, refuse_because};
 
-/// Returns the outcome of an order. `reason` explains a rejection.
+const LOST: &str = "the outcome is unknown, because the agent has lost the records that would show it; check the \
+     statement and the balance, or ask the recipient";
+
+/// Converts the result of an order, which the submitter has decided. `reason` explains a rejection.
 pub(super) fn order_outcome(
     (result, receipt): (Result<Code, MemberError>, Option<Receipt>),
     reason: impl FnOnce(Code) -> Option<String>,
 ) -> Outcome {
     match result {
-        Ok(Code::Ok | Code::Same) => Outcome::Done(receipt),
-        Ok(code) => Outcome::Failed {
-            code: Some(code),
-            reason: reason(code).unwrap_or_default(),
-        },
+        Ok(code) => Outcome::from_code(code, receipt, reason(code)),
         Err(error @ (MemberError::TakenBack(_) | MemberError::Behind(_))) => Outcome::failed(error),
         Err(error) => Outcome::Undecided(error.to_string()),
     }
@@ -56,6 +55,14 @@ pub(super) fn swap_error(status: Status, error: &SwapError) -> Status {
     mark(status, &outcome)
 }
 
+/// Adds the outcome of a module's message to the `status` of its error.
+pub(super) fn message_error(status: Status, error: &MessageError) -> Status {
+    match error {
+        MessageError::Open | MessageError::Store(_) => mark(status, &Outcome::Undecided(error.to_string())),
+        _ => mark(status, &Outcome::failed(error)),
+    }
+}
+
 /// Stores the outcome under the caller's key, and then reports it. An error in `result` means that the request was
 /// refused before anything was sent.
 pub(super) async fn finish(
@@ -63,11 +70,14 @@ pub(super) async fn finish(
     key: Option<Key>,
     result: Result<Outcome, Status>,
 ) -> Result<Response<Done>, Status> {
-    let outcome = result
+    let mut outcome = result
         .clone()
         .unwrap_or_else(|refusal| Outcome::failed(refusal.message()));
     if let Some(key) = key {
         key.finish(&outcome).await.map_err(failed)?;
+        if matches!(outcome, Outcome::Undecided(_)) {
+            outcome = key.decision().map_err(failed)?.unwrap_or(outcome);
+        }
     }
     result.map_err(|refusal| mark(refusal, &outcome))?;
     respond(member, &outcome)
@@ -80,7 +90,10 @@ pub(super) fn respond(member: &Member, outcome: &Outcome) -> Result<Response<Don
             code: Some(code),
             reason,
         } => refuse_because(*code, Some(reason.as_str()).filter(|reason| !reason.is_empty())),
-        Outcome::Failed { reason, .. } | Outcome::Undecided(reason) => failed(reason),
+        Outcome::Failed { reason, .. } | Outcome::Undecided(reason) | Outcome::Duplicate(reason) => {
+            failed(reason)
+        }
+        Outcome::Lost => failed(LOST),
     };
     Err(mark(status, outcome))
 }
@@ -90,8 +103,11 @@ pub(super) fn undecided(reason: String) -> Status {
 }
 
 fn mark(mut status: Status, outcome: &Outcome) -> Status {
-    let is_final = matches!(outcome, Outcome::Failed { .. });
-    let value = MetadataValue::from_static(if is_final { FAILED } else { UNDECIDED });
+    let value = MetadataValue::from_static(match outcome {
+        Outcome::Failed { .. } => FAILED,
+        Outcome::Lost | Outcome::Duplicate(_) => UNKNOWN,
+        Outcome::Done(_) | Outcome::Undecided(_) => UNDECIDED,
+    });
     status.metadata_mut().insert(OUTCOME, value);
     status
 }

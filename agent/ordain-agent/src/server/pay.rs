@@ -17,7 +17,7 @@ use super::channels::{Channel, Channels};
 use super::parse::id;
 use super::{outcomes, payments};
 use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment, SinglePayment};
-use crate::lookup;
+use crate::{in_flight, lookup};
 
 /// Maximum number of payments per message.
 const PAYMENTS_MAX: usize = 10_000;
@@ -59,6 +59,16 @@ pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -
     }
     let not_found = |failure: Failure| Status::not_found(failure.to_string());
     let found = lookup::payment_channel(payments::list(channel), &request.to).map_err(not_found)?;
+    let payment = request.payment.clone().unwrap_or_default();
+    let list = || ready(Ok::<_, Status>(payments::list(channel)));
+    if request.once
+        && let Some(refusal) = in_flight::refusal(list, &found.partner, &payment).await?
+    {
+        return Ok(Outcome::Duplicate(format!(
+            "{refusal}. Next: {}",
+            in_flight::HINT
+        )));
+    }
     let sub = match request.sub.as_str() {
         "" => None,
         name => Some(id(&lookup::sub_channel(&found, name).map_err(not_found)?)?),
@@ -67,7 +77,7 @@ pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -
     let prepared = PreparedPayments {
         id: id(&found.id)?,
         sub,
-        payments: vec![pay(&request.payment.clone().unwrap_or_default(), &assets)?],
+        payments: vec![pay(&payment, &assets)?],
     };
     let paid = prepared.pay(channel, Some(key)).await.pop();
     let paid = paid.unwrap_or(Err(PaymentError::Stopping));
@@ -76,10 +86,10 @@ pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -
 
 /// An undecided payment gets no result, and ends the call.
 fn pay_result(paid: Result<(), PaymentError>) -> Result<PayResult, Status> {
-    let error = match paid.map_err(|error| error.outcome()) {
-        Ok(()) | Err(Outcome::Done(_)) => String::new(),
-        Err(Outcome::Failed { reason, .. }) => reason,
-        Err(Outcome::Undecided(reason)) => return Err(outcomes::undecided(reason)),
+    let error = match paid {
+        Ok(()) => String::new(),
+        Err(error) if matches!(error.outcome(), Outcome::Failed { .. }) => error.to_string(),
+        Err(error) => return Err(outcomes::payment_error(error)),
     };
     Ok(PayResult { error })
 }

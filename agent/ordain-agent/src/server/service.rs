@@ -267,7 +267,7 @@ impl Agent for Service {
         } else {
             payments.close(&id).await
         };
-        closed.map_err(failed)?;
+        closed.map_err(payment_error)?;
         Ok(receipts::attach_change(
             Response::new(Done {}),
             &channel.member,

@@ -83,7 +83,7 @@ fn export(session: &TlsSession) -> io::Result<Session> {
 }
 
 /// Certificates for connections between agents.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberTls {
     /// Path to this agent's PEM certificate, issued by one of the channel's organisations.
     pub certificate: PathBuf,
@@ -105,7 +105,9 @@ impl MemberTls {
         }
     }
 
-    pub(super) fn client(&self, config: &Bundle) -> io::Result<ClientTls> {
+    /// Loads the files for dialling another agent of the channel with this config.
+    #[doc(hidden)]
+    pub fn client(&self, config: &Bundle) -> io::Result<ClientTls> {
         let (certificate, key) = (std::fs::read(&self.certificate)?, std::fs::read(&self.key)?);
         let client = ClientCertificate {
             certificate: &certificate,

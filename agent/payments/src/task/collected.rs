@@ -13,7 +13,7 @@ use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, sub_id};
 use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
-use state::wire::settlement::{AdjudicatorEvent, Concluded, LedgerState, Part, ShownSub, Signed, SubState};
+use state::wire::settlement::{AdjudicatorEvent, Balances, LedgerState, Part, ShownSub, Signed, SubState};
 
 /// Requests by party and number.
 type PaidRequests<'a> = BTreeMap<(i32, u64), &'a Request>;
@@ -44,10 +44,34 @@ impl Payout {
         (state.version == self.version).then_some(state)
     }
 
+    /// Returns the balances that were paid out, including those of sub-channels, unless the event has expired.
+    fn paid(&self) -> Option<&Balances> {
+        self.events.iter().find_map(|(_, kind)| match kind {
+            Kind::Concluded(concluded) => concluded.paid.as_ref(),
+            _ => None,
+        })
+    }
+
     /// Returns the half-signed state of a record, if that state was paid out.
     fn paid_half<'a>(&self, record: &'a Record) -> Option<&'a Half> {
         let half = record.half.as_ref()?;
-        (half.state.as_ref()?.body == self.state.as_ref()?.body).then_some(half)
+        let body = &half.state.as_ref()?.body;
+        let is_paid = match LedgerState::decode(body.clone()) {
+            Ok(state) if record.sub.is_none() && state.version != self.version => false,
+            Ok(state) if record.sub.is_none() && state.ends() => state.balances.as_ref() == self.paid(),
+            _ => self.state.as_ref()?.body == body,
+        };
+        is_paid.then_some(half)
+    }
+
+    /// Whether a paid state that is older than version `newest` may be a voided one with requests that are open again.
+    fn may_have_open_requests(&self, record: &Record, newest: u64) -> bool {
+        if record.sub.is_some() {
+            // A sub-channel's states have no request numbers, but the first one that is not void decides these requests.
+            return self.version > 0 && record.refused + 1 == newest;
+        }
+        let done = self.ledger().unwrap_or_default().leader_done;
+        record.open.first().is_some_and(|first| first.number <= done)
     }
 }
 
@@ -65,7 +89,7 @@ impl ChannelTask {
         for (number, kind) in &payout.events {
             match kind {
                 _ if *number < next => continue,
-                Kind::Concluded(concluded) => payments.extend(self.unacknowledged(&payout, concluded)?),
+                Kind::Concluded(_) => payments.extend(self.unacknowledged(&payout)?),
                 Kind::LockDecided(lock) if lock.to == self.pair.record().part => {
                     let hash = Hash::try_from(&lock.hash[..]).ok();
                     payments.extend(hash.and_then(|hash| match locks.get(&hash) {
@@ -130,20 +154,8 @@ impl ChannelTask {
     }
 
     /// Returns the payments in half-signed states that were paid out.
-    fn unacknowledged(
-        &self,
-        payout: &Payout,
-        concluded: &Concluded,
-    ) -> Result<Vec<ReceivedPayment>, StoreError> {
-        let record = self.pair.record();
-        let mut halves = Vec::new();
-        match self.pair.half().filter(|half| half.version == payout.version) {
-            Some(half) if half.ends() && half.balances == concluded.paid => {
-                halves.extend(record.half.as_ref());
-            }
-            Some(_) => halves.extend(payout.paid_half(record)),
-            None => {}
-        }
+    fn unacknowledged(&self, payout: &Payout) -> Result<Vec<ReceivedPayment>, StoreError> {
+        let mut halves = Vec::from_iter(payout.paid_half(self.pair.record()));
         for sub in self.pair.subs() {
             let payout = self.payout(sub)?;
             halves.extend(
@@ -178,17 +190,37 @@ impl ChannelTask {
                 .map(|request| ((request.part, request.number), request));
             return Ok(Some(changes.collect()));
         }
-        let is_known = match (record.part(), &record.half) {
-            (Part::Follower, _) => payout.version <= newest,
-            // An older state may be a voided one, which contains requests that are open again.
-            (Part::Leader, None) => payout.version == newest,
-            (Part::Leader, Some(_)) => {
+        let is_known = match record.part() {
+            _ if self.pair.has_failed_open_requests() => true,
+            Part::Follower => payout.version <= newest,
+            Part::Leader if record.half.is_none() && payout.version == newest => true,
+            Part::Leader => {
                 let is_void = record.void.is_some() && payout.version == newest + 2;
-                // The events of a payout expire.
-                (payout.version == newest || is_void) && !self.payout(&self.id)?.events.is_empty()
+                let is_earlier = payout.version < newest && !payout.may_have_open_requests(record, newest);
+                (payout.version == newest || is_void || is_earlier) && self.has_payout_events()?
             }
         };
         Ok(is_known.then(BTreeMap::new))
+    }
+
+    /// Whether the events still account for the paid balances. They expire, those of sub-channels first.
+    fn has_payout_events(&self) -> Result<bool, StoreError> {
+        let payout = self.payout(&self.id)?;
+        let (Some(paid), Some(ledger)) = (payout.paid(), payout.ledger()) else {
+            return Ok(payout.paid().is_some());
+        };
+        let mut sums = ledger.balances.unwrap_or_default().leader;
+        for sub in ledger.subs {
+            let registered = self.payout(&sub_id(&self.id, &sub))?.state;
+            let balances = registered.and_then(|state| SubState::decode(state.body).ok()?.balances);
+            for (sum, amount) in sums
+                .iter_mut()
+                .zip(balances.or(sub.first).unwrap_or_default().leader)
+            {
+                *sum = sum.saturating_add(amount);
+            }
+        }
+        Ok(sums == paid.leader)
     }
 
     /// Whether the ordering channel has paid out the newest complete states, or later ones.

@@ -32,14 +32,14 @@ use crate::preimages::Hash;
 use crate::undecided::Queued;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
-use crate::wire::payments::{Newest, PairMessage, Recall};
+use crate::wire::payments::{Newest, PairMessage, Recall, Verdict};
 use admission::{Admitted, Blocked};
 use early::{EarlyPayment, EarlyPayments};
 use locks::Verification;
 use outcomes::{Decision, PaymentKeys, slot, slot_prefix};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::Id;
-use state::operations::Key;
+use state::operations::{Key, Outcome};
 use state::replica::gate::Current;
 use state::store::StoreError;
 use state::wire::settlement::Part;
@@ -53,6 +53,8 @@ const EARLY_MAX: usize = 10_000;
 /// Maximum number of partner messages deferred while signing is blocked. The partner resends dropped messages on a new
 /// connection.
 const DEFERRED_MAX: usize = 256;
+/// Maximum number of undecided payments with a key. This is the number of payments that fit into one state.
+pub(super) const KEYS_MAX: usize = 10_000;
 
 /// A command for the task. Large variants are boxed, because even an empty queue allocates dozens of slots.
 pub(super) enum Command {
@@ -376,6 +378,11 @@ impl ChannelTask {
             waiting,
             reply,
         } = request;
+        if matches!(waiting, Waiting::UntilDecided(Some(_))) && self.keys.len() >= KEYS_MAX {
+            let results = vec![Err(PaymentError::PassedOver(Verdict::Full)); changes.len()];
+            let _ = reply.send((0, results)); // the caller may have stopped waiting
+            return;
+        }
         self.handle.undecided.take(queued);
         let mut caller = Caller::new(changes.len(), reply);
         caller.awaits_payout = matches!(waiting, Waiting::UntilDecided(_));
@@ -411,7 +418,7 @@ impl ChannelTask {
             effects.decisions.clear();
             let mut writes = Writes::new();
             for key in &effects.decided_keys {
-                key.decide(&PaymentError::Undecided.outcome(), &mut writes);
+                key.decide(&Outcome::Lost, &mut writes);
             }
             if !writes.is_empty() {
                 self.payments.0.store.write(writes).await?;

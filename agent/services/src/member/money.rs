@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use futures::future::BoxFuture;
 use prost::Message as _;
 
+use super::orders::OrderResult;
 use super::queue::Ticket;
 use super::rejections::replayable;
 use super::{Member, MemberError, OpenOrder};
@@ -145,10 +146,9 @@ impl Member {
         let key = format!("{prefix}{number}");
         let submitted = ticket.submit(&key, asset::NAME, &message)?;
         match self.wait_for_order(&key, submitted).await? {
-            code @ (Code::Ok | Code::OldNumber) => Ok(code),
-            code if self.rejections_are_final(asset::NAME) => Ok(code),
-            // Only a successful issuance consumes a number.
-            code => Err(replayable(code)),
+            OrderResult::Final(code) => Ok(code),
+            // No harmless message consumes an issue number.
+            OrderResult::Replayable(code) => Err(replayable(code)),
         }
     }
 
@@ -160,6 +160,8 @@ impl Member {
         message: impl FnOnce(Order) -> M,
     ) -> Result<Code, MemberError> {
         let _turn = ticket.turn(ORDER).await?;
+        let not_voided = || MemberError::Behind("it was rejected, and is not voided yet".to_owned());
+        self.void_replayable().await.map_err(|_| not_voided())?;
         let number = self.next_order()?;
         let module = purpose.module;
         let message = message(self.sign_order(purpose, &body(number)));
@@ -167,14 +169,18 @@ impl Member {
         if let Some(code) = self.reject_unsent(module, message.encode_to_vec()).await? {
             return Ok(code);
         }
+        // An identical order with the number of a rejected one would count as its replay, and decide its key.
+        if module == asset::NAME && self.replayable_order()?.is_some() {
+            return Err(not_voided());
+        }
         if is_exposed {
             self.set_exposed(Some(number)).await?;
         }
         let key = format!("{ORDER}{number}");
         let submitted = ticket.submit(&key, module, &message)?;
         match self.wait_for_order(&key, submitted).await? {
-            code if is_exposed && code != Code::Ok => self.finalize(module, number, code).await,
-            code => Ok(code),
+            OrderResult::Replayable(code) if !self.void(number).await? => Err(replayable(code)),
+            OrderResult::Replayable(code) | OrderResult::Final(code) => Ok(code),
         }
     }
 

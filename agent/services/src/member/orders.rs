@@ -21,6 +21,13 @@ use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
 /// How long a caller waits for the block. Longer than orderers usually need to elect a leader or restart.
 pub(super) const RESULT_TIMEOUT: Duration = Duration::from_mins(3);
 
+/// The result of an order that is in a block.
+pub(super) enum OrderResult {
+    Final(Code),
+    /// The order was rejected, but a copy can still be executed.
+    Replayable(Code),
+}
+
 /// An order that is not in a block yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenOrder {
@@ -147,7 +154,14 @@ impl Member {
         let orders = open
             .iter()
             .filter_map(|open| OpenOrder::from_message(open, last_error.as_deref()));
-        orders.chain(queue.waiting()).collect()
+        orders.chain(queue.waiting(self.queue_waits_for())).collect()
+    }
+
+    fn queue_waits_for(&self) -> String {
+        match self.0.submitter.numbers_wait_for() {
+            Some(closed) => closed.to_string(),
+            None => "an earlier order from this account is still pending".to_owned(),
+        }
     }
 
     /// Cancels an order that has never left the agent. Returns false if it is in a block or may still be ordered, even
@@ -203,17 +217,25 @@ impl Member {
         })
     }
 
+    /// Waits, with a timeout, until the next order number is known.
+    pub(super) async fn wait_for_numbers(&self) -> Result<(), MemberError> {
+        let known = timeout(RESULT_TIMEOUT, self.0.submitter.until_numbers_are_known()).await;
+        let late = |_| MemberError::TakenBack(format!("it timed out: {}", self.queue_waits_for()));
+        Ok(known.map_err(late)??)
+    }
+
     /// Waits for the result code of the order with this key. On timeout, cancels the order if it has never left the
     /// agent.
     pub(super) async fn wait_for_order(
         &self,
         key: &str,
         submitted: BoxFuture<'_, End>,
-    ) -> Result<Code, MemberError> {
+    ) -> Result<OrderResult, MemberError> {
         match timeout(RESULT_TIMEOUT, submitted).await {
-            Ok(End::InBlock((code, _))) => Ok(code),
+            Ok(End::InBlock((code, _))) => Ok(OrderResult::Final(code)),
+            Ok(End::Replayable(code, _)) => Ok(OrderResult::Replayable(code)),
             Ok(End::Undetermined) => {
-                let unknown = "the agent cannot determine the result of every copy that it has sent";
+                let unknown = "the agent has lost the records that show its result";
                 Err(MemberError::Open(unknown.to_owned()))
             }
             Ok(End::TakenBack) => Err(cancelled()),

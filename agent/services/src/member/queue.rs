@@ -33,9 +33,12 @@ pub(super) enum Withdrawal {
 }
 
 impl Queue {
-    pub(super) fn waiting(&self) -> impl Iterator<Item = OpenOrder> {
+    pub(super) fn waiting(&self, waits_for: String) -> impl Iterator<Item = OpenOrder> {
         let waiting = self.entries.values().filter(|entry| entry.submission.is_none());
-        waiting.map(|entry| entry.order.clone())
+        waiting.map(move |entry| OpenOrder {
+            waits_for: waits_for.clone(),
+            ..entry.order.clone()
+        })
     }
 
     /// Finds an order by its id or, if given, by the name of its key.
@@ -69,7 +72,6 @@ impl<'a> Ticket<'a> {
         queue.next += 1;
         let order = OpenOrder {
             id: format!("queued/{number}"),
-            waits_for: "an earlier order from this account is still pending".to_owned(),
             ..order
         };
         let entry = Entry {
@@ -93,6 +95,7 @@ impl<'a> Ticket<'a> {
         let waiting = async {
             let turn = member.turn().await?;
             member.wait_for_earlier(prefix).await?;
+            member.wait_for_numbers().await?;
             Ok(turn)
         };
         tokio::select! {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::time::timeout;
 
+use super::orders::OrderResult;
 use super::{Member, MemberError};
 use state::fold::{Code, Writes};
 use state::modules::{RulesVersion, asset, relay, setup};
@@ -90,17 +91,8 @@ impl Member {
         Ok(is_replayable.then_some(number))
     }
 
-    /// Returns a rejected order's result code once the order can no longer be replayed.
-    pub(super) async fn finalize(&self, module: &str, number: u64, code: Code) -> Result<Code, MemberError> {
-        let is_used_up = self.rejections_are_final(module) && self.next_order()? > number;
-        if code == Code::OldNumber || is_used_up || self.void(number).await? {
-            return Ok(code);
-        }
-        Err(replayable(code))
-    }
-
     /// Consumes `number`. Returns false if another order has used it, or the account has no harmless order to send.
-    async fn void(&self, number: u64) -> Result<bool, MemberError> {
+    pub(super) async fn void(&self, number: u64) -> Result<bool, MemberError> {
         let key = format!("{ORDER}{number}{VOID}");
         let submitter = &self.0.submitter;
         let order = match self.void_order(number)? {
@@ -108,12 +100,12 @@ impl Member {
             Some(Void::Offer(message)) => submitter.submit_order(&key, relay::NAME, &message, None),
             None => return Ok(false),
         };
-        let code = match self.wait_for_order(&key, order).await {
-            // Only the voiding order is cancelled. The rejected order can still be replayed.
-            Err(MemberError::TakenBack(_)) => return Ok(false),
-            code => code?,
-        };
-        Ok(code != Code::OldNumber && self.next_order()? > number)
+        match self.wait_for_order(&key, order).await {
+            Ok(OrderResult::Final(code)) => Ok(code != Code::OldNumber),
+            // Only the voiding order has ended. The rejected order can still be replayed.
+            Ok(OrderResult::Replayable(_)) | Err(MemberError::TakenBack(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Builds a transfer to the account itself or, if it has no funds, the withdrawal of an offer that was never made.
@@ -179,6 +171,11 @@ impl Member {
         }
         self.0.submitter.wait_for_all(ORDER.as_bytes()).await;
         let _turn = self.0.orders.lock().await;
+        self.void_replayable().await
+    }
+
+    /// The caller must have the turn.
+    pub(super) async fn void_replayable(&self) -> Result<(), MemberError> {
         if let Some(number) = self.replayable_order()? {
             self.void(number).await?;
         }

@@ -12,6 +12,7 @@
 //! | `key/age/{number}{name}` | empty; orders the ended operations, so that the oldest can be deleted |
 //! | `key/next` | the next such number |
 
+mod record;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +24,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use protos::TxId;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -31,6 +31,7 @@ use tokio::time::timeout;
 use crate::fold::{Code, Writes, key};
 use crate::receipt::Receipt;
 use crate::store::{Store, StoreError};
+use record::Record;
 
 /// Followed by a key, this is the id by which its order is cancelled.
 pub const KEY_ID: &str = "key/";
@@ -40,12 +41,8 @@ const AGES: &[u8] = b"key/age/";
 const NEXT: &[u8] = b"key/next";
 /// Maximum length of a key. Notes and references have the same limit.
 const NAME_BYTES_MAX: usize = 64;
-/// Longer reasons are truncated, because they can quote the caller's input.
-const REASON_BYTES_MAX: usize = 300;
 /// Number of ended operations whose keys are kept, as for received payments.
 const KEPT: u64 = 1_000_000;
-/// Maximum number of undecided operations with a key. This is the number of payments that fit into one state.
-const RUNNING_MAX: usize = 10_000;
 /// Maximum number of old keys that are deleted with one decision.
 const DELETED_MAX: usize = 64;
 /// How long a repeated call waits for the outcome, which is as long as the first call of an order waits.
@@ -60,9 +57,24 @@ pub enum Outcome {
     Failed { code: Option<Code>, reason: String },
     /// The money may have moved, or may still move.
     Undecided(String),
+    /// The operation has ended, but the records that would show whether the money moved are lost.
+    Lost,
+    /// Nothing was sent, because an identical operation was in flight. That operation may move the money.
+    Duplicate(String),
 }
 
 impl Outcome {
+    /// Converts the final result of an order.
+    pub fn from_code(code: Code, receipt: Option<Receipt>, reason: Option<String>) -> Self {
+        match code {
+            Code::Ok | Code::Same => Self::Done(receipt),
+            code => Self::Failed {
+                code: Some(code),
+                reason: reason.unwrap_or_default(),
+            },
+        }
+    }
+
     pub fn failed(reason: impl std::fmt::Display) -> Self {
         let reason = reason.to_string();
         Self::Failed { code: None, reason }
@@ -81,7 +93,8 @@ pub enum KeyError {
         "the key {0:?} belongs to an operation with other arguments; repeat that operation exactly, or choose a new key"
     )]
     OtherArguments(String),
-    #[error("{RUNNING_MAX} operations with a key are undecided; repeat the call later")]
+    #[deprecated(note = "never returned: each payment channel limits its own keys")]
+    #[error("too many operations with a key are undecided; repeat the call later")]
     TooMany,
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -93,61 +106,9 @@ pub enum Claim {
     New(Key),
     /// An earlier call has used the key.
     Repeated(Outcome),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Record {
-    /// SHA-256 of the arguments. Empty if the key was cancelled before its call arrived.
-    #[prost(bytes = "bytes", tag = "1")]
-    arguments: Bytes,
-    /// `None` if the operation is undecided.
-    #[prost(bool, optional, tag = "2")]
-    is_done: Option<bool>,
-    #[prost(uint32, optional, tag = "3")]
-    code: Option<u32>,
-    #[prost(string, tag = "4")]
-    reason: String,
-    #[prost(bytes = "bytes", tag = "5")]
-    tx_id: Bytes,
-    #[prost(uint64, tag = "6")]
-    block: u64,
-}
-
-impl Record {
-    fn new(arguments: Bytes, outcome: &Outcome) -> Self {
-        let (is_done, code, reason, receipt) = match outcome {
-            Outcome::Done(receipt) => (Some(true), None, "", *receipt),
-            Outcome::Failed { code, reason } => (Some(false), *code, reason.as_str(), None),
-            Outcome::Undecided(reason) => (None, None, reason.as_str(), None),
-        };
-        Self {
-            arguments,
-            is_done,
-            code: code.map(|code| code as u32),
-            reason: reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
-            tx_id: receipt.map_or_else(Bytes::new, |receipt| {
-                Bytes::copy_from_slice(receipt.tx_id.as_bytes())
-            }),
-            block: receipt.map_or(0, |receipt| receipt.block),
-        }
-    }
-
-    fn outcome(self) -> Outcome {
-        match self.is_done {
-            Some(true) => {
-                let tx_id = self.tx_id.as_ref().try_into().ok().map(TxId::from_bytes);
-                let block = self.block;
-                Outcome::Done(tx_id.map(|tx_id| Receipt { tx_id, block }))
-            }
-            Some(false) => Outcome::Failed {
-                code: self
-                    .code
-                    .and_then(|code| Code::from_number(code.try_into().ok()?)),
-                reason: self.reason,
-            },
-            None => Outcome::Undecided(self.reason),
-        }
-    }
+    /// An earlier call's order was rejected, but could still be replayed. Finish the key with the result of
+    /// `Submitter::replay_outcome`.
+    Replayable(Key, Bytes),
 }
 
 /// The keys of one member. Cheap to clone.
@@ -213,9 +174,19 @@ impl Keys {
 
     /// Reserves an unused key. Otherwise waits for the operation that has the key, and returns its outcome.
     pub async fn claim(&self, name: &str, arguments: &[u8]) -> Result<Claim, KeyError> {
+        self.claim_with(name, arguments, false).await
+    }
+
+    /// Like [`claim`](Self::claim). With `allows_duplicate`, a key that was refused as a duplicate counts as unused.
+    pub async fn claim_with(
+        &self,
+        name: &str,
+        arguments: &[u8],
+        allows_duplicate: bool,
+    ) -> Result<Claim, KeyError> {
         let arguments = Bytes::copy_from_slice(&Sha256::digest(arguments));
         loop {
-            let mut released = match self.try_claim(name, &arguments)? {
+            let mut released = match self.try_claim(name, &arguments, allows_duplicate)? {
                 Ok(claim) => return Ok(claim),
                 Err(released) => released,
             };
@@ -227,7 +198,7 @@ impl Keys {
 
     /// Makes an unused key fail, in case its call is still in transit. Returns whether the key's operation has failed.
     pub async fn cancel_unused(&self, name: &str) -> Result<bool, KeyError> {
-        if let Ok(Claim::New(key)) = self.try_claim(name, &Bytes::new())? {
+        if let Ok(Claim::New(key)) = self.try_claim(name, &Bytes::new(), false)? {
             key.finish(&Outcome::cancelled()).await?;
         }
         Ok(self
@@ -269,6 +240,7 @@ impl Keys {
         &self,
         name: &str,
         arguments: &Bytes,
+        allows_duplicate: bool,
     ) -> Result<Result<Claim, watch::Receiver<()>>, KeyError> {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return Err(KeyError::Length(name.len()));
@@ -288,13 +260,25 @@ impl Keys {
         }
         if let Some(record) = self.read(name)? {
             check(&record.arguments)?;
-            return Ok(Ok(Claim::Repeated(record.outcome())));
-        }
-        if running.len() >= RUNNING_MAX {
-            return Err(KeyError::TooMany);
+            if let Some(order) = record.replayable {
+                let key = self.reserve(&mut running, name, record.arguments);
+                return Ok(Ok(Claim::Replayable(key, order)));
+            }
+            if !(record.is_duplicate && allows_duplicate) {
+                return Ok(Ok(self.repeat(name, record)?));
+            }
         }
         let key = self.reserve(&mut running, name, arguments.clone());
         Ok(Ok(Claim::New(key)))
+    }
+
+    /// Returns the claim for a used key that is not running. Its owner may not have resumed it yet.
+    fn repeat(&self, name: &str, record: Record) -> Result<Claim, StoreError> {
+        let is_bound = |(_, bound): &(_, Vec<u8>)| bound == name.as_bytes();
+        Ok(Claim::Repeated(match record.outcome() {
+            Outcome::Lost if self.0.store.scan_prefix(SLOTS)?.iter().any(is_bound) => in_flight(),
+            outcome => outcome,
+        }))
     }
 
     fn reserve(&self, all: &mut BTreeMap<String, Running>, name: &str, arguments: Bytes) -> Key {
@@ -348,13 +332,35 @@ impl Key {
         self.record(&in_flight(), writes);
     }
 
-    /// Records the operation's last outcome, which may be undecided. `writes` must also remove the operation.
+    /// Records the operation's last outcome. `writes` must also remove the operation, so an undecided outcome is lost.
     pub fn decide(&self, outcome: &Outcome, writes: &mut Writes) {
         if let Some(slot) = self.0.running.slot.get() {
             writes.insert(key(&[SLOTS, slot]), None);
         }
         self.0.keys.retire(self.name(), writes);
         self.record(outcome, writes);
+    }
+
+    /// Like [`decide`](Self::decide), for a rejected order that can still be replayed.
+    pub(crate) fn defer(&self, order: Bytes, writes: &mut Writes) {
+        self.decide(&in_flight(), writes);
+        let mut record = Record::new(self.0.running.arguments.clone(), &in_flight());
+        record.replayable = Some(order);
+        self.write(&record, writes);
+    }
+
+    /// Returns the outcome that the operation's owner has stored with [`decide`](Self::decide), if any.
+    pub fn decision(&self) -> Result<Option<Outcome>, StoreError> {
+        let keys = &self.0.keys;
+        match self.0.running.slot.get() {
+            Some(slot) if keys.0.store.get(&key(&[SLOTS, slot]))?.is_none() => {
+                let record = keys.read(self.name())?;
+                Ok(record
+                    .filter(|record| record.replayable.is_none())
+                    .map(Record::outcome))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Stores the outcome that is about to be reported, unless it is undecided or a decision is stored already.
@@ -377,7 +383,10 @@ impl Key {
     }
 
     fn record(&self, outcome: &Outcome, writes: &mut Writes) {
-        let record = Record::new(self.0.running.arguments.clone(), outcome);
+        self.write(&Record::new(self.0.running.arguments.clone(), outcome), writes);
+    }
+
+    fn write(&self, record: &Record, writes: &mut Writes) {
         writes.insert(
             key(&[NAMES, self.name().as_bytes()]),
             Some(record.encode_to_vec()),

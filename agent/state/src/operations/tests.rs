@@ -1,4 +1,5 @@
 use futures::FutureExt as _;
+use protos::TxId;
 
 use super::*;
 use crate::crash::disk::Disk;
@@ -10,12 +11,13 @@ async fn new(keys: &Keys, name: &str) -> Key {
     match keys.claim(name, RENT).await.unwrap() {
         Claim::New(key) => key,
         Claim::Repeated(outcome) => panic!("{name} is used: {outcome:?}"),
+        Claim::Replayable(..) => panic!("{name} is used"),
     }
 }
 
 async fn repeated(keys: &Keys, name: &str) -> Outcome {
     match keys.claim(name, RENT).await.unwrap() {
-        Claim::New(_) => panic!("{name} is unused"),
+        Claim::New(_) | Claim::Replayable(..) => panic!("{name} has no outcome"),
         Claim::Repeated(outcome) => outcome,
     }
 }
@@ -105,4 +107,33 @@ async fn empty_and_overlong_keys_are_refused() {
     for name in [String::new(), "k".repeat(NAME_BYTES_MAX + 1)] {
         assert!(matches!(keys.claim(&name, RENT).await, Err(KeyError::Length(_))));
     }
+}
+
+#[tokio::test]
+async fn operation_removed_without_a_result_is_reported_as_lost() {
+    let store = open(&Disk::default());
+    let keys = Keys::open(store.clone()).unwrap();
+    let key = new(&keys, "may").await;
+    write(&store, |writes| key.bind(b"order/7", writes)).await;
+    assert_eq!(key.decision().unwrap(), None);
+    // Version 0.4.0 has stored the same record.
+    write(&store, |writes| key.decide(&in_flight(), writes)).await;
+    assert_eq!(key.decision().unwrap(), Some(Outcome::Lost));
+    drop(key);
+    assert_eq!(repeated(&keys, "may").await, Outcome::Lost);
+}
+
+#[tokio::test]
+async fn duplicate_stays_refused_until_the_caller_allows_it() {
+    let keys = Keys::open(open(&Disk::default())).unwrap();
+    let refusal = Outcome::Duplicate(String::new());
+    new(&keys, "may").await.finish(&refusal).await.unwrap();
+    assert!(matches!(repeated(&keys, "may").await, Outcome::Duplicate(_)));
+    let Claim::New(key) = keys.claim_with("may", RENT, true).await.unwrap() else {
+        panic!("the key is still refused");
+    };
+    key.finish(&Outcome::Done(None)).await.unwrap();
+    drop(key);
+    let again = keys.claim_with("may", RENT, true).await.unwrap();
+    assert!(matches!(again, Claim::Repeated(Outcome::Done(None))));
 }

@@ -15,6 +15,7 @@
 //! | `p{sequence}` | a setup with its administrators' signatures, used to verify snapshots |
 //! | `o{tx id}` | [`Outcome`] of a message sent by this agent |
 //! | `o{account}{number}` | the message that consumed an [order number](super::orders) of this agent's account |
+//! | `oissue/{asset}{number}` | the message that consumed an issue number |
 //! | `s...`, `d...` | the state (`fold::state`) |
 //! | `w{id}` | the [`Event`] that started a swap channel's dispute; not part of the state |
 //! | `z{number}` | [`Event`]; sorts last, since appending at the end fills the file's pages completely |
@@ -371,7 +372,7 @@ impl BlockApplier {
                 batch,
                 &content,
                 &at.config,
-                &mut orders::recorder(self.account, number, &mut consumed),
+                &mut orders::recorder(self.account, number, batch, &mut consumed),
             )?;
             batch.writes.extend(consumed);
             let kept = self.store_block(&content, folded, batch, at);

@@ -12,7 +12,7 @@ mod dry_run;
 pub mod gate;
 mod hash;
 pub mod history;
-mod orders;
+pub(crate) mod orders;
 pub mod snapshot;
 mod source;
 #[cfg(test)]

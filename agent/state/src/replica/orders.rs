@@ -1,6 +1,9 @@
-//! Records which message consumed each order number of the agent's account.
+//! Records which message consumed each order number of the agent's account, and each issue number.
 //!
 //! An order is valid in any member's envelope, so the result of the agent's own envelope is not the order's result.
+//! The replica also has no result for an envelope that the agent signed with an earlier certificate.
+
+use std::cell::RefCell;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -9,10 +12,20 @@ use protos::TxId;
 use super::Replica;
 use super::applier::OUTCOMES;
 use crate::account::Account;
-use crate::fold::{Code, Message, Writes};
+use crate::fold::{Code, Message, Source, StateTx, Writes};
 use crate::modules::asset;
+use crate::wire::asset::{AssetMessage, Issue, asset_message};
 
-/// The message that consumed an order number. Extends `Outcome`, and is pruned and exported like one.
+/// A sequence number, which only one message can consume.
+#[derive(Clone, Copy)]
+pub(crate) enum Number<'a> {
+    /// An order number of the agent's account.
+    Order(u64),
+    /// An issue number of the named asset.
+    Issue(&'a str, u64),
+}
+
+/// The message that consumed a number. Extends `Outcome`, and is pruned and exported like one.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ConsumedNumber {
     #[prost(uint64, tag = "1")]
@@ -27,23 +40,34 @@ pub(crate) struct ConsumedNumber {
     pub(crate) data: Bytes,
 }
 
-fn key(account: Account, number: u64) -> Vec<u8> {
-    [&[OUTCOMES], &account.0[..], &number.to_be_bytes()].concat()
+fn key(account: Account, number: Number<'_>) -> Vec<u8> {
+    match number {
+        Number::Order(number) => [&[OUTCOMES], &account.0[..], &number.to_be_bytes()].concat(),
+        Number::Issue(name, number) => [
+            &[OUTCOMES],
+            &b"issue/"[..],
+            name.as_bytes(),
+            &number.to_be_bytes(),
+        ]
+        .concat(),
+    }
 }
 
-/// Returns an observer for the fold of one block, which adds a record to `records` for each consumed number.
+/// Returns an observer for the fold of one block, which adds a record to `records` for each consumed number. `before` is
+/// the state before the block.
 pub(super) fn recorder(
     account: Option<Account>,
     block: u64,
+    before: &dyn Source,
     records: &mut Writes,
 ) -> impl FnMut(&Message, Code, &Writes) {
     let watched = account.map(|account| (account, asset::next_order_record(account)));
     move |message, code, writes| {
-        if let Some((account, counter)) = &watched
-            && let Some(Some(next)) = writes.get(counter)
-            && let Ok(next @ 1..) = u64::decode(&next[..])
-        {
-            records.entry(key(*account, next - 1)).or_insert_with(|| {
+        let Some((account, counter)) = &watched else {
+            return;
+        };
+        let mut record = |number: Number<'_>| {
+            records.entry(key(*account, number)).or_insert_with(|| {
                 let header = message.signature_header();
                 let consumed = ConsumedNumber {
                     block,
@@ -54,19 +78,44 @@ pub(super) fn recorder(
                 };
                 Some(consumed.encode_to_vec())
             });
+        };
+        if let Some(Some(next)) = writes.get(counter)
+            && let Ok(next @ 1..) = u64::decode(&next[..])
+        {
+            record(Number::Order(next - 1));
+        }
+        if let Some(issue) = consumed_issue(message, before, writes) {
+            record(Number::Issue(&issue.asset, issue.number));
         }
     }
 }
 
+/// Returns the issuance in a message, if the block's `writes` so far have consumed its number.
+fn consumed_issue(message: &Message, before: &dyn Source, writes: &Writes) -> Option<Issue> {
+    let data = (message.module == asset::NAME).then(|| message.data.clone())?;
+    let asset_message::Kind::Issue(issue) = AssetMessage::decode(data).ok()?.kind? else {
+        return None;
+    };
+    let fault = RefCell::default();
+    let next = |writes: &Writes| asset::next_issue(&StateTx::new(before, writes, &fault, ""), &issue.asset);
+    let consumed = next(&Writes::new())..next(writes);
+    (consumed.contains(&issue.number) && fault.into_inner().is_none()).then_some(issue)
+}
+
 impl Replica {
-    /// Whether the state's next order number for the agent's account has passed `number`.
-    pub(crate) fn is_consumed(&self, number: u64) -> bool {
-        let next = |account| self.read(|state| asset::next_order(state, account)).ok();
-        self.account.and_then(next).is_some_and(|next| next > number)
+    /// Whether the state's next number has passed `number`.
+    pub(crate) fn is_consumed(&self, number: Number<'_>) -> bool {
+        let has_passed = self.read(|state| match number {
+            Number::Order(number) => self
+                .account
+                .is_some_and(|own| asset::next_order(state, own) > number),
+            Number::Issue(name, number) => asset::next_issue(state, name) > number,
+        });
+        has_passed.unwrap_or(false)
     }
 
     /// Returns `None` if this replica has no record of the block that consumed `number`, for example after an import.
-    pub(crate) fn consumed_by(&self, number: u64) -> Option<ConsumedNumber> {
+    pub(crate) fn consumed_by(&self, number: Number<'_>) -> Option<ConsumedNumber> {
         self.store.read(&key(self.account?, number)).ok()?
     }
 }

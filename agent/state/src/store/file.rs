@@ -1,11 +1,9 @@
 //! Record files, which are created atomically and reopened after a disk error.
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
 
 use redb::{Builder, Database, DatabaseError};
-use rustix::fs::{Advice, fadvise};
 
 /// Size of the page cache.
 const CACHE_BYTES: usize = 64 << 20;
@@ -18,9 +16,15 @@ pub(super) fn open(path: &Path) -> Result<Database, DatabaseError> {
 /// Reopens a file after a write error. Everything up to the last sync is intact, and each later transaction is either
 /// complete or absent, which redb determines from checksums.
 pub(super) fn open_again(path: &Path) -> Result<Database, DatabaseError> {
+    #[cfg_attr(
+        not(target_os = "linux"),
+        allow(unused_variables, reason = "only proves that the file exists")
+    )]
+    let file = File::open(path)?;
     // After a failed sync, the page cache may hold data that is not on disk. Drop it, so that the checksums reflect the
     // disk.
-    fadvise(File::open(path)?, 0, None, Advice::DontNeed).map_err(io::Error::from)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).map_err(std::io::Error::from)?;
     create(path)
 }
 

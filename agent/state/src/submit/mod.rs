@@ -58,7 +58,7 @@ struct Shared {
     orderer_changed_at: Mutex<Instant>,
     /// Starts the gate's probes.
     probes: Once,
-    /// The height at which the replica first caught up.
+    /// The height at which a probe first confirmed the replica.
     start_height: OnceLock<u64>,
 }
 
@@ -75,8 +75,11 @@ struct PendingMessage {
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub enum End {
+    /// For an order, this result is final.
     InBlock((Code, Receipt)),
-    /// The order may have been executed, or another copy of a rejected issuance may still be executed.
+    /// The order was rejected, but a copy can be executed while its number is unused. The bytes describe the order.
+    Replayable(Code, Bytes),
+    /// The order's number is consumed, but the records do not show by which order.
     Undetermined,
     /// The message never left the agent, and is deleted from disk.
     TakenBack,
@@ -306,7 +309,7 @@ impl Submitter {
 
     async fn wait(&self, end: watch::Receiver<Option<End>>) -> Result<Code, StoreError> {
         match self.wait_for_end(end).await {
-            End::InBlock((code, _)) => Ok(code),
+            End::InBlock((code, _)) | End::Replayable(code, _) => Ok(code),
             End::Undetermined => Err(self.0.store.error("the order's result is unknown".to_owned())),
             End::TakenBack => Err(self.0.store.error("the message was withdrawn".to_owned())),
             End::Interrupted(error) => Err(error),
@@ -407,7 +410,7 @@ impl Submitter {
     async fn delete(&self, key: &[u8], end: End, operation: Option<&Key>) -> End {
         let mut writes = Writes::from([(self.record(key), None)]);
         if let Some(operation) = operation {
-            operation.decide(&self.order_outcome(key, &end), &mut writes);
+            end.record(operation, &mut writes);
         }
         match (self.0.store.write(writes).await, end) {
             (Ok(()), end) => end,

@@ -1,95 +1,129 @@
-//! Orders, whose result comes from the state: an order ends when its number is consumed, in whichever envelope.
+//! Decides orders and issuances. Their result comes from the state: it is final once their number is consumed, in
+//! whichever envelope.
 
+use bytes::Bytes;
+use prost::Message as _;
 use protos::TxId;
 
 use super::{End, ISSUE, ORDER, Progress, Submitter};
-use crate::fold::Code;
+use crate::fold::{Code, Writes};
 use crate::modules::rejections::order_in;
-use crate::modules::{RulesVersion, asset};
-use crate::operations::Outcome;
+use crate::modules::{RulesVersion, clock};
+use crate::operations::{Key, Outcome};
 use crate::receipt::Receipt;
+use crate::replica::gate::{Closed, probe_message};
+use crate::replica::orders::Number;
+use crate::store::StoreError;
 use crate::wire::replica::Submission;
 
-/// Returns the order number in a submission key.
-fn order_number(key: &[u8]) -> Option<u64> {
-    let suffix = str::from_utf8(key).ok()?.strip_prefix(ORDER)?;
-    suffix.split('/').next()?.parse().ok()
+/// The facts by which an order is recognised in the message that consumes its number.
+#[derive(Clone, PartialEq, prost::Message)]
+struct SentOrder {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(string, tag = "2")]
+    module: String,
+    #[prost(bytes = "bytes", tag = "3")]
+    data: Bytes,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    tx_ids: Vec<Bytes>,
+    #[prost(uint64, optional, tag = "5")]
+    start_height: Option<u64>,
+    /// A resumed record may be an old copy, which lacks some transaction IDs.
+    #[prost(bool, tag = "6")]
+    is_resumed: bool,
 }
 
-/// Returns the asset's name and the issue number in a submission key.
-fn issue_number(key: &[u8]) -> Option<(&str, u64)> {
-    let (name, number) = str::from_utf8(key).ok()?.strip_prefix(ISSUE)?.rsplit_once('/')?;
-    Some((name, number.parse().ok()?))
+impl SentOrder {
+    fn new(key: &[u8], submission: Submission, progress: &Progress) -> Self {
+        Self {
+            key: key.to_vec(),
+            module: submission.module,
+            data: submission.data,
+            tx_ids: [submission.earlier_tx_ids, vec![submission.tx_id]].concat(),
+            start_height: progress.extension.start_height,
+            is_resumed: progress.is_resumed,
+        }
+    }
+}
+
+/// Returns the number in a submission key.
+fn number_in(key: &[u8]) -> Option<Number<'_>> {
+    let key = str::from_utf8(key).ok()?;
+    if let Some(suffix) = key.strip_prefix(ORDER) {
+        return Some(Number::Order(suffix.split('/').next()?.parse().ok()?));
+    }
+    let (name, number) = key.strip_prefix(ISSUE)?.rsplit_once('/')?;
+    Some(Number::Issue(name, number.parse().ok()?))
+}
+
+impl End {
+    /// Records this end under the key of its operation. `writes` must also delete the message.
+    pub(super) fn record(&self, operation: &Key, writes: &mut Writes) {
+        let outcome = match self {
+            Self::InBlock((code, receipt)) => Outcome::from_code(*code, Some(*receipt), None),
+            Self::Replayable(_, order) => return operation.defer(order.clone(), writes),
+            Self::Undetermined => Outcome::Lost,
+            Self::TakenBack => Outcome::cancelled(),
+            // The message could not be stored, so it was never sent.
+            Self::Interrupted(error) => Outcome::failed(error),
+        };
+        operation.decide(&outcome, writes);
+    }
 }
 
 impl Submitter {
     /// Sends a message until it has a result.
     pub(super) async fn send(&self, key: &[u8], mut submission: Submission, progress: &Progress) -> End {
         let sending = self.send_until_seen(key, &mut submission, progress);
-        let Some(number) = order_number(key) else {
+        let Some(number) = number_in(key) else {
             let first = sending.await;
-            // Read before the outcome, so that the outcome includes a copy that has consumed the number.
-            let is_consumed = issue_number(key).map(|(name, number)| self.is_issue_consumed(name, number));
             // The copies are looked up one by one, so a block with two of them may have arrived in between.
-            let own = self.outcome(&submission).unwrap_or(first);
-            let holds_for_all_copies = is_consumed.is_none_or(|is_consumed| match own.0 {
-                Code::Ok | Code::Bad => true,
-                // An import or a restore loses the outcome of the copy that consumed the number.
-                Code::OldNumber => !progress.is_resumed,
-                // Otherwise the channel records only the rejected envelope, and a later setup may accept another copy.
-                _ => is_consumed || submission.earlier_tx_ids.is_empty(),
-            });
-            if !holds_for_all_copies {
-                return End::Undetermined;
-            }
-            return End::InBlock(own);
+            return End::InBlock(self.outcome(&submission).unwrap_or(first));
         };
-        tokio::select! {
+        let unconsumed = tokio::select! {
             biased;
-            () = self.until_consumed(number) => {}
-            // A rejection that is not final leaves the number unused.
-            own = sending => if own.0 != Code::OldNumber && !self.0.replica.is_consumed(number) {
-                return End::InBlock(own);
-            }
-        }
-        let own = self.outcome(&submission);
-        let executed = own.filter(|(code, _)| *code == Code::Ok);
-        let result =
-            executed.or_else(|| self.order_result(number, progress, own.map(|(_, receipt)| receipt)));
-        if result.is_none() {
-            tracing::warn!(
-                "order {number} has ended with an unknown result; check the balance before repeating it"
-            );
-        }
-        result.map_or(End::Undetermined, End::InBlock)
-    }
-
-    /// Returns what the end of an order or issuance proves about it.
-    pub(super) fn order_outcome(&self, key: &[u8], end: &End) -> Outcome {
-        let is_final = match order_number(key) {
-            Some(number) => self.0.replica.is_consumed(number),
-            None => self.0.replica.position().borrow().rules >= RulesVersion::V3,
+            () = self.until_consumed(number) => None,
+            own = sending => (!self.0.replica.is_consumed(number)).then_some(own),
         };
-        match *end {
-            End::InBlock((Code::Ok, receipt)) => Outcome::Done(Some(receipt)),
-            End::InBlock((code, _)) if is_final => Outcome::Failed {
-                code: Some(code),
-                reason: String::new(),
-            },
-            End::TakenBack => Outcome::cancelled(),
-            End::InBlock(_) | End::Undetermined | End::Interrupted(_) => Outcome::Undecided(
-                "the agent cannot determine the order's outcome; check the statement and the balance"
-                    .to_owned(),
-            ),
+        if let Some(executed @ (Code::Ok, _)) = self.outcome(&submission) {
+            return End::InBlock(executed);
+        }
+        let order = SentOrder::new(key, submission, progress);
+        match unconsumed {
+            Some(own) if self.is_final_without_number(number, own.0, &order) => End::InBlock(own),
+            Some((code, _)) => End::Replayable(code, order.encode_to_vec().into()),
+            None => self
+                .order_result(number, &order)
+                .map_or_else(|| undetermined(key), End::InBlock),
         }
     }
 
-    fn is_issue_consumed(&self, name: &str, number: u64) -> bool {
-        let next = self.0.replica.read(|state| asset::next_issue(state, name));
-        next.is_ok_and(|next| next > number)
+    /// Returns the current outcome of an order that has ended as [`End::Replayable`].
+    #[doc(hidden)]
+    pub fn replay_outcome(&self, order: Bytes) -> Outcome {
+        let order = SentOrder::decode(order).unwrap_or_default();
+        let number = number_in(&order.key);
+        if number.is_some_and(|number| !self.0.replica.is_consumed(number)) {
+            let reason =
+                "the order was rejected, but a copy can be executed until another order takes its number";
+            return Outcome::Undecided(reason.to_owned());
+        }
+        let result = number.and_then(|number| self.order_result(number, &order));
+        result.map_or(Outcome::Lost, |(code, receipt)| {
+            Outcome::from_code(code, Some(receipt), None)
+        })
     }
 
-    async fn until_consumed(&self, number: u64) {
+    /// Whether a rejection that has left the number unused is final. The channel records only the rejected envelope of
+    /// an issuance, and a later setup may accept another copy.
+    fn is_final_without_number(&self, number: Number<'_>, code: Code, order: &SentOrder) -> bool {
+        matches!(number, Number::Issue(..))
+            && self.0.replica.position().borrow().rules >= RulesVersion::V3
+            && (code == Code::Bad || order.tx_ids.len() == 1)
+    }
+
+    async fn until_consumed(&self, number: Number<'_>) {
         let mut position = self.0.replica.position();
         while !self.0.replica.is_consumed(number) {
             if position.changed().await.is_err() {
@@ -98,36 +132,64 @@ impl Submitter {
         }
     }
 
-    /// Compares an order with the message that consumed its number. `own` is the receipt of the agent's envelope.
-    fn order_result(&self, number: u64, order: &Progress, own: Option<Receipt>) -> Option<(Code, Receipt)> {
+    /// Compares an order with the message that consumed its number. Returns `None` if the records do not suffice.
+    fn order_result(&self, number: Number<'_>, order: &SentOrder) -> Option<(Code, Receipt)> {
         let consumed = self.0.replica.consumed_by(number)?;
+        let is_identical = (&consumed.module, &consumed.data) == (&order.module, &order.data);
+        // Version 1 and custom modules may accept another encoding of the same order.
+        let decode = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
+        let is_own = match number {
+            _ if is_identical && order.tx_ids.contains(&consumed.tx_id) => true,
+            Number::Issue(..) if is_identical && order.is_resumed => return None,
+            Number::Issue(..) => false,
+            Number::Order(_) => {
+                let is_same = is_identical
+                    || Some(decode(&order.module, &order.data)?) == decode(&consumed.module, &consumed.data);
+                // Agents up to 0.4.0 numbered orders while catching up, so an identical earlier order may have the number.
+                is_same && consumed.block >= order.start_height?
+            }
+        };
+        let code = Code::from_number(consumed.code.try_into().ok()?)?;
         let receipt = Receipt {
             tx_id: TxId::from_bytes(consumed.tx_id.as_ref().try_into().ok()?),
             block: consumed.block,
         };
-        if (&consumed.module, &consumed.data) != (&order.module, &order.data) {
-            // Version 1 and custom modules may accept another encoding of the same order.
-            let decode = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
-            let sent = decode(&order.module, &order.data)?;
-            if Some(sent) != decode(&consumed.module, &consumed.data) {
-                return Some((Code::OldNumber, receipt));
-            }
-        }
-        // A replica that is still catching up supplies an old number, which an identical earlier order may have had.
-        let start_height = order
-            .extension
-            .start_height
-            .or(self.0.start_height.get().copied());
-        let is_recent = start_height.is_some_and(|height| consumed.block >= height);
-        let code = Code::from_number(consumed.code.try_into().ok()?)?;
-        (is_recent || own == Some(receipt)).then_some((code, receipt))
+        Some((if is_own { code } else { Code::OldNumber }, receipt))
     }
 
-    /// Records the height at which the replica has all blocks from before this start.
+    /// Records the height at which a probe proves that the replica has all blocks from before this start.
     pub(super) async fn note_start_height(self) {
-        self.0.replica.catch_up(&self.0.client).await;
-        self.0
-            .start_height
-            .get_or_init(|| self.0.replica.position().borrow().height);
+        self.0.replica.gate().synced().await;
+        self.set_start_height();
     }
+
+    fn set_start_height(&self) {
+        let height = || self.0.replica.position().borrow().height;
+        self.0.start_height.get_or_init(height);
+    }
+
+    /// Waits until the replica has the orders of all earlier runs, so that a new order gets an unused number.
+    #[doc(hidden)]
+    pub async fn until_numbers_are_known(&self) -> Result<(), StoreError> {
+        // The gate sends no probe until a block has activated the first setup.
+        if self.0.start_height.get().is_none() {
+            self.submit_unrecorded(b"first probe", clock::NAME, &probe_message())
+                .await?;
+            self.set_start_height();
+        }
+        Ok(())
+    }
+
+    /// Returns the reason why [`until_numbers_are_known`](Self::until_numbers_are_known) waits, if it does.
+    #[doc(hidden)]
+    pub fn numbers_wait_for(&self) -> Option<Closed> {
+        let is_waiting = self.0.start_height.get().is_none();
+        is_waiting.then(|| self.gate().check().err())?
+    }
+}
+
+fn undetermined(key: &[u8]) -> End {
+    let order = key.escape_ascii();
+    tracing::warn!("{order} has ended with an unknown result; check the statement and the balance");
+    End::Undetermined
 }

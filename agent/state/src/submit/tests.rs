@@ -15,8 +15,9 @@ use super::*;
 use crate::crash::disk::{Disk, Trouble};
 use crate::crash::open;
 use crate::fold::Source as _;
-use crate::modules::{Rules, asset};
-use crate::testing::{Chain, EURO, MATERIAL, client_of, key};
+use crate::modules::{Rules, RulesVersion, asset};
+use crate::operations::{Claim, Outcome};
+use crate::testing::{Chain, EURO, MATERIAL, client_of, key, until};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,9 +52,23 @@ struct Bank {
 
 impl Bank {
     fn start(orderer: SocketAddr, own: Store) -> Self {
-        let (task_group, client) = (TaskGroup::default(), client_of("bank", &[orderer]));
+        Self::start_as("bank", orderer, own)
+    }
+
+    /// Starts with the certificate of `org`, and rebuilds the state.
+    fn start_as(org: &str, orderer: SocketAddr, own: Store) -> Self {
+        let (task_group, client) = (TaskGroup::default(), client_of(org, &[orderer]));
         let (state, rules) = (open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let account = Some(key(1).account());
+        let replica = Replica::start_for(
+            account,
+            client.clone(),
+            &MATERIAL.genesis,
+            rules,
+            state,
+            &task_group,
+        )
+        .unwrap();
         let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
         Self {
             submitter,
@@ -87,6 +102,31 @@ impl Bank {
         timeout(TIMEOUT, waiting)
             .await
             .expect("the condition holds in time");
+    }
+
+    /// Submits the first issuance of an asset with a key, and returns its envelope once it is sent.
+    async fn issue_with_key(&self) -> Bytes {
+        let Claim::New(key) = self.submitter.keys().claim("may", b"").await.unwrap() else {
+            panic!("the key is used");
+        };
+        let slot = format!("{ISSUE}{EURO}/0");
+        drop(
+            self.submitter
+                .submit_order(&slot, asset::NAME, &issue(), Some(key)),
+        );
+        self.until(|open| open.may_be_ordered).await;
+        let record = self
+            .own
+            .read::<Submission>(&self.submitter.record(slot.as_bytes()));
+        record.unwrap().expect("the message is stored").envelope
+    }
+
+    async fn repeat_key(&self) -> Outcome {
+        match self.submitter.keys().claim("may", b"").await.unwrap() {
+            Claim::New(_) => panic!("the key is unused"),
+            Claim::Repeated(outcome) => outcome,
+            Claim::Replayable(_, order) => self.submitter.replay_outcome(order),
+        }
     }
 
     fn record(&self) -> Option<Submission> {
@@ -307,10 +347,105 @@ async fn rejected_issuance_is_final_only_if_no_other_copy_can_succeed() {
         let end = timeout(TIMEOUT, submitter.wait_for_end(end)).await;
         let code = match end.expect("the submission completes") {
             End::InBlock((code, _)) => Some(code),
-            End::Undetermined => None,
+            End::Replayable(..) => None,
             end => panic!("unexpected end: {end:?}"),
         };
         assert_eq!(code, expected, "{name} with {earlier_copies} earlier copies");
         bank.task_group.end().await;
     }
+}
+
+/// The faults of an orderer that orders only what the test appends.
+fn rejecting() -> Faults {
+    Faults {
+        refuse_at: Some(0),
+        silent_from: Some(1),
+        ..Faults::default()
+    }
+}
+
+#[tokio::test]
+async fn issuance_is_decided_after_a_restart_with_another_certificate() {
+    for is_own in [true, false] {
+        let mut chain = Chain::new(Rules::default());
+        let (_orderer, address) = FakeOrderer::start_with_blocks(rejecting(), CHANNEL, chain.sealed()).await;
+        let bank = Bank::start(address, open(&Disk::default()));
+        bank.follows(&chain).await;
+        let own = bank.issue_with_key().await;
+        bank.task_group.end().await;
+        let other = chain.issue_message(key(2).account(), 7);
+        assert_eq!(chain.send(vec![if is_own { own } else { other }]), [Code::Ok]);
+
+        let (_orderer, address) =
+            FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
+        let bank = Bank::start_as("north", address, bank.own);
+        match (is_own, bank.repeat_key().await) {
+            (true, Outcome::Done(_)) | (false, Outcome::Failed { .. }) => {}
+            unexpected => panic!("{unexpected:?}"),
+        }
+        bank.task_group.end().await;
+    }
+}
+
+#[tokio::test]
+async fn replayable_rejection_is_decided_when_its_number_is_consumed() {
+    use crate::wire::setup::{Issuer, Setup, asset::Source};
+    let set_limit = |setup: &mut Setup, limit| {
+        RulesVersion::V2.name_in(setup);
+        let organisation = "bank".to_owned();
+        setup.assets[0].source = Some(Source::Issuer(Issuer { organisation, limit }));
+    };
+    for is_replayed in [true, false] {
+        let chain = Chain::with(Rules::default(), |setup| set_limit(setup, 1));
+        let (orderer, address) = FakeOrderer::start_with_blocks(rejecting(), CHANNEL, chain.sealed()).await;
+        let bank = Bank::start(address, open(&Disk::default()));
+        bank.follows(&chain).await;
+        let own = bank.issue_with_key().await;
+        orderer.append(vec![own.clone()]);
+        assert!(matches!(bank.repeat_key().await, Outcome::Undecided(_)));
+
+        let mut next = chain.read(crate::modules::setup::current);
+        (next.sequence, next.from_block) = (next.sequence + 1, 0);
+        set_limit(&mut next, 50);
+        orderer.append(vec![chain.signed_setup(&next)]);
+        let identical = chain.envelope("bank", asset::NAME, &issue());
+        orderer.append(vec![if is_replayed { own } else { identical }]);
+        let replica = &bank.submitter.0.replica;
+        until(|| replica.read(|state| asset::next_issue(state, EURO)).unwrap() == 1).await;
+        match (is_replayed, bank.repeat_key().await) {
+            (true, Outcome::Done(_)) | (false, Outcome::Failed { .. }) => {}
+            unexpected => panic!("{unexpected:?}"),
+        }
+        bank.task_group.end().await;
+    }
+}
+
+/// The orderer may be serving a prefix of the chain, in which a used number is still free.
+#[tokio::test]
+async fn reported_height_without_a_probe_does_not_release_orders() {
+    let chain = Chain::new(Rules::default());
+    let (_orderer, address) = FakeOrderer::start_with_blocks(rejecting(), CHANNEL, chain.sealed()).await;
+    let bank = Bank::start(address, open(&Disk::default()));
+    let submitter = &bank.submitter;
+    let catching_up_twice = async {
+        for _ in 0..2 {
+            submitter.0.replica.catch_up(submitter.client()).await;
+        }
+    };
+    tokio::select! {
+        _ = submitter.until_numbers_are_known() => panic!("no probe has returned"),
+        () = catching_up_twice => {}
+    }
+    bank.task_group.end().await;
+}
+
+#[tokio::test]
+async fn orders_are_released_before_a_setup_is_active() {
+    let chain = Chain::bare(Rules::default());
+    let (_orderer, address) =
+        FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
+    let bank = Bank::start(address, open(&Disk::default()));
+    let known = timeout(TIMEOUT, bank.submitter.until_numbers_are_known()).await;
+    known.expect("the probe returns").unwrap();
+    bank.task_group.end().await;
 }

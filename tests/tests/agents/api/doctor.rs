@@ -136,3 +136,18 @@ fn agent_outlives_its_only_listed_orderer() {
         operations.get("/readyz").await.expect("a response").0 == 200
     }));
 }
+
+#[test]
+fn partner_whose_ca_is_only_in_the_channel_config_is_reachable() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut south = members.agent("south");
+    south.launch();
+    south.wait_until_ready();
+    let stdout = String::from_utf8(members.agent("north").run(&["doctor", "--json"]).stdout).expect("text");
+    assert!(
+        stdout.contains("partner south") && !stdout.contains("peer_unreachable"),
+        "{stdout}"
+    );
+}

@@ -22,6 +22,24 @@ fn output(agent: &Agent, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
+/// An exit status, and the JSON field `outcome`.
+type Outcome = (i32, Option<&'static str>);
+const FAILED: Outcome = (1, None);
+const UNDECIDED: Outcome = (4, Some("undecided"));
+const UNKNOWN: Outcome = (5, Some("unknown"));
+
+fn assert_outcome(agent: &Agent, command: &str, (status, field): Outcome) {
+    let output = agent.run(&command.split(' ').chain(["--json"]).collect::<Vec<_>>());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let error: serde_json::Value =
+        serde_json::from_str(stderr.lines().last().expect("an error")).expect("JSON");
+    assert_eq!(
+        (output.status.code(), error["outcome"].as_str()),
+        (Some(status), field),
+        "{command}: {stderr}"
+    );
+}
+
 fn restart(agent: &mut Agent) {
     agent.kill();
     agent.launch();
@@ -72,6 +90,11 @@ fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
     let first = north.spawn_until_waiting(&transfer("may"));
     let queued = north.spawn_until_waiting(&transfer("june"));
     assert!(north.fail(&transfer("june")).contains("--again"));
+    assert_outcome(
+        &north,
+        &format!("asset transfer eur 20 --to {south} --note june --key june"),
+        UNKNOWN,
+    );
     let twin = north.spawn_until_waiting(&[transfer("may"), vec!["--again"]].concat());
     for command in [twin, queued] {
         let (status, stderr) = command.interrupt();
@@ -84,4 +107,37 @@ fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
     assert!(!output(&north, &["payment", "list"]).contains("open:"));
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(all.expect("the balances"), [0, MONEY - 21, 21]);
+}
+
+#[test]
+fn script_can_tell_the_outcomes_apart_and_an_added_key_pays_nothing() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (members, [_bank, mut north, south]) = start(&runtime);
+    let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    let succeed = |command: &str| north.succeed(&command.split(' ').collect::<Vec<_>>());
+    assert_outcome(&north, "payment send south 99999999 --key house", FAILED);
+    assert_outcome(&north, "relay stake eur 99999999", FAILED);
+    south.pause();
+    assert_outcome(&north, "payment send south 1 --key tea --timeout 1s", UNDECIDED);
+    assert_outcome(
+        &north,
+        "payment send south 10 --reference 17 --timeout 1s",
+        UNDECIDED,
+    );
+    assert_outcome(&north, "payment send south 10 --reference 17", UNKNOWN);
+    let with_key = "payment send south 10 --reference 17 --key 17";
+    assert_outcome(&north, with_key, UNKNOWN);
+    south.resume();
+    succeed("payment send south 100");
+    succeed("payment send south 1 --key tea");
+    assert_outcome(&north, with_key, UNKNOWN);
+    for _ in 0..2 {
+        succeed(&format!("{with_key} --again"));
+    }
+    succeed(&format!("payment finish {id}"));
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 121, 121]);
+
+    north.kill();
+    assert_outcome(&north, with_key, UNDECIDED);
 }

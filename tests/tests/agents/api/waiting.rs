@@ -95,14 +95,14 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2"]);
     let (status, stderr) = waiting.interrupt();
     assert!(
-        status == Some(130) && stderr.contains("the payment will still be made"),
+        status == Some(4) && stderr.contains("the payment will still be made"),
         "{stderr}"
     );
     let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
     agents[1].kill();
     let (status, stderr) = waiting.finish();
     assert!(
-        status == Some(1) && stderr.contains("before retrying"),
+        status == Some(4) && stderr.contains("before retrying"),
         "{stderr}"
     );
 

@@ -10,7 +10,7 @@ use relayer::Piece;
 use serde_json::json;
 
 use super::receipts::Receipts;
-use super::{AgentArgs, Relay, arguments};
+use super::{AgentArgs, Relay, arguments, outcome};
 use crate::api::v1::{OfferRequest, StakeRequest};
 
 /// Sell a metered service to other members, or buy one from them.
@@ -104,7 +104,8 @@ impl Args {
                     asset,
                     amount,
                 };
-                Receipts::read(&api.stake(request).await?).print(&message, result)
+                let staked = outcome::call(api.stake(request), "statement").await?;
+                Receipts::read(&staked).print(&message, result)
             }
             Action::Unstake { asset, amount } => {
                 let message = format!("unstaked {amount} {asset}");
@@ -114,9 +115,12 @@ impl Args {
                     asset,
                     amount,
                 };
-                let taken = api.unstake(request).await.map_err(Failure::from);
-                let taken = taken.map_err(|failure| {
-                    failure.hint("run ordain-agent relay status to see the unreserved stake")
+                let taken = outcome::call(api.unstake(request), "statement").await;
+                let taken = taken.map_err(|failure| match failure.status() {
+                    outcome::FAILED => {
+                        failure.hint("run ordain-agent relay status to see the unreserved stake")
+                    }
+                    _ => failure,
                 })?;
                 Receipts::read(&taken).print(&message, result)
             }

@@ -11,7 +11,7 @@ use tracing::info;
 use super::{Done, User, channel, in_channel};
 use crate::api::v1::run_once_request::Operation;
 use crate::api::{OUTCOME, v1};
-use crate::refusal::FAILED;
+use crate::refusal::{FAILED, UNKNOWN};
 use crate::scenarios::chain::{DOLLAR, POINTS};
 use crate::scenarios::intentions::{Intention, Kind, label, payee};
 
@@ -28,20 +28,15 @@ enum Report {
     Done,
     Failed,
     Undecided,
+    Unknown,
 }
 
 impl Report {
     fn of_call(response: &Result<(), Status>) -> Self {
-        match response {
+        match response.as_ref().map_err(|status| status.metadata().get(OUTCOME)) {
             Ok(()) => Self::Done,
-            Err(status)
-                if status
-                    .metadata()
-                    .get(OUTCOME)
-                    .is_some_and(|outcome| outcome == FAILED) =>
-            {
-                Self::Failed
-            }
+            Err(Some(outcome)) if outcome == FAILED => Self::Failed,
+            Err(Some(outcome)) if outcome == UNKNOWN => Self::Unknown,
             Err(_) => Self::Undecided,
         }
     }
@@ -50,7 +45,50 @@ impl Report {
 impl User {
     pub(super) async fn intend(self, kind: Kind, random: u64) -> Done {
         let index = self.books.lock().intentions.add(Intention::new(kind, random));
+        if kind != Kind::Pay && random.is_multiple_of(7) {
+            return join(self.pursue(index), self.clone().order_the_same_again())
+                .await
+                .0;
+        }
         self.pursue(index).await
+    }
+
+    /// Makes an order that differs from an earlier one only in its key, such as the next month's rent.
+    pub(in crate::scenarios) async fn order_the_same_again(self) -> Done {
+        let index = self.books.lock().intentions.add_identical();
+        match index {
+            Some(index) => self.pursue(index).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Ends all intentions, and repeats the last key of each until it has an outcome.
+    pub(in crate::scenarios) async fn repeat_all_keys(self) -> Done {
+        self.books.lock().intentions.abandon();
+        let count = self.books.lock().intentions.count();
+        for index in 0..count {
+            while self.repeat_key(index).await == Some(Report::Undecided) {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        self.books.lock().has_repeated_keys = true;
+        Ok(())
+    }
+
+    async fn repeat_key(&self, index: usize) -> Option<Report> {
+        let request = self.intention(index, |intention| {
+            intention.request.clone().filter(|_| intention.has_key)
+        })?;
+        let report = self.call(index, request).await;
+        self.intention(index, |intention| match (intention.is_done, report) {
+            (None, Report::Done | Report::Failed) => intention.is_done = Some(report == Report::Done),
+            (None, Report::Unknown) => _ = intention.note_unknown(),
+            (None, Report::Undecided) | (Some(true), Report::Done) | (Some(false), Report::Failed) => {}
+            (Some(_), _) => {
+                intention.problem = Some(format!("a repetition has changed the outcome to {report:?}"))
+            }
+        });
+        Some(report)
     }
 
     /// Continues after a restart of the agent.
@@ -63,7 +101,9 @@ impl User {
     async fn pursue(&self, index: usize) -> Done {
         for _ in 0..STEPS_MAX {
             let intention = self.intention(index, |intention| intention.clone());
+            self.add_key_if_listed(index).await?;
             let report = match intention.request {
+                _ if intention.is_abandoned => return Ok(()),
                 None => self.attempt(index).await?,
                 Some(request) if intention.has_key => self.call(index, request).await,
                 Some(_) if intention.kind == Kind::Transfer => self.look_up_transfer(index).await?,
@@ -76,27 +116,50 @@ impl User {
             let is_finished = self.intention(index, |intention| match report {
                 Report::Done => intention.note_done(),
                 Report::Failed => intention.note_failure(),
+                Report::Unknown => intention.note_unknown(),
                 Report::Undecided => false,
             });
             if is_finished {
-                return self.repeat_finished(index, report).await;
+                // The member may have lost the response.
+                self.repeat_key(index).await;
+                return Ok(());
             }
             sleep(RETRY_DELAY).await;
         }
         Ok(())
     }
 
-    /// Repeats the last call if it has a key, as a member does that has lost the response.
-    async fn repeat_finished(&self, index: usize, first: Report) -> Done {
+    /// Repeats a pending call that had no key with one, and with the check that the commands request.
+    async fn add_key_if_listed(&self, index: usize) -> Done {
         let intention = self.intention(index, |intention| intention.clone());
-        if let (true, Some(request)) = (intention.has_key, intention.request) {
-            let repeated = self.call(index, request).await;
-            if repeated != first {
-                let problem = format!("a call was {first:?}, and its repetition {repeated:?}");
-                self.intention(index, |intention| intention.problem = Some(problem));
-            }
+        let (false, Some(mut operation)) = (intention.has_key, intention.request) else {
+            return Ok(());
+        };
+        if !self.is_payment_listed(index).await? && self.open_order(index).await?.is_none() {
+            return Ok(());
+        }
+        match &mut operation {
+            Operation::Issue(issue) => issue.once = true,
+            Operation::Transfer(transfer) => transfer.once = true,
+            Operation::Redeem(redeem) => redeem.once = true,
+            Operation::Pay(payment) => payment.once = true,
+        }
+        let request = v1::RunOnceRequest {
+            key: format!("added to {index}.{}", intention.calls),
+            operation: Some(operation),
+        };
+        let report = Report::of_call(&self.api.run("Agent/RunOnce", &request).await);
+        if report != Report::Unknown {
+            let problem = format!("a repetition with an added key was {report:?}");
+            self.intention(index, |intention| intention.problem = Some(problem));
         }
         Ok(())
+    }
+
+    async fn is_payment_listed(&self, index: usize) -> Result<bool, Status> {
+        let channels = self.payment_channels().await?;
+        let mut pending = channels.iter().flat_map(|found| &found.pending);
+        Ok(pending.any(|payment| payment.reference == label(index)))
     }
 
     fn intention<T>(&self, index: usize, access: impl FnOnce(&mut Intention) -> T) -> T {
@@ -114,10 +177,12 @@ impl User {
                 (None, _) => {}
                 (Some(_), Operation::Pay(payment)) => {
                     sleep(PAYMENT_TIMEOUT).await;
+                    self.add_key_if_listed(index).await.ok();
                     self.close_during_payment(index, &payment.to).await.ok();
                 }
                 (Some(timeout), _) => {
                     sleep(timeout).await;
+                    self.add_key_if_listed(index).await.ok();
                     return self.cancel(index).await.unwrap_or(Report::Undecided);
                 }
             }
@@ -131,7 +196,13 @@ impl User {
     }
 
     async fn request(&self, index: usize) -> Result<Operation, Status> {
-        let Intention { kind, amount, .. } = self.intention(index, |intention| intention.clone());
+        let Intention {
+            kind,
+            amount,
+            same_as,
+            ..
+        } = self.intention(index, |intention| intention.clone());
+        let index = same_as.unwrap_or(index);
         Ok(match kind {
             Kind::Transfer => Operation::Transfer(v1::TransferRequest {
                 channel: channel(),
@@ -160,6 +231,7 @@ impl User {
                 Operation::Pay(v1::SinglePayment {
                     channel: channel(),
                     to: open.id,
+                    once: false,
                     sub: sub.unwrap_or_default().id,
                     payment: Some(v1::Payment {
                         amount,
@@ -272,9 +344,7 @@ impl User {
             from_backup: false,
         };
         self.api.run("Agent/ClosePaymentChannel", &request).await?;
-        let channels = self.payment_channels().await?;
-        let mut pending = channels.iter().flat_map(|found| &found.pending);
-        if !pending.any(|payment| payment.reference == label(index)) {
+        if !self.is_payment_listed(index).await? {
             // The result may be in flight, even if the agent is paused during one of these delays.
             for _ in 0..2 {
                 sleep(RETRY_DELAY).await;

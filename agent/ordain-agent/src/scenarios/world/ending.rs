@@ -9,6 +9,7 @@ use tracing::info;
 use super::{Checked, IDLE_STEP, SETTLING_TIME, World};
 use crate::scenarios::books::FUNDS;
 use crate::scenarios::chain::{DOLLAR, EURO, FRANC};
+use crate::scenarios::member::User;
 use crate::scenarios::network::{CHANNELS, MEMBER, key};
 use crate::scenarios::plan::Feature;
 
@@ -54,6 +55,10 @@ impl World {
             "the member has missed a reported payment",
             Self::has_read_payments,
         )?;
+        self.member().spawn(User::repeat_all_keys);
+        self.wait_until("a key stays undecided", |world| {
+            world.around.books.lock().has_repeated_keys
+        })?;
         // Both ledgers have the last state, so the agents cannot change the outcome and need not run.
         while self.partner.funded_swaps().any(|half| half.dispute.is_some()) {
             self.tick();

@@ -139,7 +139,10 @@ impl World {
     fn note_member_outage(&mut self, outage: Outage) {
         let mut books = self.around.books.lock();
         match outage {
-            Outage::Import => books.has_imported = true,
+            Outage::Import => {
+                books.has_imported = true;
+                books.intentions.note_import();
+            }
             Outage::Restore => books.intentions.abandon(),
             Outage::Rollback => books.was_rolled_back_silently = true,
             _ => {}

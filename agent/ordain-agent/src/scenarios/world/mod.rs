@@ -252,6 +252,7 @@ impl World {
             if is_new {
                 agent.spawn(User::follow);
                 agent.spawn(User::resume);
+                agent.spawn(User::order_the_same_again);
             }
             // An agent is most likely to have a stale view now.
             self.partner.pay_in_all();

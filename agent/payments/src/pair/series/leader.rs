@@ -207,6 +207,7 @@ impl Series {
         let (state, kept) = match self.record.void.take() {
             None => (half, refused),
             Some(void) => {
+                self.record.refused = half.version;
                 self.wait_again(refused.changes);
                 let state = LedgerState {
                     version: sign.version,

@@ -351,11 +351,7 @@ impl Gate {
 
     /// Sends a probe whenever the core requests one, with at most one in flight.
     pub(crate) async fn probe(self, submitter: Submitter) {
-        // The message has no effect, and every version of the agent rejects it as late. All that matters is that it
-        // appears in a block.
-        let message = ClockMessage {
-            kind: Some(clock_message::Kind::Wake(Wake::default())),
-        };
+        let message = probe_message();
         let probing = async {
             loop {
                 let wanted = || self.update(|core, now| core.wants_probe(now).then_some(now));
@@ -391,6 +387,14 @@ impl Gate {
             }
             sleep(TICK).await;
         }
+    }
+}
+
+/// The message has no effect, and every version of the agent rejects it as late. All that matters is that it appears in
+/// a block.
+pub(crate) fn probe_message() -> ClockMessage {
+    ClockMessage {
+        kind: Some(clock_message::Kind::Wake(Wake::default())),
     }
 }
 

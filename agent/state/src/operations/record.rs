@@ -1,0 +1,80 @@
+//! The stored form of a key's arguments and outcome.
+
+use bytes::Bytes;
+use protos::TxId;
+
+use super::Outcome;
+use crate::fold::Code;
+use crate::receipt::Receipt;
+
+/// Longer reasons are truncated, because they can quote the caller's input.
+const REASON_BYTES_MAX: usize = 300;
+/// Replaces the first refusal's text, which is outdated once the identical operation has ended.
+const DUPLICATE: &str = "nothing was sent with this key, because an identical operation was pending. Next: check the \
+     statement or the balance for that operation, or pass --again to move the funds a second time";
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Record {
+    /// SHA-256 of the arguments. Empty if the key was cancelled before its call arrived.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) arguments: Bytes,
+    /// `None` unless the operation is done or has failed.
+    #[prost(bool, optional, tag = "2")]
+    pub(super) is_done: Option<bool>,
+    #[prost(uint32, optional, tag = "3")]
+    code: Option<u32>,
+    #[prost(string, tag = "4")]
+    reason: String,
+    #[prost(bytes = "bytes", tag = "5")]
+    tx_id: Bytes,
+    #[prost(uint64, tag = "6")]
+    block: u64,
+    #[prost(bool, tag = "7")]
+    pub(super) is_duplicate: bool,
+    /// The submitter's description of an order whose rejection was not final.
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    pub(super) replayable: Option<Bytes>,
+}
+
+impl Record {
+    pub(super) fn new(arguments: Bytes, outcome: &Outcome) -> Self {
+        let (is_done, code, reason, receipt) = match outcome {
+            Outcome::Done(receipt) => (Some(true), None, "", *receipt),
+            Outcome::Failed { code, reason } => (Some(false), *code, reason.as_str(), None),
+            Outcome::Undecided(reason) => (None, None, reason.as_str(), None),
+            Outcome::Duplicate(_) => (None, None, DUPLICATE, None),
+            Outcome::Lost => (None, None, "", None),
+        };
+        Self {
+            arguments,
+            is_done,
+            code: code.map(|code| code as u32),
+            reason: reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
+            tx_id: receipt.map_or_else(Bytes::new, |receipt| {
+                Bytes::copy_from_slice(receipt.tx_id.as_bytes())
+            }),
+            block: receipt.map_or(0, |receipt| receipt.block),
+            is_duplicate: matches!(outcome, Outcome::Duplicate(_)),
+            replayable: None,
+        }
+    }
+
+    /// Returns the outcome of an operation that is no longer stored.
+    pub(super) fn outcome(self) -> Outcome {
+        match self.is_done {
+            Some(true) => {
+                let tx_id = self.tx_id.as_ref().try_into().ok().map(TxId::from_bytes);
+                let block = self.block;
+                Outcome::Done(tx_id.map(|tx_id| Receipt { tx_id, block }))
+            }
+            Some(false) => Outcome::Failed {
+                code: self
+                    .code
+                    .and_then(|code| Code::from_number(code.try_into().ok()?)),
+                reason: self.reason,
+            },
+            None if self.is_duplicate => Outcome::Duplicate(self.reason),
+            None => Outcome::Lost,
+        }
+    }
+}
