@@ -6,6 +6,8 @@
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use configtx::identity::Certificate;
+use configtx::intake::bft::check_key;
+use configtx::validator::consenters::{Problem, shared_keys};
 use configtx::{bft, keys};
 use prost::Message as _;
 use protos::wire::common::{Config, Consenter, Orderers};
@@ -48,7 +50,7 @@ pub fn add(
             client_tls_cert: tls.client.clone(),
             server_tls_cert: tls.server.clone(),
         });
-        members.check(members.list.len() - 1)
+        members.check(members.list.len() - 1, true)
     })
 }
 
@@ -83,7 +85,7 @@ pub fn replace(
             member.msp_id.clone_from(&enrolment.msp_id);
             member.identity = enrolment.certificate.clone();
         }
-        members.check(index)
+        members.check(index, enrolment.is_some())
     })
 }
 
@@ -122,7 +124,7 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
         members.list.push(member);
     }
     for (address, _) in enrolments {
-        members.check(members.find(address)?)?;
+        members.check(members.find(address)?, true)?;
     }
     let consensus = ConsensusType {
         r#type: BFT.to_owned(),
@@ -150,33 +152,30 @@ fn next_id(taken: &[u32]) -> u32 {
 type Members = ConsenterList<Consenter>;
 
 impl Members {
-    /// Checks that the consenter at `index` has valid certificates and a unique enrolment key.
-    fn check(&self, index: usize) -> Result<(), EditError> {
+    /// Checks that the consenter at `index` has valid certificates. Nodes tolerate any enrolment key that it
+    /// already had.
+    fn check(&self, index: usize, has_new_identity: bool) -> Result<(), EditError> {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {
             self.check_certificate(member, pem)?;
+        }
+        if !has_new_identity {
+            return Ok(());
         }
         let refused = |reason: String| EditError::Enrolment {
             path: self.path.clone(),
             address: member.address(),
             reason,
         };
-        let enrolled = Certificate::from_pem(&member.identity).map_err(|error| refused(error.to_string()))?;
-        if enrolled.uses_ed25519() {
-            return Err(refused(
-                "BFT does not accept Ed25519; ordain crypto --key p256 creates P-256 identities \
-                 (docs/operating/bft.md#ed25519-nodes)"
-                    .to_owned(),
-            ));
-        }
-        let has_same_key = |other: &Consenter| {
-            let other = Certificate::from_pem(&other.identity);
-            other.is_ok_and(|other| other.public_key() == enrolled.public_key())
-        };
-        let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
-        match others.find(|(_, other)| has_same_key(other)) {
-            Some((_, other)) => Err(refused(format!("already used by consenter {}", other.address()))),
-            None => Ok(()),
+        Certificate::from_pem(&member.identity).map_err(|error| refused(error.to_string()))?;
+        check_key(member)
+            .map_err(|error| refused(format!("{error}; see docs/operating/bft.md#ed25519-nodes")))?;
+        let shared = shared_keys(&self.list)
+            .into_iter()
+            .find(|fault| fault.entry == *member);
+        match shared.map(|fault| fault.problem) {
+            Some(Problem::SharedKey { other }) => Err(refused(format!("already used by consenter {other}"))),
+            _ => Ok(()),
         }
     }
 }

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, SOLO};
 use configtx::genesis::raft_options;
+use configtx::intake::raft::have_same_certificate;
 use configtx::keys;
 use prost::Message as _;
 use protos::wire::common::Config;
@@ -181,14 +182,13 @@ impl Members {
         let member = &self.list[index];
         for pem in [&member.client_tls_cert, &member.server_tls_cert] {
             self.check_certificate(member, pem)?;
-            let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
-            let holds = |other: &Consenter| [&other.client_tls_cert, &other.server_tls_cert].contains(&pem);
-            if let Some((_, other)) = others.find(|(_, other)| holds(other)) {
-                return Err(EditError::CertificateTaken {
-                    path: self.path.clone(),
-                    address: other.address(),
-                });
-            }
+        }
+        let mut others = self.list.iter().enumerate().filter(|(other, _)| *other != index);
+        if let Some((_, other)) = others.find(|(_, other)| have_same_certificate(member, other)) {
+            return Err(EditError::CertificateTaken {
+                path: self.path.clone(),
+                address: other.address(),
+            });
         }
         Ok(())
     }

@@ -15,8 +15,8 @@
 //! | [`policy`] | policies and access lists |
 //! | [`settings`] | capabilities, maintenance mode |
 //!
-//! The functions read no files. They validate only what they change: [`configtx::Bundle`] checks the resulting
-//! config, and the channel's nodes check the update (`docs/spec/rules.md` §8). Groups and values keep their
+//! The functions read no files. They validate only what they change: [`configtx::intake`] checks the update
+//! and the resulting config (`docs/spec/rules.md` §8). Groups and values keep their
 //! `mod_policy`; new ones get `Admins`, as in genesis blocks (§5).
 
 pub mod batch;

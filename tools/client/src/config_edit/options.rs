@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT, RaftMetadata};
-use configtx::{Severity, bft, keys};
+use configtx::{Severity, bft, keys, orderer_config};
 use prost::Message as _;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::ConfigMetadata;
-use protos::wire::orderer::ConsensusType;
+use protos::wire::orderer::{BatchSize, ConsensusType};
 use serde_json::{Map, Value};
 
 use super::EditError;
@@ -26,7 +26,13 @@ pub fn set_options(mut config: Config, changes: &[(String, String)]) -> Result<C
         BFT => {
             let options =
                 changed("orderer.smartbft.Options", &consensus.metadata, changes).map_err(refused)?;
-            bft::check_options(&options).map_err(|error| refused(error.to_string()))?;
+            let size: BatchSize = orderer.value(keys::BATCH_SIZE)?;
+            let size = orderer_config::BatchSize {
+                max_message_count: size.max_message_count,
+                absolute_max_bytes: size.absolute_max_bytes,
+                preferred_max_bytes: size.preferred_max_bytes,
+            };
+            bft::effective_options(&options, &size).map_err(|error| refused(error.to_string()))?;
             options
         }
         ETCDRAFT => {

@@ -12,10 +12,11 @@ mod tests;
 
 use std::time::SystemTime;
 
+use configtx::Bundle;
 use configtx::identity::Certificate;
-use configtx::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
+use configtx::intake::bft::has_derived_policy;
+use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER};
 use configtx::validator::consenters::{self, ConsenterError, Fault, address, entries};
-use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
 
 pub use running::{Mismatch, RunningNode, RunningNodes};
@@ -125,11 +126,4 @@ pub fn are_affected(old: &Bundle, new: &Bundle) -> bool {
 /// config update.
 fn is_bft_tls_fault(config: &Bundle, fault: &Fault) -> bool {
     config.orderer().is_bft() && !fault.problem.is_about_identity()
-}
-
-fn has_derived_policy(config: &Bundle) -> bool {
-    let root = config.config().channel_group.as_ref();
-    let policy = root.and_then(|root| root.groups.get(ORDERER)?.policies.get(BLOCK_VALIDATION));
-    let derived = bft::block_validation_policy(&config.orderer().consenters);
-    policy.and_then(|policy| policy.policy.as_ref()) == Some(&derived)
 }

@@ -1,6 +1,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
+use configtx::bft;
 use configtx::policy_rule::parse_policy;
 use prost::Message as _;
 use protos::wire::common::{Block, Config, ConfigUpdate};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use configtx::genesis::{self, Consensus};
-use configtx::identity::Certificate;
+use configtx::intake::bft::check_key;
 use protos::wire::common::Consenter;
 use protos::wire::etcdraft;
 use protos::wire::orderer::smartbft;
@@ -135,11 +135,8 @@ fn read_all(members: &[BftConsenterSpec]) -> Result<Vec<Consenter>, GenesisSpecE
 
 /// Rejects Ed25519 identities, which BFT does not accept. Unparsable certificates are reported by the review.
 fn refuse_ed25519(members: &[BftConsenterSpec], consenters: &[Consenter]) -> Result<(), GenesisSpecError> {
-    let uses_ed25519 = |consenter: &Consenter| {
-        Certificate::from_pem(&consenter.identity).is_ok_and(|certificate| certificate.uses_ed25519())
-    };
     let mut read = members.iter().zip(consenters);
-    match read.find(|(_, consenter)| uses_ed25519(consenter)) {
+    match read.find(|(_, consenter)| check_key(consenter).is_err()) {
         None => Ok(()),
         Some((member, _)) => Err(GenesisSpecError::Ed25519Consenter {
             address: member.consenter.address.clone(),

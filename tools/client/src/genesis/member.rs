@@ -118,17 +118,20 @@ impl Member {
         if self.tls_ca.is_empty() {
             return Err(MemberError::new("it has no TLS CA"));
         }
-        let config = config_of(self)?;
         let mut keys = HashSet::new();
         for node in &self.nodes {
             let address = &node.address;
-            check_identity(&config, &self.msp_id, &node.enrolment_certificate.clone().into())
-                .map_err(|problem| MemberError::new(format!("consenter {address}: {problem}")))?;
             if !keys.insert(parse(&node.tls_certificate)?.public_key().clone()) {
                 return Err(MemberError::new(format!(
                     "consenter {address} has the TLS key of another node"
                 )));
             }
+        }
+        let config = config_of(self)?;
+        for node in &self.nodes {
+            let address = &node.address;
+            check_identity(&config, &self.msp_id, &node.enrolment_certificate.clone().into())
+                .map_err(|problem| MemberError::new(format!("consenter {address}: {problem}")))?;
         }
         Ok(config)
     }

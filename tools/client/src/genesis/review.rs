@@ -7,22 +7,22 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use configtx::Bundle;
 use configtx::capability::{ChannelCapabilities, OrdererCapabilities};
 use configtx::consensus_metadata::SOLO;
 use configtx::genesis::{CapabilityNames, Consensus, Organization, Profile};
 use configtx::identity::{Certificate, IdentityError, MspLevel, MspManager, TlsCertificateError};
 use configtx::join::check_bootstrap_block;
-use configtx::known_good;
 use configtx::validator::consenters::{self, Problem};
+use configtx::{Bundle, intake, known_good};
 use protos::ChannelId;
 use protos::address::host_port;
 use protos::wire::common::{Block, Capabilities, Capability, Consenter};
-use protos::wire::orderer::smartbft;
 
 use crate::connection::Address;
 use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
-use crate::lockout::Definition;
+use crate::lockout::{Definition, defective_lists};
+
+const CANNOT_JOIN: &str = "no orderer can join the channel with this block";
 
 /// Capabilities that peers support.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
@@ -49,9 +49,11 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
     match check_bootstrap_block(block) {
         Ok(config) => {
             review.consenter_entries(&config);
+            review.consensus_settings(&config);
             review.solo_endpoints(&config);
             for msp in Definition::all(&config) {
                 review.warnings.extend(msp.fatal_revocation_list());
+                review.warnings.extend(defective_lists(&msp));
                 review.warnings.extend(msp.unusable_cas());
             }
             for (policy, msp_id) in config.policies().unknown_msp_ids() {
@@ -64,7 +66,7 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
                 review.add_warning("peers and other orderers cannot read this block", unreadable);
             }
         }
-        Err(error) => review.add_warning("no orderer can join the channel with this block", error),
+        Err(error) => review.add_warning(CANNOT_JOIN, error),
     }
     review.warnings
 }
@@ -86,6 +88,8 @@ fn groups(profile: &Profile) -> Vec<(String, &[Organization])> {
 #[derive(Default)]
 struct Review {
     warnings: Vec<String>,
+    /// Whether such a Raft consenter is already reported, with more advice than a node gives.
+    has_untrusted_consenter: bool,
 }
 
 impl Review {
@@ -131,14 +135,19 @@ impl Review {
             }
             Consensus::Bft { consenters, options } => {
                 self.signing_consenters(consenters);
-                for member in consenters {
-                    self.bft_identity(member);
-                }
-                if let Some(options) = options {
-                    self.bft_options(options);
+                if options
+                    .as_ref()
+                    .is_some_and(|options| !(0..=2).contains(&options.leader_rotation))
+                {
+                    self.add_warning("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
                 }
             }
-            Consensus::Other { consenters, .. } => self.signing_consenters(consenters),
+            Consensus::Other { consenters, .. } => {
+                self.signing_consenters(consenters);
+                if let Err(error) = intake::bft::check_ids(consenters) {
+                    self.add_warning("consenters", error);
+                }
+            }
         }
     }
 
@@ -151,7 +160,6 @@ impl Review {
             ];
             self.consenter(&member.host, member.port, &files);
         }
-        self.consenter_ids(consenters.iter().map(|member| member.id).collect());
     }
 
     fn consenter(&mut self, host: &str, port: u32, certificates: &[(&str, &[u8])]) {
@@ -165,13 +173,11 @@ impl Review {
         }
     }
 
-    fn bft_identity(&mut self, member: &Consenter) {
-        if Certificate::from_pem(&member.identity).is_ok_and(|certificate| certificate.uses_ed25519()) {
-            let about = format!("consenter {}", host_port(&member.host, member.port));
-            let what = "an orderer with an Ed25519 identity cannot join a BFT channel; generate a new identity with \
-                 ordain crypto --key p256, or remove PublicKeyAlgorithm: ed25519 from crypto-config.yaml and \
-                 regenerate it";
-            self.add_warning(&about, what);
+    fn consensus_settings(&mut self, config: &Bundle) {
+        if let Err(error) = intake::metadata::check(None, config, SystemTime::now())
+            && !self.has_untrusted_consenter
+        {
+            self.add_warning(CANNOT_JOIN, error);
         }
     }
 
@@ -183,12 +189,12 @@ impl Review {
                 Problem::ServerTls(TlsCertificateError::Certificate(_))
                 | Problem::ClientTls(TlsCertificateError::Certificate(_))
                 | Problem::Identity(IdentityError::Certificate { .. }) => {}
-                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => self.add_warning(
-                    &format!("no orderer can join the channel with this block: {about}"),
-                    format!(
-                        "{error}. Add the TLS CA certificate to the tlscacerts directory of the organisation's MSP"
-                    ),
-                ),
+                Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => {
+                    self.has_untrusted_consenter = !config.orderer().is_bft();
+                    let next =
+                        "Add the TLS CA certificate to the tlscacerts directory of the organisation's MSP";
+                    self.add_warning(&format!("{CANNOT_JOIN}: {about}"), format!("{error}. {next}"));
+                }
                 problem => self.add_warning(&about, problem),
             }
         }
@@ -219,36 +225,6 @@ impl Review {
                 endpoints.len()
             );
             self.add_warning("/Channel/Orderer", what);
-        }
-    }
-
-    fn consenter_ids(&mut self, mut ids: Vec<u32>) {
-        ids.sort_unstable();
-        if ids.first() == Some(&0) {
-            self.add_warning(
-                "consenters",
-                "a consenter with a missing or zero ID cannot participate",
-            );
-        }
-        let twice = ids.windows(2).find(|pair| pair[0] == pair[1]);
-        if let Some(id) = twice.and_then(|pair| pair.first()) {
-            self.add_warning("consenters", format!("duplicate consenter ID {id}"));
-        }
-    }
-
-    fn bft_options(&mut self, options: &smartbft::Options) {
-        let missing: Vec<_> = required_bft_options(options)
-            .into_iter()
-            .filter_map(|(name, missing)| missing.then_some(name))
-            .collect();
-        if !missing.is_empty() {
-            let missing = missing.join(", ");
-            let all_or_none =
-                "defaults are not applied when only some options are set, and no orderer can join without";
-            self.add_warning("SmartBFT", format!("{all_or_none} {missing}"));
-        }
-        if !(0..=2).contains(&options.leader_rotation) {
-            self.add_warning("SmartBFT", "LeaderRotation must be 0, 1 (off) or 2 (on)");
         }
     }
 
@@ -299,44 +275,6 @@ impl Review {
             self.add_warning(about, format!("{port} is not a valid port"));
         }
     }
-}
-
-/// Returns the options that every BFT channel requires, and whether each is missing.
-fn required_bft_options(options: &smartbft::Options) -> [(&'static str, bool); 11] {
-    [
-        (
-            "RequestBatchMaxInterval",
-            options.request_batch_max_interval.is_empty(),
-        ),
-        (
-            "IncomingMessageBufferSize",
-            options.incoming_message_buffer_size == 0,
-        ),
-        ("RequestPoolSize", options.request_pool_size == 0),
-        (
-            "RequestForwardTimeout",
-            options.request_forward_timeout.is_empty(),
-        ),
-        (
-            "RequestComplainTimeout",
-            options.request_complain_timeout.is_empty(),
-        ),
-        (
-            "RequestAutoRemoveTimeout",
-            options.request_auto_remove_timeout.is_empty(),
-        ),
-        (
-            "ViewChangeResendInterval",
-            options.view_change_resend_interval.is_empty(),
-        ),
-        ("ViewChangeTimeout", options.view_change_timeout.is_empty()),
-        (
-            "LeaderHeartbeatTimeout",
-            options.leader_heartbeat_timeout.is_empty(),
-        ),
-        ("LeaderHeartbeatCount", options.leader_heartbeat_count == 0),
-        ("CollectTimeout", options.collect_timeout.is_empty()),
-    ]
 }
 
 fn wire_capabilities(names: &CapabilityNames) -> Capabilities {

@@ -168,7 +168,9 @@ fn all_generated_nodes_can_be_bft_consenters() {
 #[test]
 fn bft_mapping_that_cannot_order_gets_a_warning() {
     type Change = fn(&mut [protos::wire::common::Consenter]);
-    let cases: [(Change, &str); 5] = [
+    let cases: [(Change, &str); 7] = [
+        (|all| all[0].id = 0, "has id 0"),
+        (|all| all[0].id = 2, "have id 2"),
         (|all| all[0].msp_id = "OrdererOrg".into(), "not match any orderer"),
         (
             |all| all[0].identity = all[0].server_tls_cert.clone(),
@@ -352,10 +354,7 @@ fn mistakes_that_prevent_joining_produce_warnings() {
                 };
             },
             &[
-                "missing or zero ID",
-                "duplicate consenter ID 3",
-                "SmartBFT: ",
-                "CollectTimeout",
+                "no orderer can join the channel with this block: BFT option",
                 "its identity is not valid",
             ],
         ),

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use configtx::Bundle;
 use configtx::decode::decode;
-use configtx::keys::BLOCK_VALIDATION_PATH;
+use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER_WRITERS_PATH};
 use configtx::policy::{PolicyState, Requirement};
 use configtx::tree::{Content, Key, Kind};
 use configtx::update::Change;
+use configtx::{Bundle, maintenance};
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::signature_policy::Type;
@@ -63,6 +63,11 @@ pub(super) fn check(
                  the new rule can be satisfied"
             ));
         }
+    }
+    if before.can_leave_maintenance() && !after.can_leave_maintenance() {
+        impact.lock_out(&format!(
+            "the channel could not leave maintenance mode, in which a user and a node must satisfy {ORDERER_WRITERS_PATH}"
+        ));
     }
     check_access(&before.without_groups_missing_in(new), &after, impact);
     check_size_limit(current, new, impact);
@@ -170,6 +175,16 @@ impl<'a> Rules<'a> {
                 matches,
             },
         )
+    }
+
+    fn can_leave_maintenance(&self) -> bool {
+        let may_write = |role| {
+            self.msps
+                .keys()
+                .any(|id| self.admits_one(ORDERER_WRITERS_PATH, id, role))
+        };
+        !maintenance::is_on(self.config.orderer())
+            || (may_write(Role::Orderer) && (may_write(Role::Admin) || may_write(Role::Client)))
     }
 
     /// Whether one identity satisfies the policy, since a request has only one signature.

@@ -70,6 +70,12 @@ fn every_bft_option_can_be_set_by_name() {
 }
 
 #[test]
+fn batch_options_that_bft_ignores_may_be_zero() {
+    let unused = options(&[("RequestBatchMaxCount", "0"), ("RequestBatchMaxBytes", "0")]);
+    set_options(bundle("bft-four").config().clone(), &unused).unwrap();
+}
+
+#[test]
 fn every_raft_option_can_be_set_by_name() {
     let raft = [
         ("TickInterval", "400ms"),
