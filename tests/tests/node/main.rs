@@ -13,6 +13,7 @@
 //! | `settings` | listener combinations, file reloading, secrets and permissions, `orderer config check` |
 //! | `config_updates` | end-to-end config updates |
 //! | `config_edits` | validation of the edits of `ordain config` on the channels of the vectors |
+//! | `verdicts` | commands and intake agree on generated updates and plans |
 //! | `migrate_to_raft` | a solo channel that migrates to Raft and adds a node |
 //! | `bench_cli` | `ordain bench` against a real node: two channels, Ctrl-C, a node crash |
 //! | `console` | `ordain console` and `ordain find` over three nodes, whose leader is killed |
@@ -53,3 +54,4 @@ mod settings;
 mod stored;
 mod telemetry;
 mod throttling;
+mod verdicts;

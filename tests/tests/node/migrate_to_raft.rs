@@ -169,3 +169,53 @@ fn migration_to_another_consenter_is_rejected_harmlessly() {
     field.run(&format!("ordain config maintenance off {ADMIN}"));
     field.run("echo still | ordain broadcast --acknowledge committed");
 }
+
+#[test]
+fn plan_that_cannot_finish_never_enters_maintenance_mode() {
+    let mut field = Field::new();
+    field.start(1);
+    field.run("ordain channel join");
+    let set_writers = |field: &mut Field, role: &str| {
+        field.run(&format!(
+            "ordain config set-policy /Channel/Orderer/Writers \"OR('OrdererMSP.{role}')\" --allow-lockout --yes"
+        ));
+    };
+    field
+        .run("ordain config set-policy /Channel/Writers \"OR('OrdererMSP.member', 'Org1MSP.member')\" --yes");
+    field.run("ordain config migrate-to-raft --output plan");
+    set_writers(&mut field, "orderer");
+    for command in ["sign plan", "maintenance on --yes"] {
+        let printed = field.run(&format!("! ordain config {command}"));
+        assert!(printed.contains("could not leave maintenance mode"), "{printed}");
+    }
+    for command in ["submit plan --yes", "migrate-to-raft --output other"] {
+        let printed = field.run(&format!("! ordain config {command} --allow-lockout"));
+        assert!(
+            printed.contains("would not satisfy /Channel/Orderer/Writers"),
+            "{printed}"
+        );
+        assert!(!printed.contains("maintenance off"), "{printed}");
+    }
+    field.run("echo still | ordain broadcast --acknowledge committed");
+    set_writers(&mut field, "member");
+    field.run("ordain config submit plan --yes");
+}
+
+#[test]
+fn refusal_in_maintenance_mode_explains_how_to_leave() {
+    let mut field = Field::new();
+    field.start(1);
+    field.run("ordain channel join");
+    field.run(&format!("ordain config maintenance on {ADMIN}"));
+    let leave = "ordain config maintenance off --channel mychannel";
+    for mistake in [
+        "--tls-cert orderer2/tls/server.crt",
+        "--tls-cert connection.json",
+        "--sign-as connection.json",
+    ] {
+        let printed = field.run(&format!("! ordain config migrate-to-raft {mistake} {ADMIN}"));
+        assert!(printed.contains(leave), "{printed}");
+    }
+    field.run(&format!("{leave} --yes"));
+    field.run("echo again | ordain broadcast --acknowledge committed");
+}

@@ -188,6 +188,22 @@ fn separate_organisations_migrate_to_bft_with_a_plan() {
 }
 
 #[test]
+fn plan_with_a_failing_later_step_changes_nothing() {
+    let mut book = consortium("members.md", "etcdraft");
+    book.run("as_member 1; ordain config fetch > ../before.json");
+    book.run("ordain config remove-member Org2MSP --output $PLAN");
+    follow_as(&mut book, &[3], SIGN, 0);
+    book.run("as_member 2; refused 'step 2 of 2: .* would not satisfy' config submit $PLAN --yes");
+
+    book.run("start_member 4 6; as_member 1; ordain config add-member $MEMBER --output $PLAN");
+    follow_as(&mut book, &[2, 3], SIGN, 0);
+    book.run("for NODE_DIR in $ROOT/org2/orderer?; do systemctl stop orderer; done; as_member 1");
+    book.run("until ordain config explain $PLAN 2>&1 | grep 'is not active'; do sleep 0.2; done");
+    book.run("refused 'step 2 of 2: .* quorum' config submit $PLAN --yes --wait-max 1s");
+    book.run("ordain config fetch | cmp - ../before.json");
+}
+
+#[test]
 fn raft_ca_is_replaced_in_two_channels_under_load() {
     let mut book = consortium("replace-ca.md", "etcdraft");
     replace_ca(&mut book);

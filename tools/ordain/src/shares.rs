@@ -1,10 +1,10 @@
-//! Each organisation's share of the consenters. An organisation chooses its own number of nodes.
+//! Each organisation's share of the consenters, and their key types. An organisation chooses both itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::config_change::facts::plain;
 use client::removal::tls_issuer;
-use configtx::identity::Certificate;
+use configtx::identity::{Certificate, KeyAlgorithm, Msp};
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
@@ -47,8 +47,41 @@ pub(crate) fn summary(config: &Bundle) -> String {
     )
 }
 
-/// Describes the organisations whose failure the channel does not tolerate.
+/// Returns the warnings about the consenters of a new channel.
 pub(crate) fn warnings(config: &Bundle) -> Vec<String> {
+    [share_warnings(config), key_warnings(None, config)].concat()
+}
+
+/// Describes the new BFT consenters whose enrolment certificates other orderers do not support.
+pub(crate) fn key_warnings(before: Option<&Bundle>, after: &Bundle) -> Vec<String> {
+    let known = before.map(entries).unwrap_or_default();
+    let mut new = entries(after);
+    new.retain(|entry| known.iter().all(|old| old.identity != entry.identity));
+    new.iter().filter_map(|entry| key_warning(after, entry)).collect()
+}
+
+fn key_warning(config: &Bundle, entry: &Consenter) -> Option<String> {
+    let certificate = Certificate::from_pem(&entry.identity).ok()?;
+    let is_p256 = |one: &Certificate| one.public_key().algorithm() == KeyAlgorithm::EcdsaP256;
+    let mut cas = config.msps().msp(&entry.msp_id).map(Msp::all_cas)?;
+    let issuer = cas.find(|ca| certificate.issuer() == ca.subject() && certificate.is_signed_by(ca))?;
+    if is_p256(&certificate) && is_p256(issuer) {
+        return None;
+    }
+    let released = if certificate.has_rsa_signature() {
+        "; Ordain 0.4.0 refuses an RSA CA in an update, so upgrade all nodes first"
+    } else {
+        ""
+    };
+    Some(format!(
+        "consenter {} excludes Fabric's BFT orderers from this channel, because they need P-256 keys in its \
+         enrolment certificate and in its CA{released}",
+        plain(&address(entry))
+    ))
+}
+
+/// Describes the organisations whose failure the channel does not tolerate.
+fn share_warnings(config: &Bundle) -> Vec<String> {
     let total = entries(config).len();
     let (tolerated, effect) = if config.orderer().is_bft() {
         (bft::faulty_max(total), "more than BFT tolerates as faulty")
@@ -65,10 +98,10 @@ pub(crate) fn warnings(config: &Bundle) -> Vec<String> {
         .collect()
 }
 
-/// Returns the [`warnings`] that a change causes, and names the consenters that outlast an organisation which claims them.
+/// Returns the [`share_warnings`] that a change causes, and names the consenters that outlast an organisation which claims them.
 pub(crate) fn new_warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
-    let known = warnings(before);
-    let mut warnings = warnings(after);
+    let known = share_warnings(before);
+    let mut warnings = share_warnings(after);
     warnings.retain(|warning| !known.contains(warning));
     if before.msps().msp_ids().all(|id| after.msps().contains(id)) {
         return warnings;

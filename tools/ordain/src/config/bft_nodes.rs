@@ -1,11 +1,12 @@
 //! Checks that the running nodes are ready for a migration to BFT.
 
 use client::consenters::{RunningNode, RunningNodes};
+use configtx::Bundle;
 use configtx::validator::consenters::{address, quorum};
-use configtx::{Bundle, bft};
 use protos::wire::common::Consenter;
 
 use crate::lookup::session::Session;
+use crate::warnings::warn_once;
 use crate::{Failure, consenters};
 
 pub(super) const LIST_ADMIN: &str = "list its admin listener in the connection file";
@@ -47,14 +48,12 @@ pub(super) fn require_running<'a>(
     }
 }
 
-/// Verifies the update from `current` to the BFT config `next` against the nodes, and returns warnings.
-pub(super) async fn verify(
-    session: &Session,
-    current: &Bundle,
-    next: &Bundle,
-) -> Result<Vec<String>, Failure> {
+/// Fails if `next` migrates the channel to BFT, and a node is not ready or too few identities can be verified.
+pub(super) async fn require_ready(session: &Session, current: &Bundle, next: &Bundle) -> Result<(), Failure> {
     let orderer = next.orderer();
-    bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size)?;
+    if current.orderer().is_bft() || !orderer.is_bft() {
+        return Ok(());
+    }
     let nodes = survey(session, current).await?;
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {
@@ -65,8 +64,6 @@ pub(super) async fn verify(
             unverified.push(address(entry));
         }
     }
-    let checked = nodes.check_update(current, next);
-    let mut warnings = checked.map_err(|error| consenters::refusal(&error))?;
     let members = orderer.consenters.len();
     if !unverified.is_empty() {
         let what = format!(
@@ -77,7 +74,7 @@ pub(super) async fn verify(
             return Err(Failure::new(what)
                 .hint("list their admin listeners or client addresses in the connection file"));
         }
-        warnings.push(what);
+        warn_once(current.channel_id(), &[what]);
     }
-    Ok(warnings)
+    Ok(())
 }

@@ -13,6 +13,7 @@ use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::review::Source;
 use super::show::ShowArgs;
+use super::verdict::Usage;
 use super::{file, task};
 use crate::Failure;
 use crate::connect::ConnectionArgs;
@@ -70,10 +71,15 @@ impl Args {
         };
         let mut report = Report::new(&current, &update)?;
         self.show.print(&report)?;
-        // A comparison that writes no update only reports lockouts.
+        // A comparison that writes no update only reports lockouts and refusals.
         self.preflight.allow_lockout |= self.output.is_none();
+        let usage = if self.output.is_some() {
+            Usage::Single
+        } else {
+            Usage::Advisory
+        };
         let access = session.as_ref().map_or(Access::None, Access::Session);
-        self.preflight.check(&current, &update, access).await?;
+        self.preflight.check_as(usage, &current, &update, access).await?;
         if let Some(path) = self.output {
             file::write(&path, &update.unsigned())?;
             report.written = Some(path);

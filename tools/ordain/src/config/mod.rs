@@ -10,11 +10,11 @@
 //! |---|---|
 //! | `edits` | the arguments of each task, and its edit |
 //! | `task` | the steps that all tasks share |
-//! | `preflight` | the check of the resulting config, which all commands share |
+//! | `preflight`, `verdict` | the checks of an update that all commands share, and the nodes' verdict among them |
 //! | `plan` | several updates, or a new channel, in one file |
 //! | `replace_ca` | replaces the CAs of an organisation |
 //! | `migrate` | the plans that change the consensus type |
-//! | `maintenance` | checks and advice for plans that pass through maintenance mode |
+//! | `maintenance` | advice for plans that fail in maintenance mode |
 //! | `bft_nodes` | checks the running nodes before a migration to BFT |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
@@ -57,6 +57,7 @@ mod signers;
 mod submit;
 mod task;
 mod terminal;
+mod verdict;
 
 use clap::Subcommand;
 
@@ -66,9 +67,10 @@ use edits::Task;
 
 pub(super) use new_node::{AddOptions, NewNode};
 pub(super) use plan::new_channel::plan_channel;
-pub(super) use preflight::{Preflight, refuse_faults};
+pub(super) use preflight::Preflight;
 pub(super) use renewal::write_renewal_updates;
 pub(super) use signers::SignAs;
+pub(super) use verdict::refuse_faults;
 
 /// Change a channel's config; also has tasks, such as key rotation.
 ///

@@ -3,22 +3,23 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::config_change::facts::plain;
+use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
 use client::lockout::{Impact, ineffective_revocation};
-use client::{ConnectionFile, administrators};
 use configtx::bundle::BundleError;
-use configtx::validator::consenters::{check_raft_ids, entries, quorum};
-use configtx::{Bundle, StructureError, forced_recovery, known_good};
+use configtx::validator::consenters::{entries, quorum};
+use configtx::{Bundle, StructureError};
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use crate::Failure;
+use super::verdict::{self, Usage};
 use crate::connect::tls_for;
 use crate::consenters::{refusal, survey};
+use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
 use crate::warnings::warn_once;
+use crate::{Failure, shares};
 
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Preflight {
@@ -44,26 +45,44 @@ impl Preflight {
         update: &UpdateEnvelope,
         access: Access<'_>,
     ) -> Result<(), Failure> {
+        self.check_as(Usage::Single, current, update, access).await
+    }
+
+    pub(super) async fn check_as(
+        self,
+        usage: Usage,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        access: Access<'_>,
+    ) -> Result<(), Failure> {
         let new = new_config(current, update.applied_to(current)?)?;
-        check_entries(current, &new, update)?;
-        warn_once(
-            update.channel(),
-            &check_update(current, &new, SystemTime::now()).map_err(|error| refusal(&error))?,
-        );
+        // These errors come first, because they give more advice than the verdict on the same mistake.
+        let mut warnings = check_update(current, &new, SystemTime::now()).map_err(|error| refusal(&error))?;
+        verdict::check(current, update, usage)?;
+        if let Some(cause) = ineffective_revocation(current, &new) {
+            return Err(Failure::new(cause));
+        }
+        warnings.extend(shares::key_warnings(Some(current), &new));
+        warn_once(update.channel(), &warnings);
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
         Box::pin(access.check_nodes(current, &new, &mut impact)).await?;
         self.decide(update.channel(), &impact)
     }
 
-    /// Like [`check`](Self::check), for a command that uses only admin listeners.
+    /// Like [`check`](Self::check), for a command that uses only admin listeners and prints their response.
     pub(crate) async fn check_as_operator(
         self,
         current: &Bundle,
         update: &UpdateEnvelope,
         file: Option<&ConnectionFile>,
     ) -> Result<(), Failure> {
-        self.check(current, update, file.map_or(Access::None, Access::File))
-            .await
+        self.check_as(
+            Usage::Advisory,
+            current,
+            update,
+            file.map_or(Access::None, Access::File),
+        )
+        .await
     }
 
     /// Runs the checks that need no config. `cause` is the reason that the config is not available.
@@ -104,38 +123,6 @@ pub(super) fn new_config(current: &Bundle, config: Config) -> Result<Bundle, Fai
     Ok(new)
 }
 
-/// Applies the nodes' intake check, and rejects revocations that would have no effect. No flag overrides this check.
-fn check_entries(current: &Bundle, new: &Bundle, update: &UpdateEnvelope) -> Result<(), Failure> {
-    let mut faults = known_good::new_faults(current, new);
-    let creators = update.creators();
-    faults.extend(
-        creators
-            .iter()
-            .filter_map(|creator| known_good::check_signer(current, creator).err()),
-    );
-    refuse_faults("the update", &faults)?;
-    // A forced recovery gives every consenter a new Raft ID.
-    if forced_recovery::last_kept(update.config_update()).is_none() {
-        check_raft_ids(current, new)?;
-    }
-    ineffective_revocation(current, new).map_or(Ok(()), |cause| {
-        Err(Failure::new(cause).hint("have the CA that issued the certificates create the list"))
-    })
-}
-
-/// Fails if the intake check has found `faults` in `subject`.
-pub(crate) fn refuse_faults(subject: &str, faults: &[known_good::Fault]) -> Result<(), Failure> {
-    if faults.is_empty() {
-        return Ok(());
-    }
-    let lines: Vec<_> = faults.iter().map(|fault| plain(&fault.to_string())).collect();
-    Err(Failure::new(format!(
-        "{subject} could halt peers or orderers: {}",
-        lines.join("\n  and ")
-    ))
-    .hint("correct the entry; docs/spec/rules.md §8.6 lists the accepted forms"))
-}
-
 impl<'a> Access<'a> {
     fn file(self) -> Option<&'a ConnectionFile> {
         match self {
@@ -151,13 +138,8 @@ impl<'a> Access<'a> {
             return Vec::new();
         };
         let origin = session.origin.iter().filter(|_| update.signatures() == 0);
-        let admins = origin.flat_map(|file| {
-            [
-                administrators::of_own_organisation(file),
-                administrators::of_nodes(file, None),
-            ]
-        });
-        let admins = admins.filter_map(|files| Some(files?.load().ok()?.serialized().clone()));
+        let admins = origin.flat_map(|file| associated(file, None));
+        let admins = admins.filter_map(|files| Some(files.load().ok()?.serialized().clone()));
         admins.chain([session.identity.serialized().clone()]).collect()
     }
 
@@ -171,8 +153,8 @@ impl<'a> Access<'a> {
         }
         let mut nodes = survey(file, current, new).await?;
         if let Self::Session(session) = self
-            && !new.orderer().is_bft()
-            && entries(current) == entries(new)
+            && !current.orderer().is_bft()
+            && (new.orderer().is_bft() || entries(current) == entries(new))
         {
             // Without access to a node's admin listener, its newest block shows its enrolment certificate.
             let tls = tls_for(file, current)?;

@@ -26,7 +26,7 @@ pub(crate) async fn write_renewal_updates(renewal: &Renewal, connection: PathBuf
     if let Some(keys) = &renewal.node {
         let write = async { rotate::write_renewal(login()?, keys, Path::new(FOLDER)).await };
         let command = format!("ordain config rotate {} --output {FOLDER}", keys.address);
-        warn_on_failure(Box::pin(write), &command).await;
+        warn_on_failure(channels::in_time("the nodes", Box::pin(write)), &command).await;
     }
     if let Some((msp_id, msp)) = &renewal.msp {
         let write = async { write_ca_plan(&login()?, msp_id, msp).await };
@@ -39,7 +39,7 @@ pub(crate) async fn write_renewal_updates(renewal: &Renewal, connection: PathBuf
 }
 
 async fn warn_on_failure(write: impl Future<Output = Result<(), Failure>>, command: &str) {
-    if let Err(cause) = channels::in_time("the nodes", write).await {
+    if let Err(cause) = write.await {
         output::warn(&[format!(
             "cannot write all config updates: {cause}; when the channels are ordering, run {command}"
         )]);

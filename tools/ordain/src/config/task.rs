@@ -200,7 +200,8 @@ mod tests {
 
         let locked = Bundle::new(current.channel_id().clone(), with_limit(10_000)).unwrap();
         assert_eq!([&current, &locked].map(|config| findings(config).len()), [0, 1]);
-        check(&locked, with_limit(10_001)).await.unwrap();
+        let error = check(&locked, with_limit(10_001)).await.unwrap_err().to_string();
+        assert!(error.contains("AbsoluteMaxBytes is 10000"), "{error}");
     }
 
     #[test]

@@ -16,7 +16,7 @@ use configtx::{Bundle, StructureError, known_good};
 use protos::ChannelId;
 
 use crate::config::refuse_faults;
-use crate::{Failure, output};
+use crate::{Failure, output, shares};
 use flags::FlagArgs;
 use from_file::FileArgs;
 
@@ -125,7 +125,10 @@ fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(
         }
     })?;
     match Bundle::from_block(&block) {
-        Ok(config) => refuse_faults(&format!("{about}the config"), &known_good::faults(&config))?,
+        Ok(config) => {
+            refuse_faults(&format!("{about}the config"), &known_good::faults(&config))?;
+            output::warn(&shares::key_warnings(None, &config));
+        }
         // configtxgen writes such a block, so a profile only gets the warning below.
         Err(BundleError::Structure(StructureError::Msp(error))) if is_from_flags => {
             return Err(

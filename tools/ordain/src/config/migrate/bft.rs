@@ -15,7 +15,6 @@ use super::{Migration, MigrationArgs};
 use crate::Failure;
 use crate::config::bft_nodes::{LIST_ADMIN, require_running, survey};
 use crate::config::file;
-use crate::config::maintenance::refuse_outsider;
 use crate::enrolment::Enrolment;
 use crate::lookup::session::Session;
 
@@ -88,9 +87,10 @@ impl Args {
         }
         let mut identities = Identities::new();
         if current.orderer().consensus_type.kind == ETCDRAFT {
-            refuse_outsider(&migration.session, current)?;
             identities = read_given(&self.identities)?;
-            add_missing(&mut identities, &migration.session, current).await?;
+            add_missing(&mut identities, &migration.session, current)
+                .await
+                .map_err(|failure| failure.append(&migration.advice))?;
             print(&identities);
             enable_capability(&mut migration)?;
         }

@@ -19,6 +19,7 @@ use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
 use serde_json::json;
 
+use super::maintenance::how_to_leave;
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::report::Report;
@@ -45,6 +46,8 @@ struct Migration {
     draft: Draft,
     /// One for each step of the draft.
     descriptions: Vec<String>,
+    /// How to leave maintenance mode, if an earlier run has entered it.
+    advice: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +82,7 @@ impl MigrationArgs {
             how: self.how,
             login,
             session,
+            advice: how_to_leave(&current),
             draft: Draft::new(current),
             descriptions: Vec::new(),
         })
@@ -92,7 +96,9 @@ impl Migration {
         edit: impl FnOnce(Config) -> Result<Config, EditError>,
     ) -> Result<(), Failure> {
         self.descriptions.push(description);
-        self.draft.step(edit)
+        self.draft
+            .step(edit)
+            .map_err(|failure| failure.append(&self.advice))
     }
 
     /// Adds the remaining steps. `change` adds the one that changes the type.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::config_update::{OrderedUpdate, UpdateEnvelope};
+use client::config_update::OrderedUpdate;
 use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
@@ -10,12 +10,11 @@ use configtx::validator::consenters::{address, entries, quorum};
 use super::sequence::{Sequence, Step};
 use crate::activity::{Activity, activity};
 use crate::config::bft_nodes;
-use crate::config::preflight::{Access, Preflight};
+use crate::config::preflight::Access;
 use crate::config::replacement::Replacement;
 use crate::config::task::Submission;
 use crate::connect::{is_same_address, wait_for};
-use crate::lookup::session::{Login, Progress, Session, open};
-use crate::warnings::warn_once;
+use crate::lookup::session::{Login, Session, open};
 use crate::{Failure, admin_tls};
 
 pub(super) enum Outcome {
@@ -55,7 +54,9 @@ pub(super) async fn apply(
     {
         return Ok(Outcome::LeftToOperator(node));
     }
-    check_with_nodes(&session, (&current, &step.after), update, how.preflight).await?;
+    // The config and the nodes may have changed since the plan was checked.
+    Box::pin(how.preflight.check(&current, update, Access::Session(&session))).await?;
+    bft_nodes::require_ready(&session, &current, &step.after).await?;
     let mut send = how.send.clone();
     if step.index > 0 {
         send = send.waiting_for_quorum();
@@ -63,22 +64,6 @@ pub(super) async fn apply(
     let ordered = send.send(&session, current.sequence(), update).await?;
     send.wait_for_members(&session, &current, update, ordered).await;
     Ok(Outcome::Applied(ordered))
-}
-
-/// Checks `update`, which leads from `current` to `new`, against the running nodes.
-pub(super) async fn check_with_nodes(
-    session: &Session,
-    (current, new): (&Bundle, &Bundle),
-    update: &UpdateEnvelope,
-    preflight: Preflight,
-) -> Result<(), Failure> {
-    if current.orderer().is_bft() || !new.orderer().is_bft() {
-        return preflight.check(current, update, Access::Session(session)).await;
-    }
-    preflight.check(current, update, Access::None).await?;
-    let warnings = bft_nodes::verify(session, current, new).await?;
-    warn_once(update.channel(), &warnings);
-    Ok(())
 }
 
 /// Waits until the consenters of `new` can order. Returns a new consenter that only its own operator can check.
@@ -97,16 +82,13 @@ async fn await_consenters(
         };
         let own: Address = own.address.parse()?;
         wait_for(&format!("{added} to catch up"), timeout, async || {
-            match session.progress(&own, None).await {
-                Progress::Behind(reason) => Err(reason),
-                Progress::Follows | Progress::Unknown => Ok(()),
-            }
+            session.progress(&own, None).await.refuse_lag()
         })
         .await?;
     }
     if before != after {
         wait_for("a quorum of the new consenters", timeout, async || {
-            check_quorum(session, new).await
+            check_quorum(session, new, None).await
         })
         .await?;
     }
@@ -117,9 +99,25 @@ fn addresses(config: &Bundle) -> Vec<String> {
     entries(config).iter().map(address).collect()
 }
 
+/// Fails if `step` changes the consenters, and could not be applied without those that are inactive now.
+pub(super) async fn check_future_quorum(session: &Session, step: &Step) -> Result<(), String> {
+    let (before, after) = (entries(&step.before), entries(&step.after));
+    // A Raft node does not count the member that an update adds or rotates.
+    let changed = after.iter().find(|new| {
+        before
+            .iter()
+            .all(|old| old.client_tls_cert != new.client_tls_cert)
+    });
+    let absent = changed.filter(|_| !step.after.orderer().is_bft()).map(address);
+    if absent.is_none() && addresses(&step.before) == addresses(&step.after) {
+        return Ok(());
+    }
+    check_quorum(session, &step.after, absent.as_deref()).await
+}
+
 /// Fails if one of the operator's nodes reports too many consenters of `new` as inactive. BFT nodes accept such an
-/// update.
-async fn check_quorum(session: &Session, new: &Bundle) -> Result<(), String> {
+/// update. `absent` is the address of a consenter that does not count even if it is active.
+async fn check_quorum(session: &Session, new: &Bundle, absent: Option<&str>) -> Result<(), String> {
     let consenters = addresses(new);
     for (_, admin) in admin_tls::listeners(&session.file).await.unwrap_or_default() {
         let Some(consensus) = admin
@@ -136,7 +134,8 @@ async fn check_quorum(session: &Session, new: &Bundle) -> Result<(), String> {
             })
             .map(|(_, address)| address.as_str())
             .collect();
-        if consenters.len() < quorum(new) + inactive.len() {
+        let missing = inactive.len() + usize::from(absent.is_some_and(|absent| !inactive.contains(&absent)));
+        if !inactive.is_empty() && consenters.len() < quorum(new) + missing {
             return Err(format!("{} is not active", inactive.join(", ")));
         }
     }

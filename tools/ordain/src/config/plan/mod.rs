@@ -7,12 +7,14 @@
 //! |---|---|
 //! | `format` | the file |
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
+//! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
 //! | `apply` | submitting one step, and waiting for it |
 //! | `members` | `add-member` and `remove-member` |
 //! | `new_channel` | the genesis block of another channel |
 
 mod apply;
+mod checks;
 mod format;
 pub(super) mod members;
 pub(super) mod new_channel;

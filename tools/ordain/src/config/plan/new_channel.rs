@@ -12,9 +12,10 @@ use client::ConnectionFile;
 use client::config_change::facts::plain;
 use client::config_change::{changes, printable};
 use configtx::genesis::genesis_block_like;
+use configtx::join::check_join_block;
 use configtx::policy::SignedData;
 use configtx::tree::Tree;
-use configtx::{Bundle, keys};
+use configtx::{Bundle, intake, keys};
 use protos::envelope::Opened;
 use protos::{ChannelId, SealedBlock};
 use serde_json::{Value, json};
@@ -96,6 +97,11 @@ impl NewChannel {
                 Failure::new("the block does not start a new channel").hint("choose another channel name")
             );
         }
+        check_join_block(&genesis.decode()?)?;
+        intake::metadata::check(None, &config, SystemTime::now()).map_err(|error| {
+            Failure::new(format!("no node could join the new channel: {error}"))
+                .hint(format!("correct the config of {from} first"))
+        })?;
         Ok(Self {
             from,
             genesis,

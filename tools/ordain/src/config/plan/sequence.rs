@@ -15,7 +15,8 @@ use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
 use crate::config::replacement::{self, Replacement};
-use crate::config::{preflight, task};
+use crate::config::{maintenance, preflight, task};
+use crate::failure::within;
 use crate::lookup::session::Session;
 use crate::{Failure, consenters};
 
@@ -84,6 +85,12 @@ impl Sequence {
     /// Returns the remaining steps. Fails if nodes would accept one of them early, because the resulting config would
     /// not have been reviewed.
     pub(super) fn pending(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
+        let advice = maintenance::how_to_leave(&current);
+        self.steps_from(current)
+            .map_err(|failure| failure.append(&advice))
+    }
+
+    fn steps_from(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
         let applied = self.applied(&current);
         let is_hidden = |update: &UpdateEnvelope| update.applied_to(&current).is_ok();
         if let Some(index) = self.updates[..applied].iter().position(is_hidden) {
@@ -111,7 +118,8 @@ impl Sequence {
                     ),
                 );
             }
-            let after = Arc::new(preflight::new_config(&before, config)?);
+            let after =
+                Arc::new(preflight::new_config(&before, config).map_err(|failure| within(&name, failure))?);
             steps.push(Step {
                 index,
                 before,

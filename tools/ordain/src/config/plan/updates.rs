@@ -2,26 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use client::config_change::printable;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use serde_json::{Value, json};
 
-use super::apply::{Outcome, apply, check_with_nodes};
+use super::apply::{Outcome, apply};
+use super::checks::{Checks, advise, sender, uses_maintenance};
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
-use crate::config::preflight::{Access, Preflight};
+use crate::config::preflight::Preflight;
 use crate::config::report::Report;
 use crate::config::review::{self, Source};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
-use crate::config::{maintenance, replacement, terminal};
-use crate::config_block::is_in_maintenance;
+use crate::config::{maintenance, terminal};
 use crate::failure::within;
 use crate::lookup::session::{Login, open};
 use crate::warnings::warn;
-use crate::{Failure, output, shares};
+use crate::{Failure, output};
 
 /// The pending steps of a plan after a command.
 pub(in crate::config) struct Summary {
@@ -47,30 +46,32 @@ pub(in crate::config) async fn propose(
     if sequences.is_empty() {
         eprintln!("nothing to change: the config already has these settings");
     }
-    let mut pending = Vec::new();
+    let checks = Checks {
+        preflight: how.preflight,
+        show: &how.show,
+        wait_max: Some(how.send.wait_max),
+    };
+    let mut reports = Vec::new();
     for sequence in &mut sequences {
-        let steps = sequence.pending(open(login, &sequence.channel).await?.1)?;
+        let (session, current) = open(login, &sequence.channel).await?;
+        let steps = sequence.pending(current)?;
         sign(sequence, &steps, &Signers::new(&how.sign_as, login))?;
-        pending.push(steps);
+        // Any writer can submit other plans, but the policies of maintenance mode may admit no administrator.
+        if uses_maintenance(&steps) {
+            sender(login, sequence, &steps)?;
+        }
+        if !how.submits() {
+            reports.extend(checks.run(sequence, &steps, Some(&session)).await?);
+        }
     }
     if how.submits() {
         return submit(&sequences, login, &how.submission()).await;
     }
-    let summary = review(
-        &mut sequences,
-        &Source::Nodes(login),
-        None,
-        how.preflight,
-        &how.show,
-    )
-    .await?;
-    for (sequence, steps) in sequences.iter().zip(&pending) {
-        rehearse(sequence, steps, login, how.preflight).await?;
-    }
     if let Some(path) = &how.output {
         Plan::Updates(sequences).write(path)?;
     }
-    Ok(summary)
+    let fields = json!({"skipped": []});
+    Ok(Summary { reports, fields })
 }
 
 /// Shows and checks the pending steps, and signs only those. A signer need not be a member of every channel.
@@ -83,15 +84,19 @@ pub(super) async fn review(
 ) -> Result<Summary, Failure> {
     let mut reports = Vec::new();
     let mut skipped = Vec::new();
+    let checks = Checks {
+        preflight,
+        show,
+        wait_max: None,
+    };
     for sequence in &mut *sequences {
         match source.config(&sequence.channel).await {
             Ok(current) => {
-                let is_verified = current.is_verified();
                 let steps = sequence.pending(current.config)?;
                 if let Some(signers) = signers {
                     sign(sequence, &steps, signers)?;
                 }
-                reports.extend(check(sequence, &steps, is_verified, preflight, show).await?);
+                reports.extend(checks.run(sequence, &steps, current.session.as_ref()).await?);
             }
             Err(failure) => skipped.push((sequence.channel.to_string(), failure)),
         }
@@ -179,77 +184,6 @@ fn add_signature(
     Ok(())
 }
 
-/// Checks each step on its own, because a plan may be abandoned after any of them.
-async fn check(
-    sequence: &Sequence,
-    steps: &[Step],
-    is_verified: bool,
-    preflight: Preflight,
-    show: &ShowArgs,
-) -> Result<Vec<Report>, Failure> {
-    let applied = 0..sequence.updates.len() - steps.len();
-    let mut overview: Vec<_> = applied
-        .map(|index| format!("{}: no longer pending", sequence.name(index)))
-        .collect();
-    let mut reports = Vec::new();
-    for step in steps {
-        let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
-        output::step(format_args!("== {name}"))?;
-        let report = review::compare(&step.before, is_verified, update, show)?;
-        output::step("")?;
-        let checked = Box::pin(preflight.check(&step.before, update, Access::None)).await;
-        checked.map_err(|failure| within(&name, failure))?;
-        let missing = report
-            .missing_signers()
-            .map(|signers| format!("lacks signatures ({signers} can sign)"));
-        let signatures = missing.as_deref().unwrap_or("signed");
-        overview.push(format!(
-            "{name}: leaves {}; {signatures}",
-            printable(&shares::summary(&step.after))
-        ));
-        reports.push(report);
-    }
-    output::step(overview.join("\n"))?;
-    if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
-        warn(&shares::new_warnings(&first.before, &last.after));
-    }
-    Ok(reports)
-}
-
-fn uses_maintenance(steps: &[Step]) -> bool {
-    let mut configs = steps.iter().flat_map(|step| [&step.before, &step.after]);
-    configs.any(|config| is_in_maintenance(config))
-}
-
-fn replaces_consenter(steps: &[Step]) -> bool {
-    matches!(steps, [first, last] if replacement::new_address(&first.before, &last.after).is_some())
-}
-
-/// Checks the steps of a migration or a replacement against the nodes in advance, so that one that cannot finish never
-/// locks clients out or removes a consenter.
-async fn rehearse(
-    sequence: &Sequence,
-    steps: &[Step],
-    login: &Login,
-    preflight: Preflight,
-) -> Result<(), Failure> {
-    let session = if uses_maintenance(steps) {
-        let (session, current) = open(&login.clone().into_orderer(), &sequence.channel).await?;
-        maintenance::refuse_outsider(&session, &current)?;
-        session
-    } else if replaces_consenter(steps) {
-        open(login, &sequence.channel).await?.0
-    } else {
-        return Ok(());
-    };
-    for step in steps {
-        let update = &sequence.updates[step.index];
-        let checking = check_with_nodes(&session, (&step.before, &step.after), update, preflight);
-        Box::pin(checking).await?;
-    }
-    Ok(())
-}
-
 /// Submits the pending steps, provided that all of them have their signatures.
 pub(in crate::config) async fn submit(
     sequences: &[Sequence],
@@ -260,38 +194,42 @@ pub(in crate::config) async fn submit(
     let mut reports = Vec::new();
     let mut replacements = BTreeMap::new();
     let show = how.show.before_prompt(how.yes);
+    let checks = Checks {
+        preflight: how.preflight,
+        show: &show,
+        wait_max: Some(how.send.wait_max),
+    };
     for sequence in sequences {
         let (session, current) = open(login, &sequence.channel).await?;
         let steps = sequence.pending(current)?;
-        reports.extend(check(sequence, &steps, session.is_verified(), how.preflight, &show).await?);
-        channels.push((sequence, steps));
+        let own_reports = checks.run(sequence, &steps, Some(&session)).await?;
+        channels.push((sequence, steps, own_reports));
         if let Some(node) = Box::pin(sequence.replacement(&session)).await? {
             replacements.insert(&sequence.channel, node);
         }
     }
-    for report in &reports {
-        report.require_signatures("ordain config sign, in the file that --output writes")?;
-    }
-    let mut login = login.clone();
     let mut pending = Vec::new();
-    for (sequence, steps) in channels {
-        rehearse(sequence, &steps, &login, how.preflight).await?;
-        if uses_maintenance(&steps) {
-            login = login.into_orderer();
+    for (sequence, steps, own_reports) in channels {
+        for report in &own_reports {
+            report
+                .require_signatures("ordain config sign, in the file that --output writes")
+                .map_err(|failure| advise(failure, &steps))?;
         }
-        pending.extend(steps.into_iter().map(|step| (sequence, step)));
+        reports.extend(own_reports);
+        let login = sender(login, sequence, &steps)?;
+        pending.extend(steps.into_iter().map(|step| (sequence, step, login.clone())));
     }
     if !how.yes && !pending.is_empty() {
         terminal::confirm("submit these steps")?;
     }
     let mut waiting_for = None;
-    for ((sequence, step), report) in pending.iter().zip(&mut reports) {
+    for ((sequence, step, login), report) in pending.iter().zip(&mut reports) {
         let name = sequence.name(step.index);
         let replacement = replacements.get(&sequence.channel);
-        let outcome = Box::pin(apply(sequence, step, replacement, &login, how)).await;
+        let outcome = Box::pin(apply(sequence, step, replacement, login, how)).await;
         let explain = |failure| {
             let failure = within(&name, failure).append("; repeating the command resumes the plan");
-            maintenance::advise(failure, &step.before)
+            maintenance::advise(failure, &step.before, &step.after)
         };
         match outcome.map_err(explain)? {
             Outcome::Applied(ordered) => {

@@ -1,0 +1,160 @@
+//! The checks of a plan's pending steps. Writing, signing, explaining and submitting all run them before anything is sent.
+
+use std::time::Duration;
+
+use client::config_change::printable;
+use client::config_update::UpdateEnvelope;
+use configtx::Bundle;
+use configtx::identity::SigningIdentity;
+use configtx::maintenance::{is_on, readers_path, writers_path};
+
+use super::apply::check_future_quorum;
+use super::sequence::{Sequence, Step};
+use crate::config::maintenance::how_to_leave;
+use crate::config::preflight::{Access, Preflight};
+use crate::config::report::Report;
+use crate::config::show::ShowArgs;
+use crate::config::verdict::Usage;
+use crate::config::{bft_nodes, review};
+use crate::connect::wait_for;
+use crate::failure::within;
+use crate::lookup::session::{Login, Session};
+use crate::warnings::warn;
+use crate::{Failure, output, shares};
+
+pub(super) struct Checks<'a> {
+    pub(super) preflight: Preflight,
+    pub(super) show: &'a ShowArgs,
+    /// How long to wait for inactive consenters. With `None`, nodes that are not ready only cause a warning, because a
+    /// signer need not be able to reach them all.
+    pub(super) wait_max: Option<Duration>,
+}
+
+impl Checks<'_> {
+    /// Shows and checks each step against the config that the earlier steps produce, because a plan may be abandoned after
+    /// any of them. `session` is `None` for a config from a file that the operator trusts.
+    pub(super) async fn run(
+        &self,
+        sequence: &Sequence,
+        steps: &[Step],
+        session: Option<&Session>,
+    ) -> Result<Vec<Report>, Failure> {
+        let applied = 0..sequence.updates.len() - steps.len();
+        let mut overview: Vec<_> = applied
+            .map(|index| format!("{}: no longer pending", sequence.name(index)))
+            .collect();
+        let is_verified = session.is_none_or(Session::is_verified);
+        let mut reports = Vec::new();
+        for step in steps {
+            let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
+            output::step(format_args!("== {name}"))?;
+            let report = review::compare(&step.before, is_verified, update, self.show)?;
+            output::step("")?;
+            let is_single = sequence.updates.len() == 1 && report.missing_signers().is_none();
+            let usage = if is_single { Usage::Single } else { Usage::PlanStep };
+            let checked = Box::pin(self.step(step, update, usage, session)).await;
+            checked.map_err(|failure| advise(within(&name, failure), steps))?;
+            let missing = report
+                .missing_signers()
+                .map(|signers| format!("lacks signatures ({signers} can sign)"));
+            let signatures = missing.as_deref().unwrap_or("signed");
+            overview.push(format!(
+                "{name}: leaves {}; {signatures}",
+                printable(&shares::summary(&step.after))
+            ));
+            reports.push(report);
+        }
+        output::step(overview.join("\n"))?;
+        if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
+            warn(&shares::new_warnings(&first.before, &last.after));
+        }
+        Ok(reports)
+    }
+
+    async fn step(
+        &self,
+        step: &Step,
+        update: &UpdateEnvelope,
+        usage: Usage,
+        session: Option<&Session>,
+    ) -> Result<(), Failure> {
+        let access = session.map_or(Access::None, Access::Session);
+        self.preflight
+            .check_as(usage, &step.before, update, access)
+            .await?;
+        let Some(session) = session else {
+            return Ok(());
+        };
+        match self.require_ready(step, session).await {
+            Err(cause) if self.wait_max.is_none() => {
+                warn(&[format!(
+                    "the plan cannot be submitted from this host now: {cause}"
+                )]);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    async fn require_ready(&self, step: &Step, session: &Session) -> Result<(), Failure> {
+        bft_nodes::require_ready(session, &step.before, &step.after).await?;
+        let has_quorum = async || check_future_quorum(session, step).await;
+        match self.wait_max {
+            Some(timeout) => wait_for("a quorum of the new consenters", timeout, has_quorum).await,
+            None => has_quorum().await.map_err(Failure::new),
+        }
+    }
+}
+
+/// Adds advice to a failure that occurs before the first of `steps` is sent.
+pub(super) fn advise(failure: Failure, steps: &[Step]) -> Failure {
+    match steps.first() {
+        Some(first) => failure.append(&how_to_leave(&first.before)),
+        None => failure,
+    }
+}
+
+pub(super) fn uses_maintenance(steps: &[Step]) -> bool {
+    let mut configs = steps.iter().flat_map(|step| [&step.before, &step.after]);
+    configs.any(|config| is_on(config.orderer()))
+}
+
+/// Returns the login that submits `steps`. Fails if it would lose its access to the channel halfway.
+pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Result<Login, Failure> {
+    let orderer = login.clone().into_orderer();
+    let login = if uses_maintenance(steps) { &orderer } else { login };
+    let own = login.file.signing_identity()?;
+    for step in steps {
+        let config = &step.before;
+        let paths = [readers_path(config.orderer()), writers_path(config.orderer())];
+        // A session switches to the nodes' administrator if its own identity cannot read.
+        let fallback = (!satisfies(config, &own, paths[0]))
+            .then(|| orderer.file.signing_identity().ok())
+            .flatten();
+        let identity = fallback.as_ref().unwrap_or(&own);
+        if let Some(path) = paths.into_iter().find(|path| !satisfies(config, identity, path)) {
+            let failure = no_access(config, identity.msp_id(), path);
+            return Err(advise(within(&sequence.name(step.index), failure), steps));
+        }
+    }
+    Ok(login.clone())
+}
+
+fn satisfies(config: &Bundle, identity: &SigningIdentity, path: &str) -> bool {
+    let creator = config.valid_creator(identity.serialized()).ok();
+    creator
+        .zip(config.policy(path))
+        .is_some_and(|(creator, policy)| policy.evaluate_request(Some(&creator)).is_ok())
+}
+
+fn no_access(config: &Bundle, msp_id: &str, path: &str) -> Failure {
+    let cause =
+        format!("the connection's identity of {msp_id} would not satisfy {path}, so nothing was submitted");
+    if !is_on(config.orderer()) {
+        return Failure::new(cause).hint("have a member that can write until the last step submit the plan");
+    }
+    Failure::usage(format!(
+        "{cause}; only orderer organisations have access in maintenance mode"
+    ))
+    .hint("pass the --msp and --msp-id of an orderer organisation's administrator")
+}
