@@ -85,7 +85,7 @@ impl User {
             (None, Report::Unknown) => _ = intention.note_unknown(),
             (None, Report::Undecided) | (Some(true), Report::Done) | (Some(false), Report::Failed) => {}
             (Some(_), _) => {
-                intention.problem = Some(format!("a repetition has changed the outcome to {report:?}"))
+                intention.problem = Some(format!("a repetition has changed the outcome to {report:?}"));
             }
         });
         Some(report)
