@@ -5,11 +5,12 @@ use std::time::SystemTime;
 use client::config_change::facts::plain;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::intake::{self, Refusal};
+use configtx::validator::consenters::check_raft_ids;
 use configtx::validator::{IntakeRefusal, ProposeError};
 use configtx::{Bundle, forced_recovery, known_good};
 
-use crate::Failure;
 use crate::warnings::warn_once;
+use crate::{Failure, consenters};
 
 /// Allowance for a future signature with its header and certificate. One from a generated CA takes half as much.
 const SIGNATURE_BYTES: usize = 2 << 10;
@@ -51,6 +52,10 @@ pub(super) fn check(current: &Bundle, update: &UpdateEnvelope, usage: Usage) -> 
         }
         _ if usage == Usage::Advisory => {
             warn_once(update.channel(), &[message]);
+            // The verdict ends at its first refusal, which a Fabric node may not share.
+            if let Some(new) = consenters::applied(current, update) {
+                check_raft_ids(current, &new)?;
+            }
             Ok(())
         }
         Refusal::Node(_) => Err(Failure::new(message)
@@ -86,7 +91,7 @@ pub(crate) fn refuse_faults(subject: &str, faults: &[known_good::Fault]) -> Resu
 #[cfg(test)]
 mod tests {
     use client::config_edit::batch::{BatchChange, set_batch};
-    use client::config_edit::consenter::remove_consenter;
+    use client::config_edit::consenter::{TlsChange, remove_consenter, replace_consenter};
     use configtx::compute_update::compute_update;
     use prost::Message as _;
     use protos::BlockNumber;
@@ -123,6 +128,27 @@ mod tests {
             let current = Bundle::new(base.channel_id().clone(), with_space(space)).unwrap();
             let update = compute_update("raft-three", current.config(), base.config()).unwrap();
             assert_eq!(accepted(&current, &update), expected, "{space}");
+        }
+    }
+
+    #[test]
+    fn advisory_refusal_does_not_hide_a_shared_raft_id() {
+        let current = raft_three();
+        let expired = include_bytes!("../../../../tests/vectors/ecdsa/crypto/extra/tls-expired/cert.pem");
+        let tls = TlsChange {
+            client: Some(expired.to_vec().into()),
+            server: None,
+        };
+        let old = "o3.ord.vec.test:7053";
+        for (new, is_sent) in [(old, true), ("o9.ord.vec.test:7050", false)] {
+            let edited = replace_consenter(
+                current.config().clone(),
+                &old.parse().unwrap(),
+                &new.parse().unwrap(),
+                &tls,
+            );
+            let update = compute_update("raft-three", current.config(), &edited.unwrap()).unwrap();
+            assert_eq!(accepted(&current, &update), [false, false, is_sent]);
         }
     }
 
