@@ -6,8 +6,10 @@ use client::config_change::facts::plain;
 use client::config_edit::msp;
 use client::crypto::revocation::RevocationList;
 use configtx::Bundle;
-use configtx::identity::{Certificate, ListFault};
+use configtx::identity::{Certificate, ListFault, Msp, MspLevel};
 use configtx::policy::Policy;
+use prost::Message as _;
+use protos::wire::msp::{FabricMspConfig, MspConfig};
 
 use crate::config::preflight::new_config;
 use crate::lookup::channels::{group_name, msp_settings};
@@ -56,22 +58,20 @@ impl Revocation {
                 "the revocation would not take effect in {msp_id}: {cause}"
             ))
         };
-        let installed = msp_settings(new, msp_id)?.revocation_list;
+        let settings = msp_settings(new, msp_id)?;
         let msp = new
             .msps()
             .msp(msp_id)
             .ok_or_else(|| refusal("it is not a member"))?;
-        let lists: Vec<_> = self.lists.iter().map(RevocationList::to_pem).collect();
-        let fault = |list: &String| msp.check_revocation_list(list.as_bytes()).err();
-        let has_issuing_ca = lists.iter().any(|list| fault(list) != Some(ListFault::ParentCa));
-        for list in lists {
-            match fault(&list) {
+        for list in self.lists.iter().map(RevocationList::to_pem) {
+            match msp.check_revocation_list(list.as_bytes()).err() {
                 // The check of the update reports these as a lockout or a warning.
-                None | Some(ListFault::NoKeyId | ListFault::NegativeSerial) => {}
-                Some(ListFault::ParentCa) if has_issuing_ca => {}
+                None | Some(ListFault::NoKeyId) => {}
+                Some(ListFault::ParentCa | ListFault::NegativeSerial)
+                    if self.revokes_any(&settings, msp.level()) => {}
                 Some(fault) => return Err(refusal(&format!("nodes ignore the list, because {fault}"))),
             }
-            if !installed.contains(&list.into()) {
+            if !settings.revocation_list.contains(&list.into()) {
                 return Err(refusal("another organisation's group has the same name")
                     .hint("add the list to the config with ordain config fetch and ordain config diff"));
             }
@@ -84,6 +84,20 @@ impl Revocation {
             .hint("specify the enrolment certificate of a user or node")),
             _ => Ok(()),
         }
+    }
+
+    /// Whether the lists alone revoke any identity of an MSP with these settings.
+    fn revokes_any(&self, settings: &FabricMspConfig, level: MspLevel) -> bool {
+        let with_lists = |lists: &[RevocationList]| {
+            let settings = FabricMspConfig {
+                revocation_list: lists.iter().map(|list| list.to_pem().into()).collect(),
+                ..settings.clone()
+            };
+            let config = settings.encode_to_vec().into();
+            Msp::new(&MspConfig { r#type: 0, config }, level).ok()
+        };
+        let msps = with_lists(&[]).zip(with_lists(&self.lists));
+        msps.is_some_and(|(without, with)| without.lacks_revocations_of(&with))
     }
 
     /// Returns the organisations through which a revoked certificate keeps access to `new`.
@@ -128,10 +142,8 @@ mod tests {
 
     use client::config_edit::policy::set_policy;
     use configtx::policy_rule::parse_policy;
-    use prost::Message as _;
     use protos::wire::common::msp_principal::Classification;
     use protos::wire::common::{Block, MspPrincipal, SignaturePolicyEnvelope};
-    use protos::wire::msp::MspConfig;
 
     use super::*;
 
@@ -155,6 +167,15 @@ mod tests {
             lists: vec![RevocationList::from_pem(&list).unwrap()],
             user: Some(Certificate::from_pem(&vector(user)).unwrap().into()),
         }
+    }
+
+    #[test]
+    fn only_the_given_lists_count_as_revoking() {
+        let settings = msp_settings(&channel("raft-one-crl"), "Org1MSP").unwrap();
+        let mut revocation = revocation(REVOKED);
+        assert!(revocation.revokes_any(&settings, MspLevel::V3_0));
+        revocation.lists.clear();
+        assert!(!revocation.revokes_any(&settings, MspLevel::V3_0));
     }
 
     #[test]
