@@ -151,6 +151,8 @@ class Update {
   #certain;
   #possible;
   #outside;
+  /** @type {Map<Message, boolean>} */
+  #compared = new Map();
   /** Whether `produces` has found a new version. */
   changesConfig = false;
   /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
@@ -189,11 +191,14 @@ class Update {
   produces(channel, newRoot) {
     const written = this.#update.embedded(3);
     const isEmpty = !this.#update.all(3).length || hasVersions(GROUPS, this.#root, written);
+    // The capabilities decide which identities are valid in the organisations that remain verified.
+    const capabilities = (/** @type {Message} */ root) => child(root, VALUES, 'Capabilities').bytes(2);
     return (
       this.#update.bytes(1).toString() === channel &&
       hasVersions(GROUPS, this.#root, this.#update.embedded(2)) &&
       !isEmpty &&
-      this.#produces(this.#certain, { kind: GROUPS, parent: EMPTY, old: this.#root, written, result: newRoot })
+      this.#produces(this.#certain, { kind: GROUPS, parent: EMPTY, old: this.#root, written, result: newRoot }) &&
+      (capabilities(this.#root).equals(capabilities(newRoot)) || !this.unverified.has(newRoot))
     );
   }
 
@@ -206,6 +211,15 @@ class Update {
   #produces(signers, element) {
     const { kind, old, result } = element;
     if (kind !== GROUPS || (!old && signers === this.#certain)) return this.#compare(signers, element);
+    // Each enclosing group may be compared twice, which would otherwise take exponential time.
+    const isProduced = this.#compared.get(result) ?? this.#producesGroup(element);
+    this.#compared.set(result, isProduced);
+    return isProduced;
+  }
+
+  /** @param {Element} element @returns {boolean} */
+  #producesGroup(element) {
+    const { old, result } = element;
     const wasVerified = (/** @type {Message} */ group) => !this.#organisations.unverified.has(group);
     const mayStayVerified = old && wasVerified(old) && mspIdOf(old) === mspIdOf(result);
     if (mayStayVerified && this.#compare(this.#certain, element)) return true;

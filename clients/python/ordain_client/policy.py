@@ -138,6 +138,7 @@ class Update:
         """The unverified groups that `produces` has found in the new config."""
         self.barred = set(organisations.barred)
         """The MSP IDs whose groups an unverified change has altered or removed. No other group may take them."""
+        self._compared: dict[Message, bool] = {}
         verified: dict[tuple[str, bytes], Identity] = {}
         claimed: set[str] = set()
         for signature in map(Message, envelope.all(2)):
@@ -158,14 +159,24 @@ class Update:
         if self._update.text(1) != channel or not _has_versions(GROUPS, root, read):
             return False
         is_empty = not self._update.all(3) or _has_versions(GROUPS, root, written)
-        return not is_empty and self._produces(self._certain, GROUPS, EMPTY, root, written, new_root)
+        if is_empty or not self._produces(self._certain, GROUPS, EMPTY, root, written, new_root):
+            return False
+        # The capabilities decide which identities are valid in the organisations that remain verified.
+        before, after = (child(one, VALUES, b"Capabilities").bytes(2) for one in (root, new_root))
+        return before == after or new_root not in self.unverified
 
     def _produces(
         self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
     ) -> bool:
-        element = (kind, parent, old, written, new)
         if kind != GROUPS or (not old and signers is self._certain):
-            return self._compare(signers, *element)
+            return self._compare(signers, kind, parent, old, written, new)
+        # Each enclosing group may be compared twice, which would otherwise take exponential time.
+        if new not in self._compared:
+            self._compared[new] = self._produces_group(parent, old, written, new)
+        return self._compared[new]
+
+    def _produces_group(self, parent: Message, old: Message | None, written: Message | None, new: Message) -> bool:
+        element = (GROUPS, parent, old, written, new)
         may_stay_verified = old and old not in self._organisations.unverified and msp_id(old) == msp_id(new)
         if may_stay_verified and self._compare(self._certain, *element):
             return True

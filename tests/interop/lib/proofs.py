@@ -170,7 +170,10 @@ class History:
         return self._append(by, self.orderer() + version + entries, b"Orderer")
 
     def _append(self, by: list[Identity], group: bytes, name: bytes = b"Application") -> tuple[bytes, bytes]:
-        written = entry(GROUPS, name, group)
+        return self.write(by, entry(GROUPS, name, group))
+
+    def write(self, by: list[Identity], written: bytes) -> tuple[bytes, bytes]:
+        """Adds or replaces entries of the channel group."""
         self._root += written
         update = encode({1: "bft-four", 3: written})
         signed = encode({1: update}) + signatures({encode({1: one.creator}): one for one in by}, update)
@@ -344,6 +347,25 @@ class Verdicts(unittest.TestCase):
             ("unverified", History().extend_orderer([user(1, "Admin"), NODE], migration), False),
             ("no migration", History().extend_orderer([user(1, "Admin"), NODE], b""), True),
         ])  # fmt: skip
+
+    def test_change_of_capabilities_needs_verified_signers(self) -> None:
+        emptied = entry(VALUES, b"Capabilities", encode({1: 1, 3: "Admins"}))
+        self.check_histories([
+            ("verified", History().write([ORDERER_ADMIN, user(1, "Admin"), user(2, "Admin")], emptied), True),
+            ("unverified", History().write([ORDERER_ADMIN, claiming(1), claiming(2)], emptied), False),
+        ])  # fmt: skip
+
+    def test_mismatch_below_nested_groups_is_rejected(self) -> None:
+        """Two comparisons of each group would never finish."""
+        history = History()
+        for content, is_valid in [(b"first", True), (b"changed without a new version", False)]:
+            nested = entry(VALUES, b"Value", encode({2: content}))
+            for _ in range(40):
+                nested = entry(GROUPS, b"Inner", nested)
+            name, group = history.group(2)
+            group += encode({1: Message(group).number(1) + 1}) + nested
+            written = entry(GROUPS, b"Application", history.application() + entry(GROUPS, name, group))
+            self.check_histories([(content.decode(), history.write([user(2, "Admin")], written), is_valid)])
 
     def test_bft_quorum_cannot_replace_an_organisation(self) -> None:
         for first, is_verified in [(user(1, "Admin"), True), (claiming(1), False)]:
