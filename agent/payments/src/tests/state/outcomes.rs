@@ -113,13 +113,13 @@ async fn outcome_after_payout(edit: impl FnOnce(&mut LedgerState)) -> Outcome {
     let (id, key) = (pair.id(), new_key(&agent, "order 17").await);
     let closing = async {
         until(|| agent.payments.0.submitter.keys().slot("order 17").is_some()).await;
-        let (seen, mut paid) = (chain.sealed().len(), state(4));
-        edit(&mut paid);
+        let (seen, mut shown) = (chain.sealed().len(), state(4));
+        edit(&mut shown);
         assert_eq!(
-            pair.register(&mut chain, Some(Part::Follower), Some(&paid), Vec::new()),
+            pair.register(&mut chain, Some(Part::Follower), Some(&shown), Vec::new()),
             Code::Ok
         );
-        if !paid.r#final {
+        if !shown.r#final {
             chain.wait_until(W + 1);
             assert_eq!(pair.conclude(&mut chain), Code::Ok);
         }
