@@ -280,7 +280,7 @@ fn edited_bft_config_is_completed_or_refused_immediately() {
     network.assert_prints(&option, "has no effect");
     let rotation =
         format!("ordain config set-options LeaderRotation=ROTATION_ON DecisionsPerLeader=3 {as_admin}");
-    network.assert_fails(&rotation, "can never be ordered");
+    network.assert_fails(&rotation, "LeaderRotation is not supported");
     network.run("ordain crypto --out other --orderer-org OrdererMSP:example.com");
     let other_msp = format!("ordain config set-org-msp OrdererMSP --org-msp other/*/*/msp {as_admin}");
     network.assert_fails(&other_msp, "only 0 consenters would be valid");
