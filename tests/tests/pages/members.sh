@@ -58,7 +58,8 @@ claim_leaving_nodes() {
     cp -r crypto/*/*/msp ../claiming
     cp ../org4/orderer1/tls/ca.crt ../claiming/tlscacerts
     ordain config set-org-msp Org3MSP --org-msp ../claiming --yes
-    ordain config remove-member Org4MSP --dry-run 2>&1 | grep 'stays although Org4MSP leaves'
+    refused 'stays although Org4MSP leaves' config remove-member Org4MSP --dry-run
+    ordain config remove-member Org4MSP --dry-run --allow-lockout 2>&1 | grep 'stays although Org4MSP leaves'
     ordain config set-org-msp Org3MSP --org-msp crypto/*/*/msp --yes
 }
 

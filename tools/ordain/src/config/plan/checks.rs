@@ -53,7 +53,11 @@ impl Checks<'_> {
             let is_single = sequence.updates.len() == 1 && report.missing_signers().is_none();
             let usage = if is_single { Usage::Single } else { Usage::PlanStep };
             let checked = Box::pin(self.step(step, update, usage, session)).await;
-            checked.map_err(|failure| advise(within(&name, failure), steps))?;
+            if let Err(failure) = checked {
+                // A warning can name the cause, such as another member's claim to a leaving node.
+                warn_about_result(steps);
+                return Err(advise(within(&name, failure), steps));
+            }
             let missing = report
                 .missing_signers()
                 .map(|signers| format!("lacks signatures ({signers} can sign)"));
@@ -65,9 +69,7 @@ impl Checks<'_> {
             reports.push(report);
         }
         output::step(overview.join("\n"))?;
-        if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
-            warn(&shares::new_warnings(&first.before, &last.after));
-        }
+        warn_about_result(steps);
         Ok(reports)
     }
 
@@ -103,6 +105,12 @@ impl Checks<'_> {
             Some(timeout) => wait_for("a quorum of the new consenters", timeout, has_quorum).await,
             None => has_quorum().await.map_err(Failure::new),
         }
+    }
+}
+
+fn warn_about_result(steps: &[Step]) {
+    if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
+        warn(&shares::new_warnings(&first.before, &last.after));
     }
 }
 
