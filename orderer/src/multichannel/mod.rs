@@ -1,7 +1,7 @@
 //! The channels of this node.
 //!
 //! ```text
-//! Manager ── owns, by name ──> ChainSupport ── role ──> Chain (solo or raft): orders, cuts batches; or a follower
+//! Manager ── owns, by name ──> ChainSupport ── role ──> Chain (solo, Raft or BFT): orders, cuts batches; or a follower
 //!                                   │                     │ blocks
 //!                                   └── ledger ──> ChannelLedger: current config ──> BlockWriter: seals, appends, syncs
 //! ```
