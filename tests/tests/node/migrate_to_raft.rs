@@ -202,6 +202,21 @@ fn plan_that_cannot_finish_never_enters_maintenance_mode() {
 }
 
 #[test]
+fn maintenance_mode_that_no_user_could_read_is_a_lockout() {
+    let mut field = Field::new();
+    field.start(1);
+    field.run("ordain channel join");
+    field
+        .run("ordain config set-policy /Channel/Readers \"OR('OrdererMSP.member', 'Org1MSP.member')\" --yes");
+    field.run("ordain config set-policy /Channel/Orderer/Readers \"OR('OrdererMSP.orderer')\" --allow-lockout --yes");
+    for command in ["maintenance on --yes", "migrate-to-raft --output plan"] {
+        let printed = field.run(&format!("! ordain config {command}"));
+        assert!(printed.contains("could not leave maintenance mode"), "{printed}");
+    }
+    field.run("echo still | ordain broadcast --acknowledge committed");
+}
+
+#[test]
 fn refusal_in_maintenance_mode_explains_how_to_leave() {
     let mut field = Field::new();
     field.start(1);

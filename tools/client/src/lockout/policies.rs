@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use configtx::decode::decode;
-use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER_WRITERS_PATH};
+use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER_READERS_PATH, ORDERER_WRITERS_PATH};
 use configtx::policy::{PolicyState, Requirement};
 use configtx::tree::{Content, Key, Kind};
 use configtx::update::Change;
@@ -66,7 +66,8 @@ pub(super) fn check(
     }
     if before.can_leave_maintenance() && !after.can_leave_maintenance() {
         impact.lock_out(&format!(
-            "the channel could not leave maintenance mode, in which a user and a node must satisfy {ORDERER_WRITERS_PATH}"
+            "the channel could not leave maintenance mode, in which a user and a node must satisfy \
+             {ORDERER_WRITERS_PATH}, and a user {ORDERER_READERS_PATH}"
         ));
     }
     check_access(&before.without_groups_missing_in(new), &after, impact);
@@ -178,13 +179,13 @@ impl<'a> Rules<'a> {
     }
 
     fn can_leave_maintenance(&self) -> bool {
-        let may_write = |role| {
-            self.msps
-                .keys()
-                .any(|id| self.admits_one(ORDERER_WRITERS_PATH, id, role))
-        };
+        let admits = |path, role| self.msps.keys().any(|id| self.admits_one(path, id, role));
+        let admits_user = |path| admits(path, Role::Admin) || admits(path, Role::Client);
+        // The update that ends the mode is computed from the config, so a user must be able to fetch that.
         !maintenance::is_on(self.config.orderer())
-            || (may_write(Role::Orderer) && (may_write(Role::Admin) || may_write(Role::Client)))
+            || (admits(ORDERER_WRITERS_PATH, Role::Orderer)
+                && admits_user(ORDERER_WRITERS_PATH)
+                && admits_user(ORDERER_READERS_PATH))
     }
 
     /// Whether one identity satisfies the policy, since a request has only one signature.
