@@ -29,7 +29,7 @@ use std::collections::btree_map::Entry;
 
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
-use crate::wire::payments::{Pair as Record, Request};
+use crate::wire::payments::{Half, Pair as Record, Request};
 use state::account::AccountKey;
 use state::modules::settlement::states::{Id, sub_id};
 use state::wire::settlement::{Balances, LedgerState, ShownSub, Sub};
@@ -177,11 +177,10 @@ impl Pair {
         self.series(sub).map_or(0, |series| series.complete.version)
     }
 
-    /// Returns the changes of the refused state, until the void state that replaces it is complete.
-    pub(crate) fn refused_changes(&self, sub: Option<&Id>) -> &[Request] {
-        let voiding = self.series(sub).filter(|series| series.record.void.is_some());
-        let half = voiding.and_then(|series| series.record.half.as_ref());
-        half.map(|half| &half.changes[..]).unwrap_or_default()
+    /// Returns the refused state, until the void state that replaces it is complete.
+    pub(crate) fn refused(&self, sub: Option<&Id>) -> Option<&Half> {
+        let record = &self.series(sub)?.record;
+        record.void.as_ref().and(record.half.as_ref())
     }
 
     fn series(&self, sub: Option<&Id>) -> Option<&Series> {

@@ -8,15 +8,15 @@ use prost::Message as _;
 use super::{ChannelTask, Effects};
 use crate::ReceivedPayment;
 use crate::preimages::Hash;
-use crate::wire::payments::{Half, Pair as Record, Request};
+use crate::wire::payments::{Half, Pair as Record, Verdict};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, sub_id};
 use state::store::StoreError;
 use state::wire::settlement::adjudicator_event::Kind;
 use state::wire::settlement::{AdjudicatorEvent, Balances, LedgerState, Part, ShownSub, Signed, SubState};
 
-/// Requests by party and number.
-type PaidRequests<'a> = BTreeMap<(i32, u64), &'a Request>;
+/// Verdicts by request number.
+type PaidRequests = BTreeMap<u64, Verdict>;
 
 /// Number of events read at a time.
 const PAGE: usize = 256;
@@ -52,26 +52,19 @@ impl Payout {
         })
     }
 
-    /// Returns the half-signed state of a record, if that state was paid out.
-    fn paid_half<'a>(&self, record: &'a Record) -> Option<&'a Half> {
-        let half = record.half.as_ref()?;
-        let body = &half.state.as_ref()?.body;
-        let is_paid = match LedgerState::decode(body.clone()) {
+    /// Whether this half-signed state of a record was paid out.
+    fn has_paid(&self, record: &Record, half: &Half) -> bool {
+        let body = half.state.clone().unwrap_or_default().body;
+        match LedgerState::decode(body.clone()) {
             Ok(state) if record.sub.is_none() && state.version != self.version => false,
             Ok(state) if record.sub.is_none() && state.ends() => state.balances.as_ref() == self.paid(),
-            _ => self.state.as_ref()?.body == body,
-        };
-        is_paid.then_some(half)
+            _ => self.state.as_ref().is_some_and(|state| state.body == body),
+        }
     }
 
-    /// Whether a paid state that is older than version `newest` may be a voided one with requests that are open again.
-    fn may_have_open_requests(&self, record: &Record, newest: u64) -> bool {
-        if record.sub.is_some() {
-            // A sub-channel's states have no request numbers, but the first one that is not void decides these requests.
-            return self.version > 0 && record.refused + 1 == newest;
-        }
-        let done = self.ledger().unwrap_or_default().leader_done;
-        record.open.first().is_some_and(|first| first.number <= done)
+    /// Returns the half-signed state of a record, if that state was paid out.
+    fn paid_half<'a>(&self, record: &'a Record) -> Option<&'a Half> {
+        record.half.as_ref().filter(|half| self.has_paid(record, half))
     }
 }
 
@@ -171,24 +164,25 @@ impl ChannelTask {
             .collect())
     }
 
-    /// Returns the undecided requests that the payout of the payment channel or a sub-channel contains, by party and
-    /// number. Returns `None` if the record cannot prove which state was paid out.
-    pub(super) fn paid_requests<'a>(
+    /// Returns the verdicts on this member's requests in the payout of the payment channel or a sub-channel. Returns
+    /// `None` if the records cannot prove which open requests the paid state contains.
+    pub(super) fn paid_requests(
         &self,
         sub: Option<&Id>,
-        record: &'a Record,
-    ) -> Result<Option<PaidRequests<'a>>, StoreError> {
+        record: &Record,
+    ) -> Result<Option<PaidRequests>, StoreError> {
         if self.pair.record().is_restored {
             return Ok(None);
         }
         let payout = self.payout(sub.unwrap_or(&self.id))?;
         let newest = self.pair.version(sub);
-        if let Some(half) = payout.paid_half(record) {
-            let changes = half
-                .changes
-                .iter()
-                .map(|request| ((request.part, request.number), request));
-            return Ok(Some(changes.collect()));
+        let voided = self.last_voided(sub)?;
+        let mut halves = record.half.iter().chain(&voided);
+        if let Some(half) = halves.find(|half| payout.has_paid(record, half)) {
+            let own = half.changes.iter().filter(|request| request.part == record.part);
+            return Ok(Some(
+                own.map(|request| (request.number, request.verdict())).collect(),
+            ));
         }
         let is_known = match record.part() {
             _ if self.pair.has_failed_open_requests() => true,
@@ -196,18 +190,34 @@ impl ChannelTask {
             Part::Leader if record.half.is_none() && payout.version == newest => true,
             Part::Leader => {
                 let is_void = record.void.is_some() && payout.version == newest + 2;
-                let is_earlier = payout.version < newest && !payout.may_have_open_requests(record, newest);
+                let is_earlier =
+                    payout.version < newest && self.precedes_open_requests(&payout, sub, record)?;
                 (payout.version == newest || is_void || is_earlier) && self.has_payout_events()?
             }
         };
         Ok(is_known.then(BTreeMap::new))
     }
 
+    /// Whether an old paid state provably contains no open request, which a voided state may.
+    fn precedes_open_requests(
+        &self,
+        payout: &Payout,
+        sub: Option<&Id>,
+        record: &Record,
+    ) -> Result<bool, StoreError> {
+        // A sub-channel's states have no request numbers.
+        if let Some(sub) = sub {
+            return Ok(payout.version <= self.decided_until(sub)?);
+        }
+        let done = payout.ledger().unwrap_or_default().leader_done;
+        Ok(record.open.first().is_none_or(|first| first.number > done))
+    }
+
     /// Whether the events still account for the paid balances. They expire, those of sub-channels first.
     fn has_payout_events(&self) -> Result<bool, StoreError> {
         let payout = self.payout(&self.id)?;
         let (Some(paid), Some(ledger)) = (payout.paid(), payout.ledger()) else {
-            return Ok(payout.paid().is_some());
+            return Ok(payout.paid().is_some() && payout.version == 0);
         };
         let mut sums = ledger.balances.unwrap_or_default().leader;
         for sub in ledger.subs {

@@ -13,6 +13,7 @@ mod early;
 mod locks;
 mod outcomes;
 mod received;
+mod voided;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -140,8 +141,8 @@ struct Effects {
     /// The locks before this step. The partner's signature can settle a lock even while lock changes are refused.
     locks_before: BTreeMap<Hash, LockStatus>,
     stopped: Vec<oneshot::Sender<()>>,
-    /// The records of new keys, to be written with the requests.
-    key_writes: Writes,
+    /// The records of new keys and of voided states, to be written with the pair's records.
+    writes: Writes,
     decisions: Vec<Decision>,
     /// Repeated calls with these keys wait until the step ends.
     decided_keys: Vec<Key>,
@@ -307,11 +308,12 @@ impl ChannelTask {
             self.backoff_until = Some(Instant::now() + RETRY_DELAY);
         }
         let sub = sub.as_ref();
-        let refused = self.pair.refused_changes(sub).to_vec();
+        let refused = self.pair.refused(sub).cloned();
         let steps = self.pair.received(sub, kind, context);
         let step = sub.map_or(Some(&steps.ledger), |id| steps.subs.get(id));
         if let Some(step) = step.filter(|step| step.is_newer) {
-            self.note_incoming(sub, &step.decided, &refused, effects);
+            self.note_complete(sub, refused.as_ref(), &mut effects.writes);
+            self.note_incoming(sub, &step.decided, &refused.unwrap_or_default().changes, effects);
         }
         effects.steps.add(steps);
     }
@@ -394,7 +396,7 @@ impl ChannelTask {
             let number = self.pair.request(sub.as_ref(), change);
             if let (Some(key), Ok(number)) = (key.take(), number) {
                 let slot = slot(&self.id, sub.as_ref(), number);
-                key.bind(&slot, &mut effects.key_writes);
+                key.bind(&slot, &mut effects.writes);
                 self.keys.insert(slot, key);
                 effects.steps.step_mut(sub.as_ref()).is_changed = true;
             }
@@ -455,7 +457,7 @@ impl ChannelTask {
 
     async fn persist_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         let mut writes = self.writes(effects);
-        writes.append(&mut effects.key_writes);
+        writes.append(&mut effects.writes);
         effects.decisions = self.decided_by_states(effects);
         effects.decided_keys = self.decide_keys(&effects.decisions, &mut writes);
         let receiving = self.note_received(effects, &mut writes);
@@ -497,7 +499,8 @@ impl ChannelTask {
             early_key(&self.id),
             collected::cursor_key(&self.id),
         ]);
-        all.map(|key| (key, None)).collect()
+        let voided = self.pair.records().flat_map(|(sub, _)| self.void_keys(sub));
+        all.chain(voided).map(|key| (key, None)).collect()
     }
 
     fn writes(&self, effects: &Effects) -> Writes {
@@ -582,6 +585,7 @@ impl ChannelTask {
         let mut keys = Vec::new();
         for sub in &settled {
             writes.insert(sub_key(&self.id, sub), None);
+            writes.extend(self.void_keys(Some(sub)).map(|key| (key, None)));
             keys.extend(self.end_keys(&key(&[&slot_prefix(&self.id), sub]), &why, &mut writes));
         }
         if let Err(error) = self.payments.0.store.write(writes).await {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{ChannelTask, Effects};
 use crate::PaymentError;
 use crate::pair::RequestError;
-use crate::wire::payments::Request;
+use crate::wire::payments::{Request, Verdict};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::Id;
 use state::operations::{Key, Outcome};
@@ -30,8 +30,8 @@ pub(super) fn slot(id: &Id, sub: Option<&Id>, number: u64) -> Vec<u8> {
     key(&[&slot_prefix(id), sub, &number.to_be_bytes()])
 }
 
-fn verdict(request: &Request) -> Result<(), PaymentError> {
-    PaymentError::from_verdict(request.verdict()).map_or(Ok(()), Err)
+fn result(verdict: Verdict) -> Result<(), PaymentError> {
+    PaymentError::from_verdict(verdict).map_or(Ok(()), Err)
 }
 
 impl ChannelTask {
@@ -47,21 +47,21 @@ impl ChannelTask {
             decisions.extend(own.map(|request| Decision {
                 sub: sub.cloned(),
                 number: request.number,
-                result: verdict(request),
+                result: result(request.verdict()),
             }));
         }
         decisions
     }
 
     /// Returns the results of all open requests, once the ordering channel has paid out the payment channel. Only a
-    /// half-signed state can contain such a request.
+    /// half-signed or voided state can contain such a request.
     pub(super) fn decided_by_payout(&self) -> Result<Vec<Decision>, StoreError> {
         let mut decisions = Vec::new();
         for (sub, record) in self.pair.records().filter(|(_, record)| !record.open.is_empty()) {
             let paid = self.paid_requests(sub, record)?;
-            for &Request { part, number, .. } in &record.open {
-                let result = match paid.as_ref().map(|paid| paid.get(&(part, number))) {
-                    Some(Some(request)) => verdict(request),
+            for &Request { number, .. } in &record.open {
+                let result = match paid.as_ref().map(|paid| paid.get(&number)) {
+                    Some(Some(verdict)) => result(*verdict),
                     Some(None) => Err(RequestError::Over.into()),
                     None => Err(PaymentError::Undecided),
                 };

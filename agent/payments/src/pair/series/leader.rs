@@ -207,7 +207,6 @@ impl Series {
         let (state, kept) = match self.record.void.take() {
             None => (half, refused),
             Some(void) => {
-                self.record.refused = half.version;
                 self.wait_again(refused.changes);
                 let state = LedgerState {
                     version: sign.version,

@@ -9,6 +9,7 @@ mod offers;
 mod outcomes;
 mod restored;
 mod swaps;
+mod voided;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +30,7 @@ use crate::wire::payments::request::Change;
 use crate::wire::payments::{
     AddLock, Decline, PairMessage, Pay, Propose, Receivable, Request, Verdict, pair_message,
 };
-use crate::{Parts, Payments, Terms, record_key};
+use crate::{Parts, Payments, Terms, record_key, sub_key};
 use ::state::account::AccountKey;
 use ::state::crash::disk::Trouble;
 use ::state::fold::{Code, Writes};
@@ -103,9 +104,13 @@ impl Bob {
     ) -> Self {
         let own_file = File::default();
         let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), own_file.open());
-        let records = known
-            .iter()
-            .map(|(pair, record)| (record_key(&pair.id()), Some(record.encode_to_vec())));
+        let records = known.iter().map(|(pair, record)| {
+            let key = match &record.sub {
+                Some(sub) => sub_key(&pair.id(), &sub_id(&pair.id(), sub)),
+                None => record_key(&pair.id()),
+            };
+            (key, Some(record.encode_to_vec()))
+        });
         own.write(records.collect()).await.unwrap();
         let genesis = &seen.first().unwrap_or(&MATERIAL.genesis).clone();
         let (file, rules) = (File::default(), Rules::default());
