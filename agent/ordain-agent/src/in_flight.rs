@@ -1,5 +1,4 @@
-//! Detects a payment that repeats one in flight. The command checks a payment without a key. The agent checks a payment
-//! with a key, because only the agent knows whether the key is new.
+//! Refuses a payment that repeats one in flight.
 
 use std::time::Duration;
 
@@ -14,34 +13,28 @@ pub(crate) const HINT: &str =
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns a refusal if a payment to the same partner with the same reference is in flight, in any payment channel.
-/// Payments without a reference are compared by amount.
-pub(crate) async fn refusal<E, F: Future<Output = Result<Vec<PaymentChannel>, E>>>(
-    list: impl Fn() -> F,
-    partner: &str,
-    payment: &Payment,
-) -> Result<Option<String>, E> {
-    let deadline = Instant::now() + GRACE_PERIOD;
-    loop {
-        let Some(pending) = find(&list().await?, partner, payment) else {
-            return Ok(None);
-        };
-        if !payment.reference.is_empty() || Instant::now() >= deadline {
-            return Ok(Some(format!(
-                "nothing was paid: {pending} is in flight and can still be paid"
-            )));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+/// Whether `payment` repeats a pending payment to the same partner. Payments without a reference are compared by amount.
+pub(crate) fn repeats(payment: &Payment, reference: &[u8], amount: u64) -> bool {
+    payment.reference == reference && (!reference.is_empty() || payment.amount == amount)
 }
 
-fn find(channels: &[PaymentChannel], partner: &str, payment: &Payment) -> Option<String> {
-    let is_same = |pending: &&Payment| {
-        pending.reference == payment.reference
-            && (!payment.reference.is_empty() || pending.amount == payment.amount)
-    };
-    let mut channels = channels.iter().filter(|channel| channel.partner == partner);
-    channels.find_map(|channel| Some(describe(channel, channel.pending.iter().find(is_same)?)))
+/// Returns the result of `attempt`, whose error describes the pending payment that `payment` repeats.
+pub(crate) async fn unless_pending<T, F: Future<Output = Result<T, String>>>(
+    payment: &Payment,
+    attempt: impl Fn() -> F,
+) -> Result<T, String> {
+    let deadline = Instant::now() + GRACE_PERIOD;
+    loop {
+        match attempt().await {
+            Ok(result) => return Ok(result),
+            Err(_) if payment.reference.is_empty() && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            Err(pending) => {
+                return Err(format!(
+                    "nothing was paid: {pending} is in flight and can still be paid"
+                ));
+            }
+        }
+    }
 }
 
 /// Returns a human-readable description of a payment in `channel`.

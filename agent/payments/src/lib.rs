@@ -194,6 +194,8 @@ struct Shared {
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
     accepting: Mutex<limits::PendingAcceptances>,
+    /// Held from the check for a duplicate payment until the new payment is listed as undecided.
+    duplicate_check: Mutex<()>,
     /// Incremented when a payment channel is added or removed.
     opened: tokio::sync::watch::Sender<u64>,
     /// Set once the replica has caught up and shows which payment channels are open.
@@ -277,6 +279,7 @@ impl Payments {
             partners: parts.partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),
+            duplicate_check: Mutex::default(),
             opened: tokio::sync::watch::Sender::new(0),
             is_ready: tokio::sync::watch::Sender::new(false),
             offers: Mutex::default(),
@@ -415,29 +418,35 @@ impl Payments {
             .any(|(_, channel_lock)| channel_lock.lock.is_incoming)
     }
 
-    /// Requests changes in a payment channel, or in one of its sub-channels.
-    async fn request_changes(
+    /// Requests changes in a payment channel, or in one of its sub-channels. Their payments are listed as undecided as soon
+    /// as this function returns.
+    fn request_changes(
         &self,
         id: &Id,
         sub: Option<&Id>,
         changes: Vec<Change>,
         waiting: Waiting,
-    ) -> Result<CallResults, PaymentError> {
-        let handle = self.handle(id)?;
-        if !changes.is_empty() {
-            self.check_records(&handle)?;
-        }
+    ) -> impl Future<Output = Result<CallResults, PaymentError>> + use<> {
         let (reply, responses) = oneshot::channel();
-        let request = ChangeRequest {
-            sub: sub.cloned(),
-            queued: handle.undecided.queue(&changes),
-            changes,
-            waiting,
-            reply,
-        };
-        let sent = handle.commands.send(Command::Request(Box::new(request))).await;
-        sent.map_err(|_| PaymentError::Stopping)?;
-        responses.await.map_err(|_| PaymentError::Stopping)
+        let queued = self.handle(id).and_then(|handle| {
+            if !changes.is_empty() {
+                self.check_records(&handle)?;
+            }
+            let request = ChangeRequest {
+                sub: sub.cloned(),
+                queued: handle.undecided.queue(&changes),
+                changes,
+                waiting,
+                reply,
+            };
+            Ok((handle, Command::Request(Box::new(request))))
+        });
+        async move {
+            let (handle, command) = queued?;
+            let sent = handle.commands.send(command).await;
+            sent.map_err(|_| PaymentError::Stopping)?;
+            responses.await.map_err(|_| PaymentError::Stopping)
+        }
     }
 
     /// Requests one change and returns its number.

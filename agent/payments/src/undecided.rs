@@ -5,12 +5,13 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::Payments;
 use super::pair::Pair;
+use super::{PaymentError, Payments, Waiting};
 use crate::preimages::Hash;
 use crate::wire::payments::Pay;
 use crate::wire::payments::request::Change;
 use state::modules::settlement::states::Id;
+use state::operations::Key;
 
 /// Maximum number of payments listed per payment channel, which keeps an API response small.
 const LISTED_MAX: usize = 2000;
@@ -70,7 +71,7 @@ impl UndecidedPayments {
 
     pub(super) fn queue(&self, changes: &[Change]) -> Queued {
         let listed = changes.iter().filter_map(Listed::from_change);
-        let queued = Arc::new(listed.take(LISTED_MAX).collect());
+        let queued = Arc::new(listed.collect());
         let mut lists = self.0.lock();
         lists.queued.retain(|queued| queued.strong_count() > 0);
         lists.queued.push(Arc::downgrade(&queued));
@@ -80,10 +81,7 @@ impl UndecidedPayments {
     /// Keeps listing the payments until the next update.
     pub(super) fn take(&self, queued: Queued) {
         let mut lists = self.0.lock();
-        let capacity = LISTED_MAX.saturating_sub(lists.taken.len());
-        lists
-            .taken
-            .extend(Arc::unwrap_or_clone(queued).into_iter().take(capacity));
+        lists.taken.extend(Arc::unwrap_or_clone(queued));
     }
 
     /// Call this once the pair's complete states are stored.
@@ -97,12 +95,11 @@ impl UndecidedPayments {
             .iter()
             .filter(|lock| lock.from == pair.record().part);
         let locks = outgoing.filter_map(|lock| Listed::from_lock(lock.asset, lock.amount, &lock.hash));
-        let taken = if pair.has_failed_open_requests() {
-            locks.take(LISTED_MAX).collect()
+        lists.taken = if pair.has_failed_open_requests() {
+            locks.collect()
         } else {
-            locks.chain(requests).take(LISTED_MAX).collect()
+            locks.chain(requests).collect()
         };
-        lists.taken = taken;
     }
 
     /// Call this once the payout has decided all payments.
@@ -110,13 +107,18 @@ impl UndecidedPayments {
         self.0.lock().taken.clear();
     }
 
-    fn all(&self) -> Vec<Listed> {
+    /// Returns the first [`LISTED_MAX`] wanted payments.
+    fn find(&self, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Listed> {
         let lists = self.0.lock();
-        let mut all = lists.taken.clone();
-        for queued in lists.queued.iter().filter_map(Weak::upgrade) {
-            all.extend(queued.iter().take(LISTED_MAX.saturating_sub(all.len())).cloned());
-        }
-        all
+        let queued: Vec<_> = lists.queued.iter().filter_map(Weak::upgrade).collect();
+        let all = lists
+            .taken
+            .iter()
+            .chain(queued.iter().flat_map(|queued| queued.iter()));
+        all.filter(|listed| is_wanted(listed))
+            .take(LISTED_MAX)
+            .cloned()
+            .collect()
     }
 }
 
@@ -124,9 +126,7 @@ impl Payments {
     /// Returns this member's payments in payment channel `id` that may still be made, up to 2,000. The reference of an
     /// invoice's payment is the invoice's hash in hexadecimal.
     pub fn undecided(&self, id: &Id) -> Vec<Pay> {
-        // A lock is paid once its preimage is known, and a forwarded lock is another member's payment.
-        let is_open = |hash: Hash| self.0.preimages.get(&hash).is_none() && !self.has_incoming(&hash);
-        self.listed(id, |listed| listed.hash.is_none_or(is_open))
+        self.listed(id, |_| true)
     }
 
     /// Returns the undecided payments in payment channel `id`, except those of invoices.
@@ -138,13 +138,61 @@ impl Payments {
     /// Returns whether a payment of the invoice with this hash has been made or may still be made.
     #[doc(hidden)]
     pub fn may_pay(&self, hash: &Hash) -> bool {
-        let is_listed = |id: &Id| !self.listed(id, |listed| listed.hash == Some(*hash)).is_empty();
+        let is_listed = |id: &Id| !self.find(id, |listed| listed.hash == Some(*hash)).is_empty();
         self.ids().iter().any(is_listed) || self.0.preimages.get(hash).is_some()
     }
 
+    /// Like [`pay_until_decided`](Self::pay_until_decided) for one payment, unless `is_duplicate` accepts an undecided
+    /// payment to the same partner. The outer error is that payment, with the name of its asset.
+    #[doc(hidden)]
+    pub async fn pay_unless_pending(
+        &self,
+        (id, sub): (&Id, Option<&Id>),
+        pay: Pay,
+        key: Key,
+        is_duplicate: impl Fn(&Pay) -> bool,
+    ) -> Result<Result<(), PaymentError>, (String, Pay)> {
+        let paying = {
+            let _checking = self.0.duplicate_check.lock();
+            if let Some(pending) = self.find_with_partner(id, is_duplicate) {
+                return Err(pending);
+            }
+            self.request_changes(id, sub, vec![Change::Pay(pay)], Waiting::UntilDecided(Some(key)))
+        };
+        let results = paying.await.map(|(_, mut results)| results.pop());
+        Ok(results.and_then(|result| result.unwrap_or(Err(PaymentError::Stopping))))
+    }
+
+    /// Searches all payment channels with the partner of payment channel `id`.
+    fn find_with_partner(&self, id: &Id, is_wanted: impl Fn(&Pay) -> bool) -> Option<(String, Pay)> {
+        let partner = self.handle(id).ok()?.partner;
+        self.ids().iter().find_map(|id| {
+            let handle = self.handle(id).ok().filter(|handle| handle.partner == partner)?;
+            let pay = self
+                .listed(id, |listed| is_wanted(&listed.pay))
+                .into_iter()
+                .next()?;
+            let asset = handle
+                .family
+                .borrow()
+                .params
+                .assets
+                .get(pay.asset as usize)
+                .cloned();
+            Some((asset.unwrap_or_default(), pay))
+        })
+    }
+
     fn listed(&self, id: &Id, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Pay> {
-        let all = self.handle(id).map(|handle| handle.undecided.all());
-        let wanted = all.unwrap_or_default().into_iter().filter(is_wanted);
-        wanted.map(|listed| listed.pay).collect()
+        // A lock is paid once its preimage is known, and a forwarded lock is another member's payment.
+        let is_open = |hash: Hash| self.0.preimages.get(&hash).is_none() && !self.has_incoming(&hash);
+        let found = self.find(id, is_wanted).into_iter();
+        let open = found.filter(|listed| listed.hash.is_none_or(is_open));
+        open.map(|listed| listed.pay).collect()
+    }
+
+    fn find(&self, id: &Id, is_wanted: impl Fn(&Listed) -> bool) -> Vec<Listed> {
+        let found = self.handle(id).map(|handle| handle.undecided.find(is_wanted));
+        found.unwrap_or_default()
     }
 }

@@ -1,16 +1,16 @@
 //! `ordain-agent payment send`: pays a partner directly, or an invoice through intermediaries.
 
 use cli::Failure;
-use futures::stream;
 use serde_json::json;
+use services::state::operations::random_key;
 
 use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, outcome, payment_channels};
 use crate::api::v1::run_once_request::Operation;
-use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, RunOnceRequest, SinglePayment};
-use crate::{in_flight, lookup};
+use crate::api::v1::{PayInvoiceRequest, Payment, RunOnceRequest, SinglePayment};
+use crate::in_flight;
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
@@ -97,31 +97,23 @@ impl Args {
         let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
         let paid = json!({"id": found.id, "amount": payment.amount});
-        let request = PayRequest {
+        let payment = SinglePayment {
             channel,
-            sub: match self.sub {
-                None => String::new(),
-                Some(name) => lookup::sub_channel(&found, &name)?,
-            },
-            id: found.id,
-            payments: vec![payment],
+            to: found.id,
+            sub: self.sub.unwrap_or_default(),
+            payment: Some(payment),
+            once: !self.again,
         };
-        let paying = async {
-            let mut responses = api.pay(stream::iter([request])).await?.into_inner();
-            Ok(responses.message().await?.unwrap_or_default())
-        };
+        // Only a call with a key makes the agent check for a payment in flight.
+        let paying = api.run_once(RunOnceRequest {
+            key: random_key(),
+            operation: Some(Operation::Pay(payment)),
+        });
         let outcome_hint = "the payment will still be made as soon as possible, and closing the payment channel does \
              not cancel it; do not send it again while ordain-agent payment list shows it as in flight, and check \
              the balance afterwards";
-        let response = waiting.work(paying, outcome_hint).await?;
-        match response.results.first() {
-            Some(result) if result.error.is_empty() => Receipts::default().print("paid", paid),
-            Some(result) => Err(Failure::new(&result.error)),
-            None => Err(
-                outcome::undecided(Failure::new("the agent closed the stream without a response"))
-                    .hint("run ordain-agent payment list to check whether the payment was made"),
-            ),
-        }
+        waiting.work(paying, outcome_hint).await?;
+        Receipts::default().print("paid", paid)
     }
 }
 
@@ -141,17 +133,32 @@ async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Lim
     Receipts::default().print("paid", paid)
 }
 
+/// Checks the listed payments, because the command sends nothing to the agent while the payment channel is blocked.
 async fn refuse_repetition(
     api: &Agent,
     channel: &str,
     partner: &str,
     payment: &Payment,
 ) -> Result<(), Failure> {
-    let list = || async { payment_channels::list(&mut api.clone(), channel).await };
-    match in_flight::refusal(list, partner, payment).await? {
-        Some(refusal) => Err(Failure::new(refusal)
+    let attempt = || async {
+        let channels = match payment_channels::list(&mut api.clone(), channel).await {
+            Ok(channels) => channels,
+            Err(failure) => return Ok(Err(failure)),
+        };
+        let is_repeated = |other: &&Payment| in_flight::repeats(payment, &other.reference, other.amount);
+        for channel in channels.iter().filter(|channel| channel.partner == partner) {
+            if let Some(pending) = channel.pending.iter().find(is_repeated) {
+                return Err(in_flight::describe(channel, pending));
+            }
+        }
+        Ok(Ok(()))
+    };
+    let refuse = |refusal| {
+        Failure::new(refusal)
             .hint(in_flight::HINT)
-            .with_status(outcome::UNKNOWN)),
-        None => Ok(()),
-    }
+            .with_status(outcome::UNKNOWN)
+    };
+    in_flight::unless_pending(payment, attempt)
+        .await
+        .map_err(refuse)?
 }

@@ -37,12 +37,12 @@ struct PreparedPayments {
 }
 
 impl PreparedPayments {
-    async fn pay(self, channel: &Channel, key: Option<Key>) -> Vec<Result<(), PaymentError>> {
+    async fn pay(self, channel: &Channel) -> Vec<Result<(), PaymentError>> {
         let Self { id, sub, payments } = self;
         let paid = channel
             .member
             .payments()
-            .pay_until_decided(&id, sub.as_ref(), payments, key)
+            .pay_until_decided(&id, sub.as_ref(), payments, None)
             .await;
         let good = paid.iter().filter(|paid| paid.is_ok()).count();
         channel.sent.add(u64::try_from(good).unwrap_or(u64::MAX));
@@ -60,28 +60,47 @@ pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -
     let not_found = |failure: Failure| Status::not_found(failure.to_string());
     let found = lookup::payment_channel(payments::list(channel), &request.to).map_err(not_found)?;
     let payment = request.payment.clone().unwrap_or_default();
-    let list = || ready(Ok::<_, Status>(payments::list(channel)));
-    if request.once
-        && let Some(refusal) = in_flight::refusal(list, &found.partner, &payment).await?
-    {
-        return Ok(Outcome::Duplicate(format!(
-            "{refusal}. Next: {}",
-            in_flight::HINT
-        )));
-    }
     let sub = match request.sub.as_str() {
         "" => None,
         name => Some(id(&lookup::sub_channel(&found, name).map_err(not_found)?)?),
     };
-    let assets: Vec<_> = found.balances.into_iter().map(|balance| balance.asset).collect();
-    let prepared = PreparedPayments {
-        id: id(&found.id)?,
-        sub,
-        payments: vec![pay(&payment, &assets)?],
+    let assets: Vec<_> = found
+        .balances
+        .iter()
+        .map(|balance| balance.asset.clone())
+        .collect();
+    let (id, pay) = (id(&found.id)?, pay(&payment, &assets)?);
+    let is_duplicate =
+        |other: &Pay| request.once && in_flight::repeats(&payment, &other.reference, other.amount);
+    let attempt = || async {
+        let payments = channel.member.payments();
+        let paying = payments.pay_unless_pending((&id, sub.as_ref()), pay.clone(), key.clone(), is_duplicate);
+        paying.await.map_err(
+            |(
+                asset,
+                Pay {
+                    amount, reference, ..
+                },
+            )| {
+                in_flight::describe(
+                    &found,
+                    &Payment {
+                        asset,
+                        amount,
+                        reference,
+                    },
+                )
+            },
+        )
     };
-    let paid = prepared.pay(channel, Some(key)).await.pop();
-    let paid = paid.unwrap_or(Err(PaymentError::Stopping));
-    Ok(paid.map_or_else(|error| error.outcome(), |()| Outcome::Done(None)))
+    Ok(match in_flight::unless_pending(&payment, attempt).await {
+        Ok(Ok(())) => {
+            channel.sent.inc();
+            Outcome::Done(None)
+        }
+        Ok(Err(error)) => error.outcome(),
+        Err(refusal) => Outcome::Duplicate(format!("{refusal}. Next: {}", in_flight::HINT)),
+    })
 }
 
 /// An undecided payment gets no result, and ends the call.
@@ -119,7 +138,7 @@ impl PayCall {
         };
         let channels = Arc::clone(&self.channels);
         async move {
-            let paid = prepared.pay(channels.get(&request.channel)?, None).await;
+            let paid = prepared.pay(channels.get(&request.channel)?).await;
             let results = paid.into_iter().map(pay_result).collect::<Result<_, _>>()?;
             Ok::<_, Status>(PayResponse { results })
         }

@@ -1,5 +1,9 @@
 //! Commands with a key, and identical commands that run at the same time.
 
+use futures::future::join_all;
+use ordain_agent::api::OUTCOME;
+use ordain_agent::api::v1::run_once_request::Operation;
+use ordain_agent::api::v1::{RunOnceRequest, SinglePayment};
 use tests::fixture::process::Node;
 use tokio::runtime::Runtime;
 
@@ -141,4 +145,64 @@ fn script_can_tell_the_outcomes_apart_and_an_added_key_pays_nothing() {
 
     north.kill();
     assert_outcome(&north, with_key, UNDECIDED);
+}
+
+/// Pays south 1,000 with the reference 17, and with the check for a payment in flight.
+async fn pay_once(mut api: Api, key: String) -> Result<(), Status> {
+    let mut payment = SinglePayment::default();
+    (payment.to, payment.once) = ("south".to_owned(), true);
+    payment.payment = Some(Payment {
+        amount: 1000,
+        reference: "17".into(),
+        ..Payment::default()
+    });
+    let mut request = RunOnceRequest::default();
+    (request.key, request.operation) = (key, Some(Operation::Pay(payment)));
+    api.run_once(request).await.map(drop)
+}
+
+#[test]
+fn concurrent_repetitions_behind_the_listed_payments_are_refused() {
+    const LISTED: usize = 2000;
+    const CALLS: usize = 16;
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (members, [_bank, north, south]) = start(&runtime);
+    let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    south.pause();
+    let (_responses, mut calls) = runtime.block_on(async {
+        let api = api(&north).await;
+        let one = Payment {
+            amount: 1,
+            ..Payment::default()
+        };
+        let request = PayRequest {
+            id: id.clone(),
+            payments: vec![one; LISTED],
+            ..PayRequest::default()
+        };
+        let responses = api.clone().pay(stream::iter([request])).await;
+        until("the list is full", async || {
+            let listed = api.clone().list_payment_channels(ChannelRequest::default()).await;
+            listed.is_ok_and(|listed| listed.get_ref().payment_channels[0].pending.len() == LISTED)
+        })
+        .await;
+        let call = |number: usize| tokio::spawn(pay_once(api.clone(), number.to_string()));
+        (responses, (0..CALLS).map(call).collect::<Vec<_>>())
+    });
+    runtime.block_on(until("all calls but one are refused", async || {
+        calls.iter().filter(|call| call.is_finished()).count() == CALLS - 1
+    }));
+    calls.sort_by_key(tokio::task::JoinHandle::is_finished);
+    assert_outcome(&north, "payment send south 1000 --reference 17", UNKNOWN);
+    south.resume();
+    let results = runtime.block_on(join_all(calls)).into_iter();
+    let mut results = results.map(|result| result.expect("the call ends"));
+    assert!(results.next().is_some_and(|first| first.is_ok()));
+    for result in results {
+        let refusal = result.expect_err("a repetition is refused");
+        assert_eq!(refusal.metadata().get(OUTCOME).expect("an outcome"), "unknown");
+    }
+    north.succeed(&["payment", "finish", &id]);
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 3000, 3000]);
 }
