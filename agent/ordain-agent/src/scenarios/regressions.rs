@@ -120,3 +120,13 @@ fn pending_and_identical_orders_are_decided_after_a_restart() {
         }
     }
 }
+
+#[test]
+fn rejected_issuance_that_is_signed_again_is_decided() {
+    // Only some issuances have a key and an asset that the setup lacks.
+    let events = [
+        (30_000, Member(Action::Issue)),
+        (100, MemberOutage(&[Outage::Renew])),
+    ];
+    run(false, &events.repeat(8));
+}

@@ -140,7 +140,11 @@ impl Member {
             amount,
         };
         let message = message(Kind::Issue(issue));
-        if let Some(code) = self.reject_unsent(asset::NAME, message.encode_to_vec()).await? {
+        // Under any rules, a rejection may leave the number unused, and an orderer can then execute another copy.
+        if let Some(code) = self
+            .reject_unsent(asset::NAME, message.encode_to_vec(), true)
+            .await?
+        {
             return Ok(code);
         }
         let key = format!("{prefix}{number}");
@@ -166,7 +170,10 @@ impl Member {
         let module = purpose.module;
         let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
-        if let Some(code) = self.reject_unsent(module, message.encode_to_vec()).await? {
+        if let Some(code) = self
+            .reject_unsent(module, message.encode_to_vec(), is_exposed)
+            .await?
+        {
             return Ok(code);
         }
         // An identical order with the number of a rejected one would count as its replay, and decide its key.
@@ -184,13 +191,19 @@ impl Member {
         }
     }
 
-    /// Returns a code for an order that must not be sent, because nothing would make its rejection final.
-    async fn reject_unsent(&self, module: &str, data: Vec<u8>) -> Result<Option<Code>, StoreError> {
+    /// Returns a code for an order that must not be sent, because nothing would make its rejection final. `is_exposed`
+    /// means that a rejection by the channel may not be final.
+    async fn reject_unsent(
+        &self,
+        module: &str,
+        data: Vec<u8>,
+        is_exposed: bool,
+    ) -> Result<Option<Code>, StoreError> {
         // An order that the orderers reject cannot be cancelled, and would block the account.
         if data.len() > self.orderable_bytes_max() {
             return Ok(Some(Code::Bad));
         }
-        if self.rejections_are_final(module) {
+        if !is_exposed {
             return Ok(None);
         }
         self.foresee_rejection(module, data.into()).await

@@ -1,5 +1,5 @@
-//! Prevents rejected orders from being replayed. The channel allows such replays before rules version 3, and for custom
-//! modules.
+//! Prevents rejected orders from being replayed. The channel allows such replays before rules version 3, for custom
+//! modules, and for other copies of an issuance.
 //!
 //! ```text
 //! dry run on the replica ──rejected──> not sent

@@ -21,6 +21,8 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(3);
 const STEPS_MAX: usize = 6;
 /// How long an impatient member waits for a payment before it closes the payment channel.
 const PAYMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An asset that the setup lacks. The rejection of its issuance consumes no number.
+const UNLISTED: &str = "miles";
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,7 +215,12 @@ impl User {
             }),
             Kind::Issue => Operation::Issue(v1::IssueRequest {
                 channel: channel(),
-                asset: POINTS.to_owned(),
+                asset: if amount.is_multiple_of(3) {
+                    UNLISTED
+                } else {
+                    POINTS
+                }
+                .to_owned(),
                 account: payee(index).to_string(),
                 amount,
                 ..Default::default()
