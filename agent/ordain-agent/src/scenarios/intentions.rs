@@ -47,6 +47,10 @@ pub(super) struct Intention {
     is_in_copy: bool,
     /// Whether the agent's records of this intention were lost. Only the audit knows this.
     is_forgotten: bool,
+    /// Whether the member has made a call since the agent last lost its records.
+    is_called: bool,
+    /// How often the money may have moved if the intention is forgotten: once with each set of records that saw a call.
+    movements_max: u64,
 }
 
 impl Intention {
@@ -83,12 +87,29 @@ impl Intention {
             is_abandoned: false,
             is_in_copy: false,
             is_forgotten: false,
+            is_called: false,
+            movements_max: 0,
         }
     }
 
     /// Returns the key of the current attempt.
     pub(super) fn key(&self, index: usize) -> Option<String> {
         self.has_key.then(|| format!("{index}.{}", self.attempts_left))
+    }
+
+    pub(super) fn note_call(&mut self) {
+        self.calls += 1;
+        self.movements_max += u64::from(!self.is_called);
+        self.is_called = true;
+    }
+
+    /// Returns the least and the most times that the money may have moved.
+    fn movements(&self) -> (u64, u64) {
+        match self.is_done {
+            _ if self.is_forgotten => (0, self.movements_max),
+            Some(is_done) => (is_done.into(), is_done.into()),
+            None => (0, 1),
+        }
     }
 
     /// Returns true, because the member has finished.
@@ -127,17 +148,11 @@ impl Intention {
 
 /// Compares the reports for identical intentions with the number of times that the money has moved.
 fn check_movements(group: &[&Intention], was_signed: bool, times: u64) -> Result<(), String> {
-    let count = |is_done| {
-        group
-            .iter()
-            .filter(|intention| !intention.is_forgotten && intention.is_done == is_done)
-            .count() as u64
-    };
-    let (done, undecided) = (count(Some(true)), count(None));
-    let is_bounded = group.iter().all(|intention| !intention.is_forgotten);
-    if (is_bounded && times > done + undecided) || (times < done && !was_signed) {
+    let least: u64 = group.iter().map(|intention| intention.movements().0).sum();
+    let most: u64 = group.iter().map(|intention| intention.movements().1).sum();
+    if times > most || (times < least && !was_signed) {
         return Err(format!(
-            "the money has moved {times} times, but {done} were reported as done and {undecided} are undecided"
+            "the money has moved {times} times, but the reports allow {least} to {most}"
         ));
     }
     Ok(())
@@ -223,6 +238,7 @@ impl Intentions {
     pub(super) fn note_lost_records(&mut self) {
         for intention in &mut self.0 {
             intention.is_forgotten |= !intention.is_in_copy;
+            intention.is_called = false;
         }
     }
 
@@ -255,7 +271,7 @@ impl Intentions {
                 Kind::Pay if intention.is_done != Some(false) => spent.euros += amount,
                 Kind::Pay | Kind::Issue => {}
             }
-            if kind == Kind::Pay && has_forked {
+            if kind == Kind::Pay && (has_forked || intention.is_forgotten) {
                 continue;
             }
             let checked = group.iter().try_for_each(|member| member.check_reports());
@@ -263,5 +279,23 @@ impl Intentions {
             checked.map_err(|problem| format!("intention {index} ({kind:?} of {amount}): {problem}"))?;
         }
         Ok(spent)
+    }
+}
+
+#[test]
+fn forgotten_order_adds_one_movement_for_each_set_of_records() {
+    let mut all = Intentions::default();
+    let original = all.add(Intention::new(Kind::Transfer, 0));
+    all.get(original).note_call();
+    all.get(original).note_done();
+    all.note_copy();
+    let identical = all.add_identical().unwrap();
+    for most in [2, 3] {
+        all.get(identical).note_call();
+        all.get(identical).note_call();
+        all.note_lost_records();
+        let group: Vec<_> = all.0.iter().collect();
+        let allowed = (0..9).filter(|times| check_movements(&group, false, *times).is_ok());
+        assert!(allowed.eq(1..=most));
     }
 }

@@ -11,8 +11,8 @@
 //!
 //! - The member ends with at least the balance that its agent reported, and no exchange is executed by half.
 //! - Each intention of the member moves money at most once, although the member repeats whatever the manual allows. It
-//!   has moved the money if it was reported as done, and has not if it was reported as failed. This does not hold for an
-//!   intention whose records the agent has lost.
+//!   has moved the money if it was reported as done, and has not if it was reported as failed. Each loss of its records
+//!   lets an order move the money once more, and exempts a payment from this check.
 //! - Every key ends as done or failed, and keeps that outcome. If its records were lost, it may end as unknown instead.
 //! - Every collected payment is reported once, unless the agent's records are replaced by an old copy. The member reads
 //!   every reported payment from its stored position, unless the records are rolled back without `restore`.

@@ -253,7 +253,7 @@ impl User {
     /// Makes the call of the current attempt. With a key, it makes the call twice concurrently.
     async fn call(&self, index: usize, request: Operation) -> Report {
         let key = self.intention(index, |intention| {
-            intention.calls += 1;
+            intention.note_call();
             intention.key(index)
         });
         let Some(key) = key else {
