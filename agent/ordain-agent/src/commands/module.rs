@@ -82,7 +82,9 @@ impl Args {
                 let response = outcome::call(api.submit_message(request), "module list").await?;
                 let code = response.into_inner().code;
                 match code.as_str() {
-                    "OK" | "SAME" => output::result(&code, &json!({"code": code})),
+                    "OK" | "SAME" => {
+                        output::result(&code, &json!({"code": code})).map_err(outcome::undecided)
+                    }
                     _ => Err(Failure::new(format!(
                         "{code}: the message was ordered, but the module rejected it"
                     ))),

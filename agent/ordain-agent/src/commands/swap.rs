@@ -185,6 +185,7 @@ impl Args {
                     format_args!("offered for {}", format::duration(valid_for_ms)),
                     &json!({"id": id, "valid_for_ms": valid_for_ms}),
                 )
+                .map_err(outcome::undecided)
             }
             Action::Accept { terms, limit } => {
                 let (id, exchange) = terms.resolve(api).await?;
