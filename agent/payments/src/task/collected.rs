@@ -174,7 +174,10 @@ impl ChannelTask {
         if self.pair.record().is_restored {
             return Ok(None);
         }
-        let payout = self.payout(sub.unwrap_or(&self.id))?;
+        let payout = match sub {
+            None => self.payout(&self.id)?,
+            Some(sub) => self.sub_payout(sub)?,
+        };
         let newest = self.pair.version(sub);
         let voided = self.last_voided(sub)?;
         let mut halves = record.half.iter().chain(&voided);
@@ -241,6 +244,14 @@ impl ChannelTask {
             has_version(&sub_id(&self.id, &shown.sub.unwrap_or_default()), state.version)
         };
         has_version(&self.id, self.pair.complete().version) && self.pair.shown_subs().into_iter().all(has_sub)
+    }
+
+    /// A sub-channel's registered state is not paid out if a later state of the payment channel settles the sub-channel.
+    fn sub_payout(&self, id: &Id) -> Result<Payout, StoreError> {
+        match self.payout(&self.id)?.ledger() {
+            Some(paid) if paid.subs.iter().all(|sub| sub_id(&self.id, sub) != *id) => Ok(Payout::default()),
+            _ => self.payout(id),
+        }
     }
 
     fn payout(&self, id: &Id) -> Result<Payout, StoreError> {

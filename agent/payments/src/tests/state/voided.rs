@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::pair::RequestError;
-use crate::wire::payments::{Refuse, Sign};
+use crate::wire::payments::request::Change;
+use crate::wire::payments::{Ask, Refuse, Request, SettleSub, Sign};
 use ::state::modules::settlement::states::SUB_STATE;
 use ::state::operations::{Claim, Outcome};
 use ::state::wire::settlement::{ShownSub, Signed};
@@ -131,7 +132,12 @@ impl Channel {
     }
 
     /// Pays out `state`, and returns the outcome of the payment with [`KEY`].
-    async fn outcome_after_payout(mut self, state: Signed) -> Outcome {
+    async fn outcome_after_payout(self, state: Signed) -> Outcome {
+        self.outcome_after_dispute(state, None).await
+    }
+
+    /// Registers `state`, replaces it with a `later` state of the payment channel, and pays out.
+    async fn outcome_after_dispute(mut self, state: Signed, later: Option<LedgerState>) -> Outcome {
         let (ledger, sub_state) = match self.sub {
             Some(_) => (with_sub(&self.pair), Some(self.countersigned(state))),
             None => (LedgerState::decode(state.body).unwrap(), None),
@@ -147,6 +153,10 @@ impl Channel {
             pair.register(chain, Some(Part::Follower), Some(&ledger), subs),
             Code::Ok
         );
+        if let Some(later) = later {
+            let code = pair.register(chain, Some(Part::Follower), Some(&later), Vec::new());
+            assert_eq!(code, Code::Ok);
+        }
         chain.wait_until(W + 1);
         assert_eq!(pair.conclude(chain), Code::Ok);
         for block in &chain.sealed()[seen..] {
@@ -171,6 +181,39 @@ async fn payment_in_a_paid_voided_state_is_done() {
         channel.void(version).await;
         assert_eq!(channel.outcome_after_payout(refused).await, Outcome::Done(None));
     }
+}
+
+#[tokio::test]
+async fn payment_in_a_registered_voided_state_has_failed_if_its_sub_channel_is_settled() {
+    let channel = Channel::open(true, None).await;
+    let refused = channel.pay(KEY).await;
+    let settle = SettleSub {
+        nonce: sub().nonce,
+        last: None,
+    };
+    let requests = vec![Request {
+        part: Part::Follower.into(),
+        number: 1,
+        change: Some(Change::SettleSub(Box::new(settle))),
+        ..Request::default()
+    }];
+    let ask = PairMessage {
+        id: channel.pair.id(),
+        sub: Id::new(),
+        kind: Some(Kind::Ask(Ask { requests })),
+    };
+    channel.agent.receive(&alice(), ask).await;
+    channel.void(1).await;
+    let proposed = || {
+        let store = &channel.agent.payments.0.store;
+        let record: Record = store.read(&record_key(&channel.pair.id())).unwrap()?;
+        LedgerState::decode(record.half?.state?.body).ok()
+    };
+    until(|| proposed().is_some()).await;
+    let settled = proposed().unwrap();
+    assert_eq!(settled.balances, channel.pair.state(2, 10, 10).balances);
+    let outcome = channel.outcome_after_dispute(refused, Some(settled)).await;
+    assert_eq!(outcome, Outcome::failed(RequestError::Over));
 }
 
 #[tokio::test]
