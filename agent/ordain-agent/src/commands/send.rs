@@ -1,16 +1,18 @@
 //! `ordain-agent payment send`: pays a partner directly, or an invoice through intermediaries.
 
 use cli::Failure;
+use futures::stream;
 use serde_json::json;
 use services::state::operations::random_key;
+use tonic::{Code, Status};
 
 use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, outcome, payment_channels};
 use crate::api::v1::run_once_request::Operation;
-use crate::api::v1::{PayInvoiceRequest, Payment, RunOnceRequest, SinglePayment};
-use crate::in_flight;
+use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, RunOnceRequest, SinglePayment};
+use crate::{in_flight, lookup};
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
@@ -97,24 +99,55 @@ impl Args {
         let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
         let paid = json!({"id": found.id, "amount": payment.amount});
+        // Without a reference, the agent's check would make concurrent commands wait for each other.
+        let once = !self.again && !payment.reference.is_empty();
         let payment = SinglePayment {
             channel,
+            sub: match self.sub {
+                None => String::new(),
+                Some(name) => lookup::sub_channel(&found, &name)?,
+            },
             to: found.id,
-            sub: self.sub.unwrap_or_default(),
             payment: Some(payment),
-            once: !self.again,
+            once,
         };
-        // Only a call with a key makes the agent check for a payment in flight.
-        let paying = api.run_once(RunOnceRequest {
-            key: random_key(),
-            operation: Some(Operation::Pay(payment)),
-        });
         let outcome_hint = "the payment will still be made as soon as possible, and closing the payment channel does \
              not cancel it; do not send it again while ordain-agent payment list shows it as in flight, and check \
              the balance afterwards";
-        waiting.work(paying, outcome_hint).await?;
+        waiting.work(pay(api, payment), outcome_hint).await??;
         Receipts::default().print("paid", paid)
     }
+}
+
+/// Makes a payment that has no key. Only a call with a key makes the agent check for a payment in flight, so `once`
+/// adds a random one if the agent supports keys. Otherwise the payment gets none, because it would displace an old key.
+async fn pay(api: &mut Agent, payment: SinglePayment) -> Result<Result<(), Failure>, Status> {
+    if payment.once {
+        let request = RunOnceRequest {
+            key: random_key(),
+            operation: Some(Operation::Pay(payment.clone())),
+        };
+        match api.run_once(request).await {
+            Err(status) if status.code() == Code::Unimplemented => {}
+            response => return response.map(|_| Ok(())),
+        }
+    }
+    let request = PayRequest {
+        channel: payment.channel,
+        id: payment.to,
+        sub: payment.sub,
+        payments: Vec::from_iter(payment.payment),
+    };
+    let mut responses = api.pay(stream::iter([request])).await?.into_inner();
+    let response = responses.message().await?.unwrap_or_default();
+    Ok(match response.results.first() {
+        Some(result) if result.error.is_empty() => Ok(()),
+        Some(result) => Err(Failure::new(&result.error)),
+        None => Err(
+            outcome::undecided(Failure::new("the agent closed the stream without a response"))
+                .hint("run ordain-agent payment list to check whether the payment was made"),
+        ),
+    })
 }
 
 /// The agent selects the payment channel, because the first command's payment channel may be closed by now.
@@ -161,4 +194,79 @@ async fn refuse_repetition(
     in_flight::unless_pending(payment, attempt)
         .await
         .map_err(refuse)?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::future::ready;
+    use std::sync::mpsc;
+
+    use clap::Parser;
+    use tonic::body::Body;
+    use tonic::server::Grpc;
+    use tonic::transport::server::TcpIncoming;
+    use tonic::transport::{Endpoint, Server};
+    use tonic::{Request, Response};
+    use tonic_prost::ProstCodec;
+    use tower::service_fn;
+
+    use super::*;
+    use crate::api::v1::{ListPaymentChannelsResponse, PayResponse, PayResult, PaymentChannel};
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        args: Args,
+    }
+
+    async fn respond<M: prost::Message + Clone + 'static>(
+        request: http::Request<Body>,
+        message: M,
+    ) -> http::Response<Body> {
+        let method = service_fn(move |_: Request<()>| ready(Ok::<_, Status>(Response::new(message.clone()))));
+        let mut grpc = Grpc::new(ProstCodec::<M, ()>::default());
+        grpc.unary(method, request).await
+    }
+
+    /// An agent without `RunOnce`, which sends the names of the calls that move money to `calls`.
+    async fn old_agent(
+        request: http::Request<Body>,
+        calls: mpsc::Sender<String>,
+    ) -> Result<http::Response<Body>, Infallible> {
+        let name = request.uri().path().rsplit('/').next().unwrap().to_owned();
+        if name == "ListPaymentChannels" {
+            let payment_channels = vec![PaymentChannel {
+                partner_name: "south".to_owned(),
+                ..PaymentChannel::default()
+            }];
+            return Ok(respond(request, ListPaymentChannelsResponse { payment_channels }).await);
+        }
+        calls.send(name.clone()).unwrap();
+        if name != "Pay" {
+            return Ok(Status::unimplemented("").into_http());
+        }
+        let results = vec![PayResult::default()];
+        Ok(respond(request, PayResponse { results }).await)
+    }
+
+    #[tokio::test]
+    async fn payment_without_a_key_needs_no_key_from_the_agent() {
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = format!("http://{}", incoming.local_addr().unwrap());
+        let (sender, calls) = mpsc::channel();
+        let agent = service_fn(move |request| old_agent(request, sender.clone()));
+        tokio::spawn(Server::builder().serve_with_incoming(agent, incoming));
+        let mut api = Agent::new(Endpoint::from_shared(address).unwrap().connect().await.unwrap());
+        for (command, expected) in [
+            ("send south 5", &["Pay"][..]),
+            ("send south 5 --reference 17 --again", &["Pay"]),
+            ("send south 5 --reference 17", &["RunOnce", "Pay"]),
+        ] {
+            let args = Command::parse_from(command.split(' ')).args;
+            let result = args.run(&mut api, String::new()).await;
+            assert_eq!(result.map_err(|failure| failure.to_string()), Ok(()), "{command}");
+            assert_eq!(calls.try_iter().collect::<Vec<_>>(), expected, "{command}");
+        }
+    }
 }
