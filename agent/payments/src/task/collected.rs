@@ -174,10 +174,7 @@ impl ChannelTask {
         if self.pair.record().is_restored {
             return Ok(None);
         }
-        let payout = match sub {
-            None => self.payout(&self.id)?,
-            Some(sub) => self.sub_payout(sub)?,
-        };
+        let payout = self.payout(sub.unwrap_or(&self.id))?;
         let newest = self.pair.version(sub);
         let voided = self.last_voided(sub)?;
         let mut halves = record.half.iter().chain(&voided);
@@ -246,35 +243,56 @@ impl ChannelTask {
         has_version(&self.id, self.pair.complete().version) && self.pair.shown_subs().into_iter().all(has_sub)
     }
 
-    /// A sub-channel's registered state is not paid out if a later state of the payment channel settles the sub-channel.
-    fn sub_payout(&self, id: &Id) -> Result<Payout, StoreError> {
-        match self.payout(&self.id)?.ledger() {
-            Some(paid) if paid.subs.iter().all(|sub| sub_id(&self.id, sub) != *id) => Ok(Payout::default()),
-            _ => self.payout(id),
-        }
+    fn payout(&self, id: &Id) -> Result<Payout, StoreError> {
+        let first = if *id == self.id {
+            0
+        } else {
+            self.last_discarded(id)?
+        };
+        let mut payout = Payout::default();
+        self.read_events(id, first, |number, event| {
+            payout.version = payout.version.max(event.version);
+            match event.kind {
+                Some(Kind::Registered(registered)) => payout.state = registered.state,
+                Some(kind @ (Kind::Concluded(_) | Kind::LockDecided(_))) => {
+                    payout.events.push((number, kind));
+                }
+                _ => {}
+            }
+        })?;
+        Ok(payout)
     }
 
-    fn payout(&self, id: &Id) -> Result<Payout, StoreError> {
-        let mut payout = Payout::default();
-        let mut next = 0;
+    /// Returns the number of the last event that registered a state without this sub-channel, or 0. Such a state, which
+    /// may be a void one, discards the sub-channel's registered state.
+    fn last_discarded(&self, id: &Id) -> Result<u64, StoreError> {
+        let mut last = 0;
+        self.read_events(&self.id, 0, |number, event| {
+            if let Some(Kind::Registered(registered)) = event.kind
+                && let Some(Ok(state)) = registered.state.map(|state| LedgerState::decode(state.body))
+                && state.subs.iter().all(|sub| sub_id(&self.id, sub) != *id)
+            {
+                last = number;
+            }
+        })?;
+        Ok(last)
+    }
+
+    fn read_events(
+        &self,
+        id: &Id,
+        mut next: u64,
+        mut read: impl FnMut(u64, AdjudicatorEvent),
+    ) -> Result<(), StoreError> {
         loop {
             let page = self.payments.0.replica.events_about(id, next, PAGE)?;
             let Some((last, _)) = page.last() else {
-                return Ok(payout);
+                return Ok(());
             };
             next = last + 1;
-            for (number, event) in page
-                .into_iter()
-                .filter(|(_, event)| event.kind == "AdjudicatorEvent")
-            {
-                let event = AdjudicatorEvent::decode(event.data).unwrap_or_default();
-                payout.version = payout.version.max(event.version);
-                match event.kind {
-                    Some(Kind::Registered(registered)) => payout.state = registered.state,
-                    Some(kind @ (Kind::Concluded(_) | Kind::LockDecided(_))) => {
-                        payout.events.push((number, kind));
-                    }
-                    _ => {}
+            for (number, event) in page {
+                if event.kind == "AdjudicatorEvent" {
+                    read(number, AdjudicatorEvent::decode(event.data).unwrap_or_default());
                 }
             }
         }

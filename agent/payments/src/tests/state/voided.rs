@@ -11,7 +11,7 @@ use pair_message::Kind;
 
 const KEY: &str = "order 17";
 
-/// A payment channel at version 1, in which Bob has 6 and a sub-channel with 4.
+/// A payment channel at version 3, in which Bob has 6 and a sub-channel with 4.
 struct Channel {
     chain: Chain,
     orderer: Arc<FakeOrderer>,
@@ -28,10 +28,10 @@ fn sub() -> Sub {
     }
 }
 
-fn with_sub(pair: &Pair) -> LedgerState {
+fn with_sub(pair: &Pair, version: u64) -> LedgerState {
     LedgerState {
         subs: vec![sub()],
-        ..pair.state(1, 6, 10)
+        ..pair.state(version, 6, 10)
     }
 }
 
@@ -51,7 +51,7 @@ impl Channel {
         let known = [
             (
                 &pair,
-                leader(None, Some(pair.sign(LEDGER_STATE, &with_sub(&pair)))),
+                leader(None, Some(pair.sign(LEDGER_STATE, &with_sub(&pair, 3)))),
             ),
             (&pair, leader(Some(sub()), sub_state)),
         ];
@@ -133,28 +133,26 @@ impl Channel {
 
     /// Pays out `state`, and returns the outcome of the payment with [`KEY`].
     async fn outcome_after_payout(self, state: Signed) -> Outcome {
-        self.outcome_after_dispute(state, None).await
+        let ledger = match self.sub {
+            Some(_) => with_sub(&self.pair, 3),
+            None => LedgerState::decode(state.body.clone()).unwrap(),
+        };
+        self.outcome_after_dispute(state, &[ledger]).await
     }
 
-    /// Registers `state`, replaces it with a `later` state of the payment channel, and pays out.
-    async fn outcome_after_dispute(mut self, state: Signed, later: Option<LedgerState>) -> Outcome {
-        let (ledger, sub_state) = match self.sub {
-            Some(_) => (with_sub(&self.pair), Some(self.countersigned(state))),
-            None => (LedgerState::decode(state.body).unwrap(), None),
-        };
+    /// Registers the `ledgers` in order, and pays out. If `state` belongs to the sub-channel, it accompanies the first one.
+    async fn outcome_after_dispute(mut self, state: Signed, ledgers: &[LedgerState]) -> Outcome {
+        let sub_state = self.sub.is_some().then(|| self.countersigned(state));
         let shown = sub_state.map(|state| ShownSub {
             sub: Some(sub()),
             state: Some(state),
         });
-        let subs = Vec::from_iter(shown);
+        let mut subs = Vec::from_iter(shown);
         let (chain, pair) = (&mut self.chain, &self.pair);
         let seen = chain.sealed().len();
-        assert_eq!(
-            pair.register(chain, Some(Part::Follower), Some(&ledger), subs),
-            Code::Ok
-        );
-        if let Some(later) = later {
-            let code = pair.register(chain, Some(Part::Follower), Some(&later), Vec::new());
+        for ledger in ledgers {
+            let subs = std::mem::take(&mut subs);
+            let code = pair.register(chain, Some(Part::Follower), Some(ledger), subs);
             assert_eq!(code, Code::Ok);
         }
         chain.wait_until(W + 1);
@@ -175,7 +173,7 @@ impl Channel {
 
 #[tokio::test]
 async fn payment_in_a_paid_voided_state_is_done() {
-    for (pays_in_sub, version) in [(false, 2), (true, 1)] {
+    for (pays_in_sub, version) in [(false, 4), (true, 1)] {
         let channel = Channel::open(pays_in_sub, None).await;
         let refused = channel.pay(KEY).await;
         channel.void(version).await;
@@ -211,8 +209,20 @@ async fn payment_in_a_registered_voided_state_has_failed_if_its_sub_channel_is_s
     };
     until(|| proposed().is_some()).await;
     let settled = proposed().unwrap();
-    assert_eq!(settled.balances, channel.pair.state(2, 10, 10).balances);
-    let outcome = channel.outcome_after_dispute(refused, Some(settled)).await;
+    assert_eq!(settled.balances, channel.pair.state(4, 10, 10).balances);
+    let ledgers = [with_sub(&channel.pair, 3), settled];
+    let outcome = channel.outcome_after_dispute(refused, &ledgers).await;
+    assert_eq!(outcome, Outcome::failed(RequestError::Over));
+}
+
+/// Alice has refused version 1, which opened the sub-channel, so the void version 2 lacks it.
+#[tokio::test]
+async fn payment_in_a_registered_state_has_failed_if_a_void_state_has_dropped_its_sub_channel() {
+    let channel = Channel::open(true, None).await;
+    let proposed = channel.pay(KEY).await;
+    let pair = &channel.pair;
+    let ledgers = [with_sub(pair, 1), pair.state(2, 10, 10), with_sub(pair, 3)];
+    let outcome = channel.outcome_after_dispute(proposed, &ledgers).await;
     assert_eq!(outcome, Outcome::failed(RequestError::Over));
 }
 
