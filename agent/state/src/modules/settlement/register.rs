@@ -118,8 +118,8 @@ struct StateChanges {
     subs: Vec<usize>,
 }
 
-/// Stores the newer states and ignores the rest. A sub-channel that the latest ledger state does not lock is settled
-/// and is never locked again.
+/// Stores the newer states and ignores the rest. Discards the state of a sub-channel that the latest ledger state does
+/// not lock. If a later one locks it again, the sub-channel starts from its first state.
 fn take_newer(dispute: &mut Dispute, shown: SubmittedStates, id: &[u8]) -> StateChanges {
     let kept = dispute.ledger.as_ref().map_or(0, |ledger| ledger.version);
     let newer = shown.ledger.filter(|ledger| ledger.version > kept);
