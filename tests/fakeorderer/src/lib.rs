@@ -61,6 +61,8 @@ pub struct Faults {
     pub pruned: Option<u64>,
     /// Simulates pruning of the blocks from block 2 up to this block number.
     pub pruned_below: Option<u64>,
+    /// Responds with `NOT_FOUND` unless a request starts at a config block, its predecessor or the newest block.
+    pub keeps_only_configs: bool,
 }
 
 /// The server, which runs until the test's runtime shuts down.
@@ -88,6 +90,14 @@ struct Chain {
 }
 
 impl Chain {
+    fn is_always_kept(&self, number: u64) -> bool {
+        let blocks = self.blocks.lock();
+        let mut pair = blocks.iter().skip(usize::try_from(number).unwrap()).take(2);
+        let is_config =
+            |block: &SealedBlock| protos::block::last_config(&block.decode().unwrap()) == Ok(block.number());
+        pair.len() == 1 || pair.any(is_config)
+    }
+
     fn append(&self, entries: Vec<Bytes>) {
         let mut blocks = self.blocks.lock();
         let previous = blocks.last().map(|block| *block.hash()).unwrap_or_default();
@@ -161,6 +171,11 @@ impl FakeOrderer {
             chain
         };
         chains.entry(channel.to_owned()).or_insert_with(new).clone()
+    }
+
+    fn lacks(&self, channel: &str, number: u64) -> bool {
+        self.faults.pruned == Some(number)
+            || (self.faults.keeps_only_configs && !self.chain(channel).is_always_kept(number))
     }
 
     /// Replaces the chain of `channel`.
@@ -368,7 +383,7 @@ impl tonic::server::StreamingService<Bytes> for Deliver {
             let is_refused = is_strict && orderer.is_idle.load(Ordering::SeqCst);
             let unavailable = common::Status::ServiceUnavailable as i32;
             let start = seek.start.as_ref().and_then(|start| start.r#type.as_ref());
-            let is_pruned = matches!(start, Some(seek_position::Type::Specified(at)) if Some(at.number) == orderer.faults.pruned);
+            let is_pruned = matches!(start, Some(seek_position::Type::Specified(at)) if orderer.lacks(&channel, at.number));
             let fixed = orderer
                 .faults
                 .deliver_status

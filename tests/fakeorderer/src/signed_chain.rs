@@ -24,6 +24,7 @@ pub struct SignedChain {
     /// The config to migrate to.
     bft_config: Config,
     migration: Option<BlockNumber>,
+    last_config: BlockNumber,
 }
 
 impl SignedChain {
@@ -60,6 +61,7 @@ impl SignedChain {
             blocks: vec![genesis(config)],
             bft_config,
             migration: None,
+            last_config: BlockNumber::GENESIS,
         }
     }
 
@@ -70,6 +72,7 @@ impl SignedChain {
             blocks: vec![genesis(self.bft_config.clone())],
             bft_config: self.bft_config.clone(),
             migration: Some(BlockNumber::GENESIS),
+            last_config: BlockNumber::GENESIS,
         }
     }
 
@@ -84,8 +87,33 @@ impl SignedChain {
     /// Appends the config block that changes the type to BFT.
     #[must_use]
     pub fn migrated(mut self) -> Self {
-        let raft = Bundle::from_block(&self.blocks[0].decode().unwrap()).unwrap();
-        let update = compute_update(Self::CHANNEL, raft.config(), &self.bft_config).unwrap();
+        let bft_config = self.bft_config.clone();
+        self.migration = Some(BlockNumber(self.blocks.len() as u64));
+        self.update(|config| *config = bft_config);
+        self
+    }
+
+    /// Appends `count` config blocks, each with another batch timeout.
+    #[must_use]
+    pub fn with_updates(mut self, count: usize) -> Self {
+        for _ in 0..count {
+            let timeout = protos::wire::orderer::BatchTimeout {
+                timeout: format!("{}s", self.blocks.len()),
+            };
+            self.update(|config| {
+                let value = orderer_group(config).values.get_mut("BatchTimeout").unwrap();
+                value.value = timeout.encode_to_vec().into();
+            });
+        }
+        self
+    }
+
+    fn update(&mut self, edit: impl FnOnce(&mut Config)) {
+        let block = &self.blocks[usize::try_from(self.last_config.0).unwrap()];
+        let current = Bundle::from_block(&block.decode().unwrap()).unwrap();
+        let mut edited = current.config().clone();
+        edit(&mut edited);
+        let update = compute_update(Self::CHANNEL, current.config(), &edited).unwrap();
         let (update, admin) = (
             update.encode_to_vec(),
             identity("extra/admin-ord", "cert.pem", "key.pem"),
@@ -103,13 +131,16 @@ impl SignedChain {
             config_update: update.into(),
         };
         let signed = Bytes::from(signed.encode_to_vec());
-        let config = Update::read(signed.clone()).unwrap().apply(&raft).unwrap().config;
-        self.migration = Some(BlockNumber(self.blocks.len() as u64));
+        let config = Update::read(signed.clone())
+            .unwrap()
+            .apply(&current)
+            .unwrap()
+            .config;
+        self.last_config = BlockNumber(self.blocks.len() as u64);
         self.append(config_entry(
             config,
             Some(envelope(HeaderType::ConfigUpdate, signed)),
         ));
-        self
     }
 
     /// Returns the blocks with each consenter's Raft signature, as if they were collected from the nodes of a Raft channel.
@@ -142,7 +173,7 @@ impl SignedChain {
         let tip = self.blocks.last().unwrap();
         let number = tip.number().next();
         let mut next = block::next(number, tip.hash(), vec![entry]);
-        let (header, last_config) = (next.header.clone().unwrap(), self.migration.unwrap_or_default());
+        let (header, last_config) = (next.header.clone().unwrap(), self.last_config);
         let value = block::orderer_metadata_value(last_config, Bytes::new());
         let by_number = |identifier| {
             let nonce = bft::nonce(0, number.0).to_vec().into();

@@ -11,8 +11,9 @@ use crate::network::{Network, SYSTEM_CHANNEL, Site};
 
 /// A running node writes to these directories.
 const NODE_DATA: [&str; 2] = ["data", "archive"];
-/// Every client saves the newest config that it has seen. The names of that file and of its temporary files contain this.
-const SAVED_CONFIG: &str = ".block.latest";
+/// Every client saves the configs that it has verified. The names of these files and of their temporary files contain one
+/// of these.
+const SAVED_CONFIGS: [&str; 2] = [".block.latest", ".block.verified"];
 
 #[derive(Default)]
 pub(crate) struct Snapshot {
@@ -76,7 +77,10 @@ impl Snapshot {
             }
             if path.is_dir() {
                 self.add_files(&path);
-            } else if !path.to_string_lossy().contains(SAVED_CONFIG) {
+            } else if !SAVED_CONFIGS
+                .iter()
+                .any(|name| path.to_string_lossy().contains(name))
+            {
                 // A symbolic link can refer to a retired node.
                 self.files.extend(fs::read(&path).map(|bytes| (path, bytes)));
             }

@@ -19,13 +19,13 @@ use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::watch::Watch;
 use crate::submit::{Prepared, Submissions, confirmed};
 use crate::tls::expiry::ExpiringCertificate;
-use crate::{ConnectionFile, Error, Options, Orderer, Receipt, Start, Target, Transactions};
+use crate::{ConnectionFile, Error, Options, Orderer, Receipt, SharedHistory, Start, Target, Transactions};
 
 /// A client for one channel, with failover between its orderers.
 ///
 /// If the connection file has a genesis block, the client learns further orderers and their TLS CAs from the verified
-/// config. It saves that config beside the genesis block, as `NAME.latest`, and the next client starts from there. It
-/// also switches to renewed certificate files once the orderers accept them.
+/// config. It saves that config beside the genesis block, as `NAME.latest` and `NAME.verified`, and the next client
+/// starts from there. It also switches to renewed certificate files once the orderers accept them.
 ///
 /// Cheap to clone; clones share connections. Use it on one tokio runtime, from any number of tasks.
 #[derive(Clone, Debug)]
@@ -44,17 +44,23 @@ impl Client {
 
     /// Creates a client from a parsed connection file, with custom limits.
     pub fn new(file: &ConnectionFile, options: Options) -> Result<Self, Error> {
+        Self::sharing(file, options, &SharedHistory::default())
+    }
+
+    /// Like [`new`](Self::new), for programs that create several clients. Not part of the API.
+    #[doc(hidden)]
+    pub fn sharing(file: &ConnectionFile, options: Options, history: &SharedHistory) -> Result<Self, Error> {
         let certificate_files = read_certificates(file);
         let (targets, signer) = (file.targets()?, file.signer()?);
         let genesis = file.genesis.as_deref().map(read_genesis).transpose()?;
         let discovery = Arc::new(Discovery::new(file.clone(), genesis.as_ref()));
         let channel = Arc::new(Channel {
             group: BroadcastGroup::new(targets.clone()).stating_heights([signer.clone()]),
+            learned: Arc::new(history.cache(file, genesis.as_ref())),
             targets,
             signer,
             genesis,
             options,
-            learned: Arc::default(),
             acknowledged: watch::Sender::default(),
             preferred: AtomicUsize::new(0),
             last_error: Mutex::default(),
@@ -105,12 +111,13 @@ impl Client {
     /// Returns the number of the newest config block, or `None` if it cannot be verified. Not part of the API.
     #[doc(hidden)]
     pub async fn verified_config(&self) -> Result<Option<u64>, Error> {
-        Ok(self
-            .channel()
-            .await
-            .verified_config()
-            .await?
-            .map(|number| number.0))
+        Ok(self.verified_config_block().await?.map(|block| block.number().0))
+    }
+
+    /// Returns the newest config block, or `None` if it cannot be verified. Not part of the API.
+    #[doc(hidden)]
+    pub async fn verified_config_block(&self) -> Result<Option<SealedBlock>, Error> {
+        Ok(self.channel().await.verified_config().await?)
     }
 
     /// Like [`blocks`](Self::blocks), but verifies only BFT blocks. Not part of the API.

@@ -76,6 +76,7 @@ pub mod participation;
 pub mod pkcs11;
 pub mod proof;
 mod repeats;
+mod saved_file;
 mod submit;
 pub mod verify;
 #[cfg(feature = "admin")]
@@ -89,6 +90,8 @@ pub use blocks::Blocks;
 pub use configtx::identity::SignError;
 pub use connection::{Address, Connection, HostPort, Target};
 pub use connection_file::ConnectionFile;
+#[doc(hidden)]
+pub use consensus::SharedHistory;
 pub use cursor::Cursor;
 pub use error::Error;
 pub use follow::{Start, Transaction, TransactionDetails, Transactions};

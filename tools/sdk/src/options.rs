@@ -13,7 +13,8 @@ pub struct Options {
     /// Applies only to orderers without idempotent submission. The channel's `BatchTimeout` is added to this duration.
     pub settle: Duration,
     /// Overall timeout for a call. Should be longer than [`settle`](Self::settle). Excludes the time in which a submission
-    /// reads blocks that the orderers have forgotten, and the first call's search for endpoints, which has this limit too.
+    /// reads blocks that the orderers have forgotten, and the first call's search for endpoints, which lasts while it
+    /// makes progress in verifying the channel's configs.
     pub patience: Duration,
     /// Maximum number of in-flight submissions, at least 1. Further submissions wait.
     pub in_flight_max: usize,

@@ -10,7 +10,7 @@ use protos::{BlockNumber, SealedBlock};
 
 use crate::Error;
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
-use crate::history::{self, header, whole};
+use crate::history::{header, whole};
 use crate::verify::envelope_signer;
 
 /// Tracks the config along the blocks of one stream. Not part of the API.
@@ -82,11 +82,14 @@ impl Channel {
         let Some(number) = number.filter(|number| *number <= previous) else {
             return Ok(None);
         };
+        if let Some(known) = self.known_config().filter(|known| known.block.number() == number) {
+            return Ok(Some(known.bundle));
+        }
         // The client always knows the genesis block of a BFT channel, where no single member is trusted.
         if let Some(genesis) = self.known_genesis() {
             let mut chain = self.verifier_after(genesis)?;
             let reader = self.reader(&connection);
-            history::advance(&mut chain, number, &reader, self.options.silence).await?;
+            self.advance_unconfirmed(&mut chain, number, &reader).await?;
             return Ok(chain.bundle().cloned());
         }
         let config = self.block(&connection, whole(number)).await?.decode().ok();

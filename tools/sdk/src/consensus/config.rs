@@ -3,15 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
+use prost::Message as _;
 use protos::block::Hash;
 use protos::{BlockNumber, ConfigSeq, SealedBlock};
 
 use super::Consensus;
 use crate::channel::{Channel, NodeError};
+use crate::connection::Connection;
 use crate::deliver::{Position, Seek};
-use crate::history::{Milestones, advance, last_config};
+use crate::history::{Checkpoint, Milestones, Progress, last_config};
 
 /// The starting points for block verification. If empty, blocks are not verified.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +55,20 @@ pub(crate) struct VerifiedConfig {
 }
 
 impl VerifiedConfig {
+    /// Reads a saved block, which is trusted.
+    pub(crate) fn from_bytes(bytes: Bytes) -> Option<Self> {
+        let block = SealedBlock::from_bytes(bytes).ok()?;
+        let bundle = Arc::new(Bundle::from_block(&block.decode().ok()?).ok()?);
+        Some(Self { block, bundle })
+    }
+
+    /// Encodes the block without its metadata, which any orderer can pad.
+    pub(crate) fn to_bytes(&self) -> Option<Vec<u8>> {
+        let mut block = self.block.decode().ok()?;
+        block.metadata = None;
+        Some(block.encode_to_vec())
+    }
+
     pub(crate) fn has_signature_quorum(&self) -> bool {
         self.bundle.orderer().has_signature_quorum()
     }
@@ -75,6 +92,8 @@ pub(super) struct ChannelConfig {
     pub(super) verified: Option<VerifiedConfig>,
     /// Header hash of the block that migrates the channel to BFT, if a single signature is its only proof.
     pub(super) unlinked_migration: Option<Hash>,
+    /// The config before this one. Unlike this one, it can verify the signatures of the latest config block.
+    pub(super) checkpoint: Option<Checkpoint>,
 }
 
 impl ChannelConfig {
@@ -95,6 +114,7 @@ impl ChannelConfig {
             trust,
             verified: None,
             unlinked_migration: None,
+            checkpoint: None,
         }
     }
 
@@ -138,6 +158,8 @@ impl Channel {
         let connection = self.connect(node).await?;
         let newest = self.newest(&connection, true).await?;
         let number = last_config(&newest)?;
+        let is_first_survey = known.is_none();
+        let known = known.or_else(|| self.learned.checkpoints.chosen());
         if let Some(known) =
             known.filter(|known| known.number == number && known.unlinked_migration.is_none())
         {
@@ -160,11 +182,41 @@ impl Channel {
             }
             self.agreed_genesis().await?
         };
-        let first_block = genesis;
-        let genesis = self.verifier_after(first_block)?;
-        let mut chain = genesis.clone();
-        let reader = self.reader(&connection);
-        let passed = advance(&mut chain, newest.number(), &reader, self.options.silence).await?;
+        // Later surveys run in the background, where a faulty orderer could extend all timeouts by repeating its history.
+        let (progress, _turn) = if is_first_survey {
+            (Some(self.progress()), self.take_turn(number).await)
+        } else {
+            (None, None)
+        };
+        let start = self.verifier_after(genesis)?;
+        let (mut chain, reader) = (start.clone(), self.reader(&connection));
+        // The checkpoint has no metadata, so the latest config block itself is always fetched.
+        let before = BlockNumber(number.0.saturating_sub(1));
+        let passed = self.resume(&mut chain, before, &reader).await?;
+        let is_resumed = passed.config.is_some();
+        let verify =
+            |from| Box::pin(self.verify_config(genesis, from, newest.number(), &connection, progress));
+        let config = match verify((chain, passed)).await {
+            // The checkpoint may come from a client that lists too few orderers to detect a foreign block.
+            Err(NodeError::Untrusted(_)) if is_resumed => verify((start, Milestones::default())).await?,
+            config => config?,
+        };
+        self.learned.checkpoints.reached(&config);
+        Ok(config)
+    }
+
+    /// Verifies the configs of an orderer up to its block `last`.
+    async fn verify_config(
+        &self,
+        first_block: &SealedBlock,
+        (mut chain, passed): (ChainVerifier, Milestones),
+        last: BlockNumber,
+        connection: &Connection,
+        progress: Option<&Progress>,
+    ) -> Result<ChannelConfig, NodeError> {
+        let (genesis, reader) = (self.verifier_after(first_block)?, self.reader(connection));
+        let advanced = passed.advance(&mut chain, last, &reader, self.options.silence, progress);
+        let mut passed = advanced.await?;
         let first_quorum = passed
             .first_quorum
             .as_ref()
@@ -174,16 +226,21 @@ impl Channel {
             .last_config
             .as_ref()
             .filter(|_| passed.first_quorum.is_some());
-        self.confirm(&genesis, [first_quorum, last_config], &connection)
+        self.confirm(&genesis, [first_quorum, last_config], connection)
             .await?;
-        // `number` came from an unverified header, so use the number of the last verified config block instead.
-        let block = passed.config_block.as_ref().unwrap_or(first_block).clone();
+        let block = passed
+            .config
+            .as_ref()
+            .map_or(first_block, |last| &last.config.block)
+            .clone();
         let number = block.number();
+        let checkpoint = passed.previous_config.take();
         Ok(ChannelConfig {
             verified: chain
                 .bundle()
                 .cloned()
                 .map(|bundle| VerifiedConfig { block, bundle }),
+            checkpoint: checkpoint.filter(|_| passed.unlinked_migration.is_none()),
             ..ChannelConfig::verified(number, genesis, &chain, passed)
         })
     }

@@ -32,7 +32,7 @@ impl Channel {
         source: &Connection,
     ) -> Result<(), NodeError> {
         let (mut claimed, reader) = (chain.clone(), self.reader(source));
-        let passed = history::advance(&mut claimed, last, &reader, self.options.silence).await?;
+        let passed = Box::pin(self.advance_unconfirmed(&mut claimed, last, &reader)).await?;
         self.confirm(chain, [passed.last_config.as_ref(), Some(&claimed)], source)
             .await?;
         *chain = claimed;

@@ -1,6 +1,7 @@
 //! Discovers a channel's consensus type. Raft orderers are trusted. BFT orderers may be Byzantine, so no single one is
 //! trusted.
 
+mod checkpoints;
 mod config;
 mod confirm;
 mod survey;
@@ -18,6 +19,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
+use crate::history::Progress;
+use checkpoints::Checkpoints;
+pub use checkpoints::SharedHistory;
 use config::ChannelConfig;
 pub(crate) use config::{Trust, VerifiedConfig};
 
@@ -39,6 +43,8 @@ pub(crate) enum Consensus {
 pub(crate) struct ChannelCache {
     config: Mutex<Option<CachedConfig>>,
     genesis: OnceCell<SealedBlock>,
+    checkpoints: Arc<Checkpoints>,
+    progress: Arc<Progress>,
 }
 
 #[derive(Clone, Debug)]
@@ -88,10 +94,14 @@ impl Channel {
         Ok(self.fetch_config(known).await?.verified)
     }
 
-    /// Returns the number of the latest config block, if the config is verified.
-    pub(crate) async fn verified_config(self: &Arc<Self>) -> Result<Option<BlockNumber>, NodeError> {
-        let config = self.config().await?;
-        Ok(config.verified.map(|_| config.number))
+    /// Returns the latest config block, if the config is verified.
+    pub(crate) async fn verified_config(self: &Arc<Self>) -> Result<Option<SealedBlock>, NodeError> {
+        Ok(self.config().await?.verified.map(|config| config.block))
+    }
+
+    /// Returns the newest known config, if it is verified.
+    pub(crate) fn known_config(&self) -> Option<VerifiedConfig> {
+        self.cached().as_ref()?.config.verified.clone()
     }
 
     async fn fetch_config(self: &Arc<Self>, known: Option<CachedConfig>) -> Result<ChannelConfig, NodeError> {
@@ -111,6 +121,8 @@ impl Channel {
             expires: Instant::now() + CONFIG_TTL,
             config: config.clone(),
         });
+        drop(cached);
+        self.learned.checkpoints.choose(&config);
         Ok(config)
     }
 

@@ -113,9 +113,11 @@ impl Channel {
                 }
             }
             // Stop waiting eventually; otherwise a faulty orderer could delay its response indefinitely and prevent the
-            // failed orderers from being retried.
+            // failed orderers from being retried. A correct one may be delivering a long history.
             let may_all_be_faulty = turns.is_empty() && requests.len() <= self.faulty_max();
-            if may_all_be_faulty && start.elapsed() >= self.options.silence {
+            let is_stalled = self.progress().idle_time().min(start.elapsed()) >= self.options.silence;
+            let is_overdue = start.elapsed() >= self.options.patience.max(self.options.silence);
+            if may_all_be_faulty && (is_stalled || is_overdue) {
                 break;
             }
             let wanted = (survey.missing().max(1) + late).saturating_sub(requests.len());

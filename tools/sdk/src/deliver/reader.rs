@@ -52,6 +52,11 @@ impl BlockReader {
         self.signer.channel()
     }
 
+    pub(crate) fn with_message_bytes_max(&self, bytes: usize) -> Self {
+        let connection = self.connection.clone().with_message_bytes_max(bytes);
+        Self::new(connection, self.signer.clone(), self.service)
+    }
+
     /// Prepares a stream of blocks.
     pub fn stream(&self, seek: Seek, resume: Resume) -> DeliverStream {
         DeliverStream::new(&self.connection, self.signer.clone(), seek, resume).with_service(self.service)

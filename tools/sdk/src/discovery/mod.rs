@@ -109,7 +109,8 @@ impl Channel {
             let time_limit = self.options.silence.min(self.options.patience);
             let mut is_ready = is_ready.clone();
             // After a timeout, the call uses the listed orderers.
-            let _ = timeout(time_limit, is_ready.wait_for(|is_ready| *is_ready)).await;
+            let ready = async { is_ready.wait_for(|is_ready| *is_ready).await.is_ok() };
+            self.progress().timeout(time_limit, ready).await;
         }
     }
 

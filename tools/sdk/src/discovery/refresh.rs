@@ -83,7 +83,7 @@ impl Client {
             Rollback::Refused
         };
         let written = file.write(&newest, config.addresses(), rollback);
-        if !written.map_err(io_error(&file.path))? {
+        if !written.map_err(io_error(file.path()))? {
             return Ok(None);
         }
         let endpoints = channel.starting_config().map(|start| start.endpoints);

@@ -1,22 +1,16 @@
 //! The file beside the genesis block that holds the newest verified config (`docs/spec/clients.md`).
 //!
-//! It supplies only endpoints and TLS CAs. Blocks are always verified from the genesis block.
+//! It supplies only endpoints and TLS CAs, because the Python and Node.js packages write it too, and verify less.
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::{fs, path};
+use std::path::Path;
 
-use configtx::Bundle;
-use prost::Message as _;
 use protos::SealedBlock;
-use protos::block::Hash;
-use sha2::{Digest as _, Sha256};
 
 use super::endpoints::includes;
-use crate::atomic_file::AtomicFile;
 use crate::connection::Address;
 use crate::consensus::VerifiedConfig;
+use crate::saved_file::{SavedFile, split_line};
 
 /// The format's name and version.
 const FORMAT: &str = "ordain-saved-config 1";
@@ -41,44 +35,33 @@ pub(super) enum Rollback {
 
 #[derive(Debug)]
 pub(super) struct ConfigFile {
-    pub(super) path: PathBuf,
-    genesis: Hash,
+    file: SavedFile,
     /// The addresses in the connection file.
     listed: Vec<Address>,
 }
 
 impl ConfigFile {
     pub(super) fn beside(genesis_path: &Path, genesis: &SealedBlock, listed: Vec<Address>) -> Self {
-        let path = genesis_path.with_added_extension("latest");
-        Self {
-            path: path::absolute(&path).unwrap_or(path),
-            genesis: *genesis.hash(),
-            listed,
-        }
+        let file = SavedFile::beside((genesis_path, genesis), "latest", FORMAT);
+        Self { file, listed }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.file.path
     }
 
     /// Returns `None` if the file is missing or corrupt, or belongs to another genesis block or version.
     pub(super) fn read(&self) -> Option<SavedConfig> {
-        // Reading a pipe would block.
-        if !self.path.is_file() {
-            return None;
-        }
-        let content = fs::read(&self.path).ok()?;
-        let (first_line, body) = split_line(&content)?;
-        if first_line != self.first_line(body) {
-            return None;
-        }
-        let (endpoints, block) = split_line(body)?;
-        let block = SealedBlock::from_bytes(block.to_vec().into()).ok()?;
-        let bundle = Arc::new(Bundle::from_block(&block.decode().ok()?).ok()?);
+        let body = self.file.read()?;
+        let (endpoints, block) = split_line(&body)?;
         Some(SavedConfig {
-            config: VerifiedConfig { block, bundle },
+            config: VerifiedConfig::from_bytes(block.to_vec().into())?,
             endpoints: endpoints.split(' ').flat_map(str::parse).collect(),
         })
     }
 
     pub(super) fn is_writable(&self) -> bool {
-        self.create().is_ok()
+        self.file.create().is_ok()
     }
 
     /// Saves `config`, which has these `endpoints`. Returns false if the file keeps a newer config.
@@ -88,7 +71,7 @@ impl ConfigFile {
         endpoints: Vec<Address>,
         rollback: Rollback,
     ) -> io::Result<bool> {
-        let temporary = self.create()?;
+        let temporary = self.file.create()?;
         temporary.file().write_all(&self.encode(config, endpoints)?)?;
         temporary.file().sync_all()?;
         // This check comes last, because another process may have saved a config during the sync.
@@ -113,41 +96,22 @@ impl ConfigFile {
             .filter(|text| text.len() <= ADDRESS_BYTES_MAX)
             .take(ENDPOINTS_MAX);
         let mut body = (endpoints.collect::<Vec<_>>().join(" ") + "\n").into_bytes();
-        let mut block = config.block.decode().map_err(io::Error::other)?;
-        block.metadata = None; // any orderer can pad it
-        body.extend(block.encode_to_vec());
-        Ok([self.first_line(&body).as_bytes(), b"\n", &body].concat())
+        body.extend(config.to_bytes().ok_or(io::ErrorKind::InvalidData)?);
+        Ok(self.file.content(&body))
     }
-
-    fn first_line(&self, body: &[u8]) -> String {
-        let checksum = hex::encode(Sha256::digest(body));
-        format!("{FORMAT} {} {checksum}", hex::encode(self.genesis))
-    }
-
-    fn create(&self) -> io::Result<AtomicFile> {
-        let suffix = format!(".{:016x}.tmp", rand::random::<u64>());
-        AtomicFile::create_output(&self.path, &suffix, 0o644)
-    }
-}
-
-fn split_line(content: &[u8]) -> Option<(&str, &[u8])> {
-    let end = content.iter().position(|byte| *byte == b'\n')?;
-    Some((str::from_utf8(&content[..end]).ok()?, &content[end + 1..]))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     /// Returns the configs of a recorded chain, beginning with its genesis config.
     fn configs(name: &str) -> Vec<VerifiedConfig> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
         let read = |number: u32| fs::read(folder.join(format!("{name}/o1-{number:03}.block"))).ok();
-        let config = |bytes: Vec<u8>| {
-            let block = SealedBlock::from_bytes(bytes.into()).unwrap();
-            let bundle = Arc::new(Bundle::from_block(&block.decode().unwrap()).ok()?);
-            Some(VerifiedConfig { block, bundle })
-        };
+        let config = |bytes: Vec<u8>| VerifiedConfig::from_bytes(bytes.into());
         (0..).map_while(read).filter_map(config).collect()
     }
 
@@ -191,7 +155,7 @@ mod tests {
             let mut flipped = intact.clone();
             flipped[index] ^= 1;
             for content in [&flipped[..], &intact[..index]] {
-                fs::write(&file.path, content).unwrap();
+                fs::write(file.path(), content).unwrap();
                 assert!(file.read().is_none(), "{index}");
             }
         }

@@ -9,7 +9,7 @@ use protos::{BlockNumber, SealedBlock};
 use super::check_size;
 use crate::channel::NodeError;
 use crate::deliver::{BlockReader, Position, Resume, Seek};
-use crate::history::{header, last_config, whole};
+use crate::history::{Progress, Search, Wanted, header, last_config, whole};
 use crate::proof::configs::{SeenKeys, VerifiedConfig};
 use crate::proof::format::{ConfigRecord, Signature, WholeBlock};
 use crate::proof::{ProofError, invalid};
@@ -39,27 +39,22 @@ impl Source {
         Ok(self.reader.one(seek, self.timeout).await?)
     }
 
-    /// Returns the configs from `start` up to `newest`, and the last of them. Reads only blocks that are never pruned.
+    /// Returns the configs from `start` up to `newest`, and the last of them. Needs only blocks that are never pruned.
     pub(super) async fn configs(
         &self,
         start: &SealedBlock,
         newest: &SealedBlock,
+        progress: &Progress,
     ) -> Result<(Vec<ConfigRecord>, VerifiedConfig), NodeError> {
-        let mut numbers = Vec::new();
-        let mut at = last_config(newest)?;
-        while at > start.number() {
-            let before = BlockNumber(at.0 - 1);
-            numbers.push(at.0);
-            at = last_config(&self.reader.one(header(before), self.timeout).await?)?.min(before);
-        }
+        let range = (start.number().next(), last_config(newest)?);
+        let mut search = Search::new(Wanted::Configs, range, &self.reader, self.timeout, Some(progress));
         let mut records = vec![config_record(start, None)?];
         let mut last = VerifiedConfig::trusted(&records[0])?;
         if last.hash != *start.hash() {
             return Err(invalid("the first config block does not match its header").into());
         }
         let mut bytes = 0;
-        for number in numbers.into_iter().rev() {
-            let block = self.block(number).await?;
+        while let Some(block) = search.next().await? {
             bytes += block.bytes().len() as u64;
             check_size(bytes)?;
             let record = config_record(&block, Some(&last))?;

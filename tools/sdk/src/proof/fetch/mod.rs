@@ -10,7 +10,6 @@ use bytes::Bytes;
 use protos::SealedBlock;
 use protos::block::is_config_block;
 use protos::wire::common::Status;
-use tokio::time::timeout;
 
 use super::format::{PROOF_BYTES_MAX, ProofFile};
 use super::verification::statement;
@@ -117,9 +116,10 @@ impl Channel {
         };
         let start = start.unwrap_or(&genesis);
         let newest = source.newest().await?;
-        let configs = timeout(self.options.patience, source.configs(start, &newest)).await;
+        let configs = Box::pin(source.configs(start, &newest, self.progress()));
+        let configs = self.progress().timeout(self.options.patience, configs).await;
         let (configs, last) =
-            configs.map_err(|_| NodeError::Temporary("timed out fetching the configs".to_owned()))??;
+            configs.ok_or_else(|| NodeError::Temporary("timed out fetching the configs".to_owned()))??;
         if last.number < self.known_config_block() {
             return Err(NodeError::Temporary(
                 "the orderer lacks the current config".to_owned(),

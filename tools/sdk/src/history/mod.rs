@@ -10,6 +10,10 @@
 //! which any member can produce at any time. Such a block is proven only by the links from a block that a quorum has
 //! signed.
 
+mod checkpoint;
+mod progress;
+mod search;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,7 +25,12 @@ use protos::block::{self, Hash, SLOT_SIGNATURES};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
+use crate::consensus::VerifiedConfig;
 use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
+pub(crate) use checkpoint::Checkpoint;
+use checkpoint::FirstQuorum;
+pub(crate) use progress::Progress;
+pub(crate) use search::{Search, Wanted};
 
 /// An [`Ancestry`] keeps this many consecutive hashes, followed by one hash per window of this size. The hashes for 100
 /// million blocks take about 1 MB.
@@ -62,7 +71,11 @@ pub struct Milestones {
     /// The state after the last config block.
     pub last_config: Option<ChainVerifier>,
     /// The last config block.
-    pub(crate) config_block: Option<SealedBlock>,
+    pub(crate) config: Option<Checkpoint>,
+    /// The config block before it.
+    pub(crate) previous_config: Option<Checkpoint>,
+    /// The content of `first_quorum`, if it follows a migration.
+    migration: Option<FirstQuorum>,
     /// Header hash of the block that migrates the channel to BFT, unless a quorum-signed block links to it. Without
     /// that link, a single member could have forged it by replaying the real update at the number of a later config
     /// block.
@@ -75,17 +88,64 @@ impl Milestones {
         let needs_quorum = chain.has_signature_quorum();
         let is_linked = block.number() == chain.next();
         jump(chain, block)?;
-        if chain.check(block)?.is_some() {
-            self.last_config = Some(chain.clone());
-            self.config_block = Some(block.clone());
-        }
+        let config = chain.check(block)?.map(|bundle| VerifiedConfig {
+            block: block.clone(),
+            bundle,
+        });
         if !needs_quorum {
             self.unlinked_migration = chain.has_signature_quorum().then(|| *block.hash());
         } else if self.first_quorum.is_none() {
             self.first_quorum = Some(chain.clone());
-            self.unlinked_migration.take_if(|_| is_linked);
+            if self.unlinked_migration.take_if(|_| is_linked).is_some() {
+                let current = config
+                    .clone()
+                    .or_else(|| Some(self.config.as_ref()?.config.clone()));
+                let block = (block.number(), *block.hash());
+                self.migration = current.map(|config| FirstQuorum { block, config });
+            }
+        }
+        if let Some(config) = config {
+            self.last_config = Some(chain.clone());
+            self.enter(config);
         }
         Ok(())
+    }
+
+    fn enter(&mut self, config: VerifiedConfig) {
+        let successor = config.block.number();
+        let previous = self.config.replace(Checkpoint {
+            config,
+            successor: BlockNumber::GENESIS,
+            first_quorum: self.migration.clone(),
+        });
+        self.previous_config = previous.map(|previous| Checkpoint {
+            successor,
+            ..previous
+        });
+    }
+
+    /// Continues like [`advance`].
+    pub(crate) async fn advance(
+        mut self,
+        chain: &mut ChainVerifier,
+        last: BlockNumber,
+        reader: &BlockReader,
+        timeout: Duration,
+        progress: Option<&Progress>,
+    ) -> Result<Self, HistoryError> {
+        let mut search = Search::new(Wanted::Chain, (chain.next(), last), reader, timeout, progress);
+        while let Some(block) = Box::pin(search.next()).await? {
+            let has_just_migrated = self.unlinked_migration.is_some() && self.first_quorum.is_none();
+            if has_just_migrated
+                && block.number() > chain.next()
+                && let Ok(successor) = reader.one(whole(chain.next()), timeout).await
+            {
+                // If the successor is pruned or invalid, the migration stays unlinked.
+                let _ = self.pass(chain, &successor);
+            }
+            self.pass(chain, &block)?;
+        }
+        Ok(self)
     }
 }
 
@@ -127,7 +187,7 @@ pub(crate) fn channel_of(block: &SealedBlock) -> Option<String> {
     Some(Opened::open(first).ok()?.channel_header.channel_id)
 }
 
-/// Moves `chain` forward to block `last`. Fetches two blocks for each config in between, each within `timeout`.
+/// Moves `chain` forward to block `last`. Verifies two blocks for each config in between, each fetched within `timeout`.
 /// Gaps are crossed with [`jump`], so the caller must confirm the result.
 pub async fn advance(
     chain: &mut ChainVerifier,
@@ -135,27 +195,7 @@ pub async fn advance(
     reader: &BlockReader,
     timeout: Duration,
 ) -> Result<Milestones, HistoryError> {
-    let mut steps = Vec::new();
-    let mut at = last;
-    while at >= chain.next() && at != BlockNumber::GENESIS {
-        steps.push(at);
-        let named = last_config(&reader.one(header(at), timeout).await?)?;
-        // The number decreases in each step regardless of the node's response, so the loop terminates.
-        at = named.min(BlockNumber(at.0 - 1));
-    }
-    let mut milestones = Milestones::default();
-    for number in steps.into_iter().rev() {
-        let has_just_migrated = milestones.unlinked_migration.is_some() && milestones.first_quorum.is_none();
-        if has_just_migrated
-            && number > chain.next()
-            && let Ok(successor) = reader.one(whole(chain.next()), timeout).await
-        {
-            // If the successor is pruned or invalid, the migration stays unlinked.
-            let _ = milestones.pass(chain, &successor);
-        }
-        milestones.pass(chain, &reader.one(whole(number), timeout).await?)?;
-    }
-    Ok(milestones)
+    Box::pin(Milestones::default().advance(chain, last, reader, timeout, None)).await
 }
 
 /// Checks that headers link the blocks with these numbers and hashes.
