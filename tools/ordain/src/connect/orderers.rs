@@ -1,12 +1,15 @@
 //! Adds the orderers and TLS CAs of the verified config to those of the connection file.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{LazyLock, OnceLock};
+use std::time::Duration;
 
 use client::connection::Target;
 use client::connection_file::ConnectionFile;
 use client::tls::ClientTls;
 use configtx::Bundle;
+use protos::ChannelId;
+use sdk::SharedHistory;
 
 use super::Wait;
 use crate::Failure;
@@ -16,6 +19,20 @@ static IS_PINNED: AtomicBool = AtomicBool::new(false);
 
 /// The endpoints that this process could not fail over to, for error messages.
 static FAILOVER_ERROR: OnceLock<String> = OnceLock::new();
+
+/// A command creates several clients, of which only the first has to verify the configs.
+static HISTORY: LazyLock<SharedHistory> = LazyLock::new(|| SharedHistory::new(print_progress));
+
+fn print_progress(channel: &ChannelId, found: usize, verified: usize) {
+    eprintln!(
+        "verifying the config history of channel {channel}: {found} updates found, {verified} verified"
+    );
+}
+
+/// Awaits `work`. Returns `None` once `limit` has passed without progress in the verification of a config history.
+pub(crate) async fn unless_stalled<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    HISTORY.timeout(limit, Box::pin(work)).await
+}
 
 pub(super) fn pin() {
     IS_PINNED.store(true, Ordering::Relaxed);
@@ -30,7 +47,7 @@ pub(crate) fn sdk_client(file: &ConnectionFile) -> Result<sdk::Client, sdk::Erro
 }
 
 fn sdk_client_with(file: &ConnectionFile, options: sdk::Options) -> Result<sdk::Client, sdk::Error> {
-    let client = sdk::Client::new(file, options)?;
+    let client = sdk::Client::sharing(file, options, &HISTORY)?;
     Ok(if is_pinned() {
         client.listed_orderers_only()
     } else {

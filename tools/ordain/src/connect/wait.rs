@@ -6,8 +6,9 @@ use std::time::Duration;
 use client::participation::{AdminClient, AdminError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use super::unless_stalled;
 use crate::Failure;
 
 /// Longer waits are reported to the user.
@@ -37,7 +38,7 @@ impl Wait {
         response: impl Future<Output = T>,
     ) -> Result<T, Failure> {
         let time_limit = self.timeout.unwrap_or(Duration::MAX);
-        let mut response = std::pin::pin!(timeout(time_limit, response));
+        let mut response = std::pin::pin!(unless_stalled(time_limit, response));
         let responded = tokio::select! {
             biased;
             responded = &mut response => responded,
@@ -47,7 +48,7 @@ impl Wait {
                 response.await
             }
         };
-        responded.map_err(|_| {
+        responded.ok_or_else(|| {
             Failure::new(format!("timed out after {time_limit:?} waiting for {what}"))
                 .hint("run ordain status to check the health of the nodes, or increase --timeout")
         })
@@ -76,8 +77,8 @@ pub(crate) async fn wait_for<T>(
             sleep(POLL_INTERVAL).await;
         }
     };
-    let ended = timeout(time_limit, polling).await;
-    ended.map_err(|_| {
+    let ended = unless_stalled(time_limit, polling).await;
+    ended.ok_or_else(|| {
         Failure::new(format!("waited {time_limit:?} for {what}: {reason}"))
             .hint("run ordain doctor to diagnose the nodes")
     })
@@ -99,7 +100,7 @@ pub(crate) async fn first_response<T>(
     let mut responses = requests
         .collect::<FuturesUnordered<_>>()
         .filter_map(std::future::ready);
-    tokio::time::timeout(time_max, responses.next()).await.ok()?
+    unless_stalled(time_max, responses.next()).await?
 }
 
 #[cfg(test)]

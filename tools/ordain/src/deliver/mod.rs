@@ -9,9 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use client::connection::Connection;
-use client::deliver::{DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
+use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{BlockSource, Signers};
@@ -143,25 +141,18 @@ impl Args {
         let genesis = file.genesis.as_deref().filter(|_| !self.no_verify);
         let genesis = genesis.map(read_block).transpose()?;
         let targets = crate::connect::targets(&file).await?;
-        let nodes = BlockSource::new(&targets, signer.clone(), DeliverService::Orderer);
+        let nodes = BlockSource::new(&targets, signer, DeliverService::Orderer);
         let reached = choose(&nodes).await?;
-        let node = Node {
-            connection: reached.connection.clone(),
-            signer,
-            resume: Resume::default(),
-        };
         let mut wait = Wait::at_most(self.timeout);
         let response = format!("a response from {}", reached.address);
-        let range = node.range(self.from, self.to, self.follow);
-        let (first, last) = wait.until(&response, range).await??;
-        let node_at = async |index| {
-            let (connection, signer) = (nodes.connect(index).await?, node.signer.clone());
-            Ok::<_, Failure>(Node {
-                connection,
-                signer,
-                resume: Resume::NEVER,
-            })
+        let node_at = async |index| Ok::<_, Failure>(Node(nodes.reader(index).await?));
+        let range = async |index| {
+            Ok(node_at(index)
+                .await?
+                .range(self.from, self.to, self.follow)
+                .await?)
         };
+        let (first, last) = wait.until(&response, on_any_node(&nodes, range)).await??;
         if !self.no_verify && first != BlockNumber::GENESIS {
             // The source would wait for unreachable nodes before it reports a missing block.
             let find = async |index| block_before(&node_at(index).await?, first).await;
@@ -253,11 +244,7 @@ impl Printer {
     }
 }
 
-struct Node {
-    connection: Connection,
-    signer: EnvelopeSigner,
-    resume: Resume,
-}
+struct Node(BlockReader);
 
 impl Node {
     /// Resolves symbolic positions to block numbers, so that a reconnect resumes at the right block. Without a last
@@ -290,15 +277,11 @@ impl Node {
     }
 
     async fn one(&self, position: Position) -> Result<SealedBlock, DeliverError> {
-        let signer = self.signer.clone();
         let seek = Seek {
             best_effort: true,
             ..Seek::one(position)
         };
-        let mut stream = DeliverStream::new(&self.connection, signer, seek, self.resume);
-        stream.next().await?.ok_or_else(|| DeliverError::Malformed {
-            reason: "the orderer sent no block".to_owned(),
-        })
+        self.0.one(seek, Duration::MAX).await
     }
 }
 

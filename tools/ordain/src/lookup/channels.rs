@@ -165,8 +165,8 @@ pub(crate) async fn in_time<T>(
     source: &str,
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let response = timeout(LOOKUP_TIMEOUT, request).await;
-    response.map_err(|_| Failure::new(format!("no response from {source} within {LOOKUP_TIMEOUT:?}")))?
+    let response = crate::connect::unless_stalled(LOOKUP_TIMEOUT, request).await;
+    response.ok_or_else(|| Failure::new(format!("no response from {source} within {LOOKUP_TIMEOUT:?}")))?
 }
 
 /// Adds the channels of all nodes that respond, even if it fails. A member without nodes has only genesis blocks.

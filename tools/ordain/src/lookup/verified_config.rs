@@ -13,14 +13,13 @@ use configtx::Bundle;
 use configtx::block_verify::verify_content;
 use configtx::validator::consenters::entries;
 use protos::SealedBlock;
-use tokio::time::timeout;
 
 use super::genesis_path;
 use crate::config_block::config_in_block;
-use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client};
+use crate::connect::{Wait, in_turn, is_same_address, lists, sdk_client, unless_stalled};
 use crate::{Failure, output};
 
-/// Time limit for finding and verifying the newest config.
+/// How long the verification of the newest config may make no progress.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Clone)]
@@ -55,7 +54,12 @@ pub(crate) async fn verify(
         Err(error) => return Ok(Verdict::NoGenesis(error.to_string())),
     };
     verify_content(&block.decode()?)?;
-    let fetch = Box::pin(async { client.blocks(block.number().0).await?.next().await });
+    let fetch = Box::pin(async {
+        match client.verified_config_block().await {
+            Ok(Some(newest)) if newest.hash() == block.hash() => Ok(Some(newest)),
+            _ => client.blocks(block.number().0).await?.next().await,
+        }
+    });
     let mut wait = Wait::at_most(Some(TIMEOUT));
     let forged = match wait.until("the verification of the config", fetch).await {
         Ok(Ok(Some(verified))) if verified.hash() == block.hash() => return Ok(Verdict::Verified),
@@ -104,11 +108,9 @@ pub(crate) async fn join_block(
 
 async fn newest(file: &ConnectionFile) -> Option<SealedBlock> {
     let client = sdk_client(file).ok()?;
-    let fetch = Box::pin(async {
-        let number = client.verified_config().await.ok()??;
-        client.blocks(number).await.ok()?.next().await.ok()?
-    });
-    timeout(TIMEOUT, fetch).await.ok()?
+    unless_stalled(TIMEOUT, client.verified_config_block())
+        .await?
+        .ok()?
 }
 
 /// Returns `file` with the endpoints in its saved config or genesis block as the orderers. The nodes of a new member
