@@ -67,3 +67,8 @@ fn raft_member_uses_and_replaces_intermediate_cas() {
 fn bft_member_uses_and_replaces_intermediate_cas() {
     replace_external_cas("bft");
 }
+
+#[test]
+fn doctor_prints_the_command_that_narrows_writers() {
+    run("wide_writers");
+}

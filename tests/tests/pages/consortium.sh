@@ -161,3 +161,29 @@ stage_cas_of_another_root() {
     cat ../other-root.pem >> ../policy.pem
     stage_cas policy
 }
+
+# user_writes: the orderer group alone no longer admits users, but their application group does.
+user_writes() { echo data | ordain broadcast --acknowledge committed --timeout 1m; }
+
+wide_writers() {
+    member a A 1
+    cd a
+    ordain network assemble --output ../block
+    on_node 1
+    systemctl start orderer
+    ordain network join ../block --timeout 2m
+    user_writes
+    ordain config maintenance on --yes
+    ordain config maintenance off --yes
+    ordain doctor --json > generated.json || true
+    if grep wide_writers generated.json; then return 1; fi
+    ordain doctor > doctor.log && before=0 || before=$?
+    ordain config set-policy /Channel/Orderer/A/Writers "OR('A.member')" --yes
+    ordain doctor -c connection.json > doctor.log && after=0 || after=$?
+    [ "$before" = "$after" ]
+    grep "^note .*its peers can write, and its users' keys can sign blocks" doctor.log
+    eval "$(grep -o 'ordain config set-policy .*' doctor.log) --yes"
+    ordain doctor --json > narrowed.json || true
+    if grep wide_writers narrowed.json; then return 1; fi
+    user_writes
+}

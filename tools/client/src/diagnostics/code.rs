@@ -109,6 +109,8 @@ codes! {
     InvalidConfig => "correct the config with a config update: ordain config",
     /// A policy names an MSP that the channel does not have.
     UnknownOrganisation,
+    /// An orderer organisation's `Writers` policy lets its peers write, or its users sign blocks.
+    WideWriters,
     /// The envelope size limit is too small for a config update.
     SizeLimitTooLow => "raise the limit with ordain config set-batch --absolute-bytes. If that update is \
         rejected as too large, \

@@ -10,7 +10,8 @@ use protos::wire::common::{Block, Consenter};
 use protos::wire::etcdraft;
 
 use super::{
-    BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, review, tune_for_long_links,
+    BatchSpec, ConsensusKind, Member, MemberError, bft_options, default_profile, orderer_org_policies,
+    review, tune_for_long_links,
 };
 use crate::config_edit::organisation::Part;
 
@@ -24,6 +25,32 @@ pub fn assemble(
     kind: ConsensusKind,
     batch: BatchSpec,
     members: &[Member],
+) -> Result<Block, MemberError> {
+    assemble_with(channel, kind, batch, members, |member| {
+        member.organization(Part::Orderer)
+    })
+}
+
+/// Returns the block that version 0.4.0 assembles, whose orderer groups let every member write. Not part of the API.
+#[doc(hidden)]
+pub fn assemble_as_in_0_4(
+    channel: &ChannelId,
+    kind: ConsensusKind,
+    batch: BatchSpec,
+    members: &[Member],
+) -> Result<Block, MemberError> {
+    assemble_with(channel, kind, batch, members, |member| Organization {
+        policies: orderer_org_policies(&member.msp_id, None),
+        ..member.organization(Part::Orderer)
+    })
+}
+
+fn assemble_with(
+    channel: &ChannelId,
+    kind: ConsensusKind,
+    batch: BatchSpec,
+    members: &[Member],
+    orderer_group: fn(&Member) -> Organization,
 ) -> Result<Block, MemberError> {
     let mut members: Vec<_> = members.iter().collect();
     members.sort_by(|one, other| one.msp_id.cmp(&other.msp_id));
@@ -39,9 +66,7 @@ pub fn assemble(
         }
     }
     let operators = members.iter().filter(|member| !member.nodes.is_empty());
-    let orderers: Vec<_> = operators
-        .map(|member| member.organization(Part::Orderer))
-        .collect();
+    let orderers: Vec<_> = operators.map(|member| orderer_group(member)).collect();
     if orderers.is_empty() {
         return Err(MemberError::new("no member has a node"));
     }

@@ -181,9 +181,10 @@ impl Member {
 
     pub(super) fn organization(&self, part: Part) -> Organization {
         let addresses = self.nodes.iter().map(|node| node.address.to_string());
+        let (id, units) = (&self.msp_id, self.node_ous());
         let (policies, endpoints) = match part {
-            Part::Orderer => (orderer_org_policies(&self.msp_id, true), addresses.collect()),
-            Part::Application => (application_org_policies(&self.msp_id, true), Vec::new()),
+            Part::Orderer => (orderer_org_policies(id, Some(&units)), addresses.collect()),
+            Part::Application => (application_org_policies(id, Some(&units)), Vec::new()),
         };
         Organization {
             name: self.msp_id.clone(),
@@ -207,11 +208,21 @@ impl Member {
             .collect()
     }
 
-    fn msp(&self) -> MspConfig {
+    fn node_ous(&self) -> FabricNodeOUs {
         let role = |unit: &str| FabricOuIdentifier {
             certificate: self.ca.first().cloned().unwrap_or_default().into(),
             organizational_unit_identifier: unit.to_owned(),
         };
+        FabricNodeOUs {
+            enable: true,
+            client_ou_identifier: Some(role("client")),
+            peer_ou_identifier: Some(role("peer")),
+            admin_ou_identifier: Some(role("admin")),
+            orderer_ou_identifier: Some(role("orderer")),
+        }
+    }
+
+    fn msp(&self) -> MspConfig {
         let (intermediate_certs, root_certs) = split_root(&self.ca);
         let (tls_intermediate_certs, tls_root_certs) = split_root(&self.tls_ca);
         let settings = FabricMspConfig {
@@ -222,13 +233,7 @@ impl Member {
             tls_intermediate_certs,
             revocation_list: self.revocation_lists.iter().cloned().map(Bytes::from).collect(),
             crypto_config: Some(crypto_config()),
-            fabric_node_ous: Some(FabricNodeOUs {
-                enable: true,
-                client_ou_identifier: Some(role("client")),
-                peer_ou_identifier: Some(role("peer")),
-                admin_ou_identifier: Some(role("admin")),
-                orderer_ou_identifier: Some(role("orderer")),
-            }),
+            fabric_node_ous: Some(self.node_ous()),
             ..FabricMspConfig::default()
         };
         MspConfig {

@@ -28,12 +28,15 @@ use protos::ChannelId;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::{Block, ConfigGroup, Policy};
+use protos::wire::msp::FabricNodeOUs;
 use protos::wire::orderer::BatchSize;
 use sdk::atomic_file::AtomicFile;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
 pub use founding::assemble;
+#[doc(hidden)]
+pub use founding::assemble_as_in_0_4;
 #[doc(hidden)]
 pub use long_links::tune_for_long_links;
 pub use member::{Member, MemberError, MemberNode};
@@ -293,7 +296,7 @@ fn read_org(
     Ok(Organization {
         name: org.name.clone(),
         msp: folder.to_wire(),
-        policies: policies(&org.msp_id, folder.has_node_ous()),
+        policies: policies(&org.msp_id, folder.settings.fabric_node_ous.as_ref()),
         endpoints: org.endpoints.iter().map(ToString::to_string).collect(),
         ..Organization::default()
     })
@@ -313,8 +316,8 @@ pub fn organisation_group(
     Ok(group(&read_org(org, policies, warnings)?)?)
 }
 
-/// Builds an organisation's policies from its MSP id and a flag that indicates whether it uses node OUs.
-type PoliciesOf = fn(&str, bool) -> Policies;
+/// Builds an organisation's policies from its MSP id and its node OUs.
+type PoliciesOf = fn(&str, Option<&FabricNodeOUs>) -> Policies;
 type GroupOf = fn(&Organization) -> Result<ConfigGroup, GenesisError>;
 
 fn only(capability: &str) -> BTreeSet<String> {
@@ -345,17 +348,24 @@ fn application_policies() -> Policies {
     with(policies, "LifecycleEndorsement", most())
 }
 
-fn orderer_org_policies(msp_id: &str, _: bool) -> Policies {
+/// `Writers` also decides who may sign Raft and solo blocks, so users write only through an application group. In
+/// maintenance mode, only this policy lets the administrator submit updates.
+fn orderer_org_policies(msp_id: &str, node_ous: Option<&FabricNodeOUs>) -> Policies {
+    let writers: &[_] = if node_ous.is_some_and(|units| units.orderer_ou_identifier.is_some()) {
+        &[Role::Orderer, Role::Admin]
+    } else {
+        &[Role::Member]
+    };
     named([
         ("Readers", any_of_roles(msp_id, &[Role::Member])),
-        ("Writers", any_of_roles(msp_id, &[Role::Member])),
+        ("Writers", any_of_roles(msp_id, writers)),
         ("Admins", any_of_roles(msp_id, &[Role::Admin])),
     ])
 }
 
 /// Without node OUs there are no client or peer roles, only members.
-fn application_org_policies(msp_id: &str, node_ous: bool) -> Policies {
-    let (readers, writers, endorsers): (&[_], &[_], &[_]) = if node_ous {
+fn application_org_policies(msp_id: &str, node_ous: Option<&FabricNodeOUs>) -> Policies {
+    let (readers, writers, endorsers): (&[_], &[_], &[_]) = if node_ous.is_some() {
         (
             &[Role::Admin, Role::Peer, Role::Client],
             &[Role::Admin, Role::Client],

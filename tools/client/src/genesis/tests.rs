@@ -7,6 +7,8 @@ use configtx::Bundle;
 use configtx::config_block::ConfigBlock;
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use configtx::genesis::Consensus;
+use configtx::identity::Certificate;
+use configtx::policy_rule::parse_policy;
 use protos::wire::common::ConfigGroup;
 use protos::wire::etcdraft;
 use protos::wire::orderer::ConsensusType;
@@ -78,9 +80,13 @@ fn spec_of(reference: &ConfigGroup) -> GenesisSpec {
 }
 
 #[test]
-fn defaults_produce_same_config_as_configtxgen() {
+fn defaults_differ_from_configtxgen_only_in_the_orderers_writers() {
     let bytes = fs::read(vectors().join("blocks/raft-three.block")).unwrap();
     let mut reference = group_of(&Block::decode(&bytes[..]).unwrap());
+    let orderers = reference.groups.get_mut("Orderer").unwrap();
+    let policies = &mut orderers.groups.get_mut("OrdererOrg").unwrap().policies;
+    let writers = parse_policy("Signature", "OR('OrdererMSP.orderer', 'OrdererMSP.admin')");
+    policies.get_mut("Writers").unwrap().policy = Some(writers.unwrap());
     // The only non-default value in the reference block.
     let application = reference.groups.get_mut("Application").unwrap();
     application.values.remove("ACLs").unwrap();
@@ -122,6 +128,79 @@ fn generated_identities_produce_valid_config() {
         bundle.check_supported().unwrap();
         assert_eq!(bundle.channel_id().as_str(), "test");
     }
+}
+
+#[test]
+fn orderer_group_admits_users_only_without_an_orderer_ou() {
+    let root = tempfile::tempdir().unwrap();
+    let org = OrgSpec::new(OrgKind::Orderer, "ord.test", KeyType::P256).with_users(1);
+    let org = org.with_node("o1", &[]);
+    let paths = crypto::make(root.path(), &[org], SystemTime::now())
+        .unwrap()
+        .remove(0);
+    let mut spec = solo(&root.path().join("other"), KeyType::P256);
+    spec.orderer_orgs[0].msp_folder = paths.msp();
+    let folders = [
+        paths.node_msp("o1.ord.test"),
+        paths.user_msp(&paths.admin_name()),
+        paths.user_msp("User1@ord.test"),
+    ];
+    let may_sign_blocks = || {
+        let config = Bundle::from_block(&spec.block(SystemTime::now()).unwrap()).unwrap();
+        let policy = config.policy(configtx::keys::BLOCK_VALIDATION_PATH).unwrap();
+        folders.each_ref().map(|folder| {
+            let signer = crate::msp_folder::signing_identity(folder, "OrdererMSP").unwrap();
+            policy
+                .evaluate_identities(&[config.identify(signer.serialized()).unwrap()])
+                .is_ok()
+        })
+    };
+    assert_eq!(may_sign_blocks(), [true, true, false]);
+    let units = "NodeOUs: {Enable: true, ClientOUIdentifier: {OrganizationalUnitIdentifier: client}, \
+                 AdminOUIdentifier: {OrganizationalUnitIdentifier: admin}, \
+                 PeerOUIdentifier: {OrganizationalUnitIdentifier: orderer}}";
+    fs::write(paths.msp().join("config.yaml"), units).unwrap();
+    assert_eq!(may_sign_blocks(), [true; 3]);
+}
+
+#[test]
+fn block_of_version_0_4_differs_only_in_the_orderers_writers() {
+    let read = |path: &str| {
+        fs::read_to_string(
+            vectors()
+                .join("crypto/ordererOrganizations/ord.vec.test")
+                .join(path),
+        )
+    };
+    let pem = |path: &str| Certificate::from_pem(read(path).unwrap().as_bytes()).unwrap();
+    let node = MemberNode::new(
+        "o1.ord.vec.test:7050".parse().unwrap(),
+        &pem("orderers/o1.ord.vec.test/tls/server.crt"),
+        &pem("orderers/o1.ord.vec.test/msp/signcerts/o1.ord.vec.test-cert.pem"),
+    );
+    let [ca, tls_ca] = [
+        "msp/cacerts/ca.ord.vec.test-cert.pem",
+        "msp/tlscacerts/tlsca.ord.vec.test-cert.pem",
+    ]
+    .map(|path| vec![pem(path).to_pem()]);
+    let members = [Member::new("A".to_owned(), ca, tls_ca, vec![node])];
+    let (channel, batch) = (ChannelId::parse("test").unwrap(), BatchSpec::default());
+    let [old, new] = [assemble_as_in_0_4, assemble].map(|assemble| {
+        let block = assemble(&channel, ConsensusKind::Etcdraft, batch, &members).unwrap();
+        group_of(&block)
+    });
+    let mut widened = new.clone();
+    let orderers = widened.groups.get_mut("Orderer").unwrap();
+    let writers = orderers
+        .groups
+        .get_mut("A")
+        .unwrap()
+        .policies
+        .get_mut("Writers")
+        .unwrap();
+    writers.policy = Some(parse_policy("Signature", "OR('A.member')").unwrap());
+    assert_ne!(old, new);
+    assert_eq!(old, widened);
 }
 
 /// Describes a four-node BFT channel whose CA has a key of type `ca`.

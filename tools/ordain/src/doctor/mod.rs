@@ -2,6 +2,7 @@
 
 mod administrators;
 mod failover;
+mod writers;
 
 use std::time::SystemTime;
 
@@ -68,7 +69,7 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let status = health::status(nodes).await;
     // Expired CAs and the causes of forks come first, since the nodes report only their effects.
     let mut findings = Vec::from_iter(check_own_ca(&nodes.certificates(), SystemTime::now()));
-    let (solo, of_configs) = check_channels(nodes, &status).await?;
+    let (solo, of_configs) = check_channels(nodes, &status, options).await?;
     findings.extend(solo);
     findings.extend(nodes::findings(&status));
     let missing = status.missing_channel.iter();
@@ -85,6 +86,7 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
 async fn check_channels(
     nodes: &Nodes,
     status: &ClusterStatus,
+    options: &str,
 ) -> Result<(Vec<Finding>, Vec<Finding>), Failure> {
     let anonymous = ClientTls::for_authorities([], None).map_err(Failure::new)?;
     let tls = nodes.tls.as_ref().unwrap_or(&anonymous);
@@ -121,6 +123,7 @@ async fn check_channels(
                 let failover = failover::finding(file, &config, &findings).await;
                 findings.extend(failover);
                 findings.extend(config::findings(&config));
+                findings.extend(writers::findings(&config, options));
                 findings.extend(administrators::findings(&signers, &config));
                 findings.extend(activity.iter().flatten().find_map(|node| node.finding(&config)));
             }

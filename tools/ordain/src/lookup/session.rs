@@ -11,6 +11,7 @@ use client::envelope::EnvelopeSigner;
 use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
+use configtx::maintenance;
 use protos::{ChannelId, SealedBlock};
 use tokio::time::timeout;
 
@@ -115,6 +116,29 @@ impl Login {
             self.file.identity = admin;
         }
         self
+    }
+
+    /// Returns the administrator that submits updates instead of `own` in maintenance mode, which excludes users.
+    pub(crate) fn maintenance_sender(
+        &self,
+        own: &SigningIdentity,
+        config: &Bundle,
+    ) -> Option<SigningIdentity> {
+        let writers = config.policy(maintenance::writers_path(config.orderer()))?;
+        let may_write = |identity: &SigningIdentity| {
+            let creator = config.valid_creator(identity.serialized());
+            creator.is_ok_and(|creator| writers.evaluate_request(Some(&creator)).is_ok())
+        };
+        if !maintenance::is_on(config.orderer()) || may_write(own) {
+            return None;
+        }
+        let file = self.origin.as_ref()?;
+        let admins = [
+            administrators::of_own_organisation(file),
+            administrators::of_nodes(file, Some(config)),
+        ];
+        let mut admins = admins.into_iter().filter_map(|files| files?.load().ok());
+        admins.find(may_write)
     }
 
     /// Connects and reads the current config, from the founders' nodes if the listed ones fail.
@@ -223,6 +247,16 @@ impl Session {
     /// The address of the connected node.
     pub(crate) fn address(&self) -> Address {
         self.targets[0].address.clone()
+    }
+
+    /// Returns the identity that submits an update of `config`.
+    pub(crate) fn sender(&self, config: &Bundle) -> Arc<SigningIdentity> {
+        let login = Login {
+            file: self.file.clone(),
+            origin: self.origin.clone(),
+        };
+        let admin = login.maintenance_sender(&self.identity, config);
+        admin.map_or_else(|| Arc::clone(&self.identity), Arc::new)
     }
 
     /// Returns a target for `address` that uses the connection file's TLS settings and the channel's TLS CAs.

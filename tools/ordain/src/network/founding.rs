@@ -185,7 +185,7 @@ impl Join {
     fn verify_founders(&self, given: &SealedBlock, directory: &Directory) -> Result<SealedBlock, Failure> {
         let members = founders(directory, &self.members)?;
         let expected = self.terms.block(&members)?;
-        if given.bytes() != expected.bytes() {
+        if given.bytes() != expected.bytes() && !self.terms.is_from_0_4(given, &members) {
             let difference = difference(&config_in_block(&expected)?, given);
             return Err(Failure::new(format!(
                 "{} does not match the member files, so no node was joined: {}",
@@ -194,8 +194,8 @@ impl Join {
             ))
             .hint("use the agreed member files, --channel, --consensus and version of ordain; if you did, reject the block"));
         }
-        describe(&expected, &members)?;
-        Ok(expected)
+        describe(given, &members)?;
+        Ok(given.clone())
     }
 }
 
@@ -235,13 +235,29 @@ fn use_endpoints(directory: &mut Directory, config: &Bundle) -> Result<(), Failu
     Ok(())
 }
 
+fn batch() -> BatchSpec {
+    BatchSpec {
+        timeout: BATCH_TIMEOUT,
+        ..BatchSpec::default()
+    }
+}
+
 impl Terms {
+    /// Also warns about the wider policies of such a block.
+    fn is_from_0_4(&self, given: &SealedBlock, members: &[Member]) -> bool {
+        let old = client::genesis::assemble_as_in_0_4(&self.channel, self.consensus.into(), batch(), members);
+        let is_same =
+            old.is_ok_and(|old| SealedBlock::seal(&old).is_ok_and(|old| old.bytes() == given.bytes()));
+        if is_same {
+            let warning = "the block has the wider Writers policies of ordain 0.4.0; once the channel runs, ordain \
+                           doctor prints the commands that narrow them";
+            warn(&[warning.to_owned()]);
+        }
+        is_same
+    }
+
     fn block(&self, members: &[Member]) -> Result<SealedBlock, Failure> {
-        let batch = BatchSpec {
-            timeout: BATCH_TIMEOUT,
-            ..BatchSpec::default()
-        };
-        let block = assemble(&self.channel, self.consensus.into(), batch, members).map_err(|error| {
+        let block = assemble(&self.channel, self.consensus.into(), batch(), members).map_err(|error| {
             Failure::new(format!("cannot assemble channel {}: {error}", self.channel))
                 .hint("get a current member file from each organisation; each needs its own MSP id, CAs and addresses")
         })?;

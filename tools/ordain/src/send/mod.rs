@@ -76,8 +76,9 @@ impl SendArgs {
     ) -> Result<Option<OrderedUpdate>, Failure> {
         let current = session.config().await?;
         let mut offer = Box::pin(Offer::new(session, self.admin.as_deref(), &current.bundle)).await?;
+        let sender = session.sender(&current.bundle);
         let submit = async || {
-            let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now());
+            let sealed = update.try_seal(&sender, rand::random(), SystemTime::now());
             let mut result = Box::pin(offer.round(sealed.map_err(Failure::from)?)).await;
             if let Err(refusal) = &mut result
                 && self.waits_for_quorum

@@ -138,7 +138,8 @@ pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Resu
         // A session switches to the nodes' administrator if its own identity cannot read.
         let fallback = (!satisfies(config, &own, paths[0]))
             .then(|| orderer.file.signing_identity().ok())
-            .flatten();
+            .flatten()
+            .or_else(|| login.maintenance_sender(&own, config));
         let identity = fallback.as_ref().unwrap_or(&own);
         if let Some(path) = paths.into_iter().find(|path| !satisfies(config, identity, path)) {
             let failure = no_access(config, identity.msp_id(), path);
