@@ -2,6 +2,7 @@
 // Reads verified blocks from any orderer that has them.
 
 const { setTimeout: sleep } = require('node:timers/promises');
+const { ConfigFile } = require('./config-file.js');
 const { faultyMax } = require('./config.js');
 const { Deadline, PAUSE } = require('./deadline.js');
 const { Discovery } = require('./discovery.js');
@@ -37,9 +38,22 @@ class Chain {
   constructor(file) {
     this.discovery = new Discovery(file, (known) => this.#newerConfig(known));
     this.orderers = this.discovery.orderers;
-    this.trust = new Trust(this.orderers, file.genesis, (orderer, number) =>
-      orderer.block(seek(this.signer, number, number, true), SILENCE),
+    const { genesis, genesisPath } = file;
+    this.trust = new Trust(
+      this.orderers,
+      genesis,
+      (orderer, number) => orderer.block(seek(this.signer, number, number, true), SILENCE),
+      (orderer, number, isOptional) => orderer.header(this.signer, number, isOptional),
+      genesis && genesisPath ? new ConfigFile(genesis, genesisPath, [], 'signed') : undefined,
     );
+  }
+
+  /**
+   * Starts the timeout of a call, which excludes the verification of a long config history.
+   * @param {number} patience
+   */
+  deadline(patience) {
+    return new Deadline(patience, () => this.trust.progressAt);
   }
 
   /** Signs with the newest certificate that the orderers accept. */

@@ -6,7 +6,6 @@ const { Call } = require('./call.js');
 const { Chain } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor } = require('./cursor.js');
-const { Deadline } = require('./deadline.js');
 const { RefusedError, UntrustedError } = require('./errors.js');
 const { sha256 } = require('./messages.js');
 const { fetchProof } = require('./prover.js');
@@ -58,10 +57,10 @@ class Client {
 
   /**
    * @template Result
-   * @param {(deadline: Deadline) => Promise<Result>} work
+   * @param {(deadline: import('./deadline.js').Deadline) => Promise<Result>} work
    */
   #read(work) {
-    const deadline = new Deadline(this.#patience);
+    const deadline = this.#chain.deadline(this.#patience);
     return this.#reads.run(deadline, () => work(deadline));
   }
 
@@ -111,7 +110,7 @@ class Client {
     const input = isData(data) ? toBytes(data) : this.#restore(data);
     const source = isData(input) ? () => this.#submitter.sign(input) : input;
     const { length } = isData(input) ? input : input.data;
-    const call = new Call(source, new Deadline(this.#patience), options.signal);
+    const call = new Call(source, this.#chain.deadline(this.#patience), options.signal);
     return call.run(() => this.#submissions.run(call.deadline, () => this.#submit(call), length));
   }
 

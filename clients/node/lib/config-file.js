@@ -1,7 +1,5 @@
 'use strict';
-// The file beside the genesis block that holds the newest verified config (docs/spec/clients.md).
-//
-// It supplies only endpoints and TLS CAs. Blocks are always verified from the genesis block.
+// The files beside the genesis block that hold a verified config (docs/spec/clients.md).
 
 const { randomBytes } = require('node:crypto');
 const fs = require('node:fs');
@@ -39,10 +37,10 @@ class ConfigFile {
   #listed;
 
   /** @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file. */
-  constructor(genesis, genesisPath, listed) {
+  constructor(genesis, genesisPath, listed, extension = 'latest') {
     this.genesis = genesis;
     this.#listed = listed;
-    this.#path = `${genesisPath}.latest`;
+    this.#path = `${genesisPath}.${extension}`;
   }
 
   /**

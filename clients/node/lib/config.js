@@ -3,7 +3,8 @@
 
 const { Certificate } = require('./certificate.js');
 const { Message, bftEntries, channelGroup, encode } = require('./messages.js');
-const { Identity, Msp, Organisations, messages, unlessMalformed } = require('./msp.js');
+const { GROUPS, Identity, Msp, Organisations, child, messages, unlessMalformed } = require('./msp.js');
+const { Signers } = require('./policy.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 
@@ -41,6 +42,8 @@ class ChannelConfig {
   /** @param {Block} block */
   constructor(block) {
     if (!block.isConfig()) throw new RangeError(`block ${block.number} is not a config block`);
+    this.number = block.number;
+    this.hash = block.hash();
     this.channel = block.channel();
     this.root = channelGroup(block);
     this.organisations = new Organisations(this.root);
@@ -71,10 +74,21 @@ class ChannelConfig {
     const signatures = block.metadata.all(2);
     if (signatures.length > this.signaturesMax) return false;
     if (this.consenters.size) return this.#hasQuorum(block);
-    return messages(block.metadata, 2).some((signature) => {
+    const signers = messages(block.metadata, 2).flatMap((signature) => {
+      const member = this.organisations.orderer(signature.message(1).bytes(1));
       const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(1), block.headerBytes()]);
-      return this.organisations.orderer(signature.message(1).bytes(1))?.hasSigned(signed, signature.bytes(2));
+      return member?.hasSigned(signed, signature.bytes(2)) ? [member] : [];
     });
+    // The policy is not evaluated for a node, so that no organisation can make the package reject one.
+    return signers.some((signer) => signer.mayBeNode()) || (signers.length > 0 && this.maySignBlocks(signers, true));
+  }
+
+  /**
+   * Whether the signers satisfy the `BlockValidation` policy.
+   * @param {Identity[]} signers
+   */
+  maySignBlocks(signers, mayReuse = false) {
+    return new Signers(signers, new Set(), mayReuse).satisfy(child(this.root, GROUPS, 'Orderer'), 'BlockValidation');
   }
 
   /**

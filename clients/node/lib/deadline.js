@@ -13,17 +13,22 @@ const WAIT_MAX = 60_000;
 class Deadline {
   start = performance.now();
   #patience;
+  #progressAt;
   /** @type {UnavailableError | undefined} */
   #error;
 
-  /** @param {number} patience */
-  constructor(patience) {
+  /**
+   * @param {number} patience
+   * @param {() => number} progressAt Returns the time of the last progress in work that all calls may need.
+   */
+  constructor(patience, progressAt = () => -Infinity) {
+    this.#progressAt = progressAt;
     this.#patience = patience;
   }
 
   /** Whether it is too late for another attempt. */
   hasPassed() {
-    return performance.now() >= this.start + this.#patience;
+    return performance.now() >= Math.max(this.start, this.#progressAt()) + this.#patience;
   }
 
   /**
@@ -53,7 +58,8 @@ class Deadline {
       /** @type {NodeJS.Timeout | undefined} */
       let timer;
       const check = () => {
-        const left = Math.max(this.start, progressAt()) + (this.#patience || Infinity) - performance.now();
+        const start = Math.max(this.start, progressAt(), this.#progressAt());
+        const left = start + (this.#patience || Infinity) - performance.now();
         if (left > 0) timer = setTimeout(check, Math.min(left, WAIT_MAX));
         else reject(this.#error ?? this.#timeoutError());
       };

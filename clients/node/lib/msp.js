@@ -182,6 +182,11 @@ class Identity {
     const unit = this.msp.nodeUnits.get(role)?.bytes(2).toString();
     return this.isValid && (role === MEMBER || (unit !== undefined && this.certificate.units.includes(unit)));
   }
+
+  /** False if the organisation defines the orderer OU, and the identity lacks it. */
+  mayBeNode() {
+    return this.hasRole(ORDERER) || !this.msp.nodeUnits.has(ORDERER);
+  }
 }
 
 /** The organisations of a config. */

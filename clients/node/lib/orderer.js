@@ -23,6 +23,8 @@ const SLOW = 500;
 const UPLOAD_RATE_MIN = 500;
 /** Far more than a certificate and a signature, so that one orderer cannot inflate a proof. */
 const STATEMENT_BYTES_MAX = 64 << 10;
+/** The size limit for each of many concurrent responses. */
+const OPTIONAL_BYTES_MAX = 1 << 20;
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
 const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
@@ -41,6 +43,9 @@ class Orderer {
   pingedAt = -Infinity;
   #heardAt = -Infinity;
   #file;
+  #responseBytesMax;
+  /** @type {Orderer | undefined} */
+  #limited;
   #client;
   /** @type {grpc.Client | undefined} */
   #previous;
@@ -50,8 +55,12 @@ class Orderer {
   #wasInMaintenance = false;
   #sharedPing = shared(() => this.#checkHealth());
 
-  /** @param {string} address @param {import('./connection-file.js').Connection} file */
-  constructor(address, file) {
+  /**
+   * By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB.
+   * @param {string} address @param {import('./connection-file.js').Connection} file
+   */
+  constructor(address, file, responseBytesMax = -1) {
+    this.#responseBytesMax = responseBytesMax;
     this.address = address;
     this.#file = file;
     this.#client = this.#connect();
@@ -67,12 +76,14 @@ class Orderer {
     if (before === after) return;
     this.#previous?.close();
     [this.#previous, this.#client] = [this.#client, this.#connect()];
+    this.#limited?.close();
+    this.#limited = undefined;
   }
 
   #connect() {
     /** @type {grpc.ClientOptions} */
     const options = {
-      'grpc.max_receive_message_length': -1, // blocks may exceed the default of 4 MB
+      'grpc.max_receive_message_length': this.#responseBytesMax,
       'grpc.max_reconnect_backoff_ms': 2000,
       'grpc.use_local_subchannel_pool': 1, // otherwise a new client reuses a dead connection
     };
@@ -90,6 +101,7 @@ class Orderer {
   /** Closes the connection and cancels its calls. */
   close() {
     this.#isClosed = true;
+    this.#limited?.close();
     this.#previous?.close();
     this.#disconnect();
   }
@@ -169,6 +181,27 @@ class Orderer {
   async block(request, timeMax) {
     for await (const block of this.deliver(request, timeMax)) return block;
     throw new UnavailableError(`${this.address} sent no block`);
+  }
+
+  /**
+   * Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another.
+   * @param {import('./signer.js').Signer} signer @param {number} number @param {boolean} isOptional
+   * @returns {Promise<Block>}
+   */
+  async header(signer, number, isOptional) {
+    if (isOptional && !this.#isClosed) {
+      this.#limited ??= new Orderer(this.address, this.#file, OPTIONAL_BYTES_MAX);
+      return this.#limited.header(signer, number, false);
+    }
+    /** @type {Block | undefined} */
+    let first;
+    // Reading the final status avoids a cancellation, which orderers log.
+    for await (const block of this.deliver(seek(signer, number, number, true, true), SILENCE)) {
+      if (first) break;
+      first = block;
+    }
+    if (!first) throw new UnavailableError(`${this.address} sent no block`);
+    return first;
   }
 
   /**

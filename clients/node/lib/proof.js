@@ -6,7 +6,7 @@ const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
 const { ClientError } = require('./errors.js');
 const { Block, Message, encode, sha256 } = require('./messages.js');
 const { GROUPS, ORDERER, Organisations, child, messages } = require('./msp.js');
-const { Signers, Update } = require('./policy.js');
+const { Update } = require('./policy.js');
 const { transactionId } = require('./signer.js');
 const { statedTime } = require('./transaction.js');
 
@@ -216,7 +216,7 @@ class VerifiedConfig {
     const metadata = new Message(Buffer.concat([encode({ 1: value }), ...slot]));
     const isSufficient = this.isBft
       ? this.config.hasSigned(blockWith({ ...block, metadata }))
-      : this.#maySignBlocks(witnesses.orderers);
+      : this.config.maySignBlocks(witnesses.orderers);
     check(isSufficient, `the signatures of ${name} do not satisfy the channel's policy`);
     return witnesses;
   }
@@ -270,7 +270,7 @@ class VerifiedConfig {
    */
   statementSigner(statement, identity, signature) {
     const orderer = this.isBft ? this.#consenterWithKey(identity) : this.#node(identity);
-    if (orderer && !this.isBft && !this.#maySignBlocks([orderer])) return undefined;
+    if (orderer && !this.isBft && !this.config.maySignBlocks([orderer])) return undefined;
     return ifSigned(orderer, signedText(statement, identity), signature);
   }
 
@@ -290,12 +290,7 @@ class VerifiedConfig {
    */
   #node(identity) {
     const member = this.config.organisations.orderer(identity);
-    return member && (member.hasRole(ORDERER) || !member.msp.nodeUnits.has(ORDERER)) ? member : undefined;
-  }
-
-  /** @param {Identity[]} orderers */
-  #maySignBlocks(orderers) {
-    return new Signers(orderers, new Set()).satisfy(child(this.config.root, GROUPS, 'Orderer'), 'BlockValidation');
+    return member?.mayBeNode() ? member : undefined;
   }
 
   /**

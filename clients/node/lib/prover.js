@@ -8,6 +8,7 @@ const { ChannelConfig } = require('./config.js');
 const { Deadline } = require('./deadline.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
+const { History, SEARCH_TIME_MAX } = require('./history.js');
 const { HeaderType, Message, Status, encode } = require('./messages.js');
 const { messages, unlessMalformed } = require('./msp.js');
 const { SILENCE, seek } = require('./orderer.js');
@@ -157,35 +158,35 @@ class Prover {
   }
 
   /** @param {number | undefined} number */
-  #block(number, isHeader = false) {
-    return this.#source.block(seek(this.#chain.signer, number, number, true, isHeader), SILENCE);
+  #block(number) {
+    return this.#source.block(seek(this.#chain.signer, number, number, true), SILENCE);
   }
 
   /**
-   * Returns the configs after `start`. Reads only blocks that are never pruned.
+   * Yields the configs after `start`. Needs only blocks that are never pruned.
    * @param {Block} start @param {Block} newest
    */
-  async #configBlocks(start, newest) {
-    const blocks = [];
-    const deadline = performance.now() + this.#timeout;
-    for (let number = newest.lastConfig, size = 0; number > start.number;) {
-      if (performance.now() > deadline) {
+  async *#configBlocks(start, newest) {
+    let [size, verifiedAt] = [0, performance.now()];
+    const checkTime = () => {
+      if (performance.now() - verifiedAt > Math.max(this.#timeout, SEARCH_TIME_MAX)) {
         throw new UnavailableError(`timed out fetching the configs from ${this.#source.address}`);
       }
-      const block = await this.#block(number);
+    };
+    const fetch = this.#source.header.bind(this.#source, this.#chain.signer);
+    for await (const block of new History(start.number + 1, newest.lastConfig, fetch, checkTime)) {
       for (const part of [...block.entries, block.metadata.bytes(1), ...block.metadata.all(2)]) size += part.length;
       checkSize(size);
-      blocks.push(block);
-      number = Math.min((await this.#block(number - 1, true)).lastConfig, number - 1);
+      yield block;
+      verifiedAt = performance.now();
     }
-    return blocks.reverse();
   }
 
   /** @param {Block} start @param {Block} newest */
   async #configs(start, newest) {
     const records = [record(start)];
     let last = new VerifiedConfig(new Message(record(start)));
-    for (const block of await this.#configBlocks(start, newest)) {
+    for await (const block of this.#configBlocks(start, newest)) {
       const next = Buffer.concat([signed(block, this.#isStrict ? strict(last) : last), record(block)]);
       last = last.successor(new Message(next));
       records.push(next);

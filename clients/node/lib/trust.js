@@ -3,6 +3,8 @@
 
 const { ChannelConfig, faultyMax } = require('./config.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { within } = require('./gather.js');
+const { History, SEARCH_TIME_MAX } = require('./history.js');
 const { bftConsenters } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
@@ -10,15 +12,28 @@ const { bftConsenters } = require('./messages.js');
 
 /** How many hashes of verified blocks are kept. A block that links to none of them must be confirmed. */
 const RECENT_MAX = 256;
+/** In a long history, one in so many configs is confirmed, kept and saved. The others only lead to it. */
+const CONFIRMED_EVERY = 32;
+/** Milliseconds for which a call waits for another one that makes no progress in the history. */
+const TURN_IDLE_MAX = 2_000;
 
 /**
  * The client's knowledge of its channel's consensus type and consenters.
  * @template Node
  */
 class Trust {
+  /** When the verification of the config history last advanced. Repeating a part of it does not count. */
+  progressAt = -Infinity;
   #nodes;
   #genesis;
   #fetch;
+  #header;
+  #file;
+  #saved;
+  #furthest = 0;
+  #searchUntil = Infinity;
+  /** @type {Promise<unknown> | undefined} The verification of the history that is in progress. */
+  #turn;
   #mostConsenters;
   /** @type {Map<Node, { lastConfig: number, consenters: number }>} */
   #reported = new Map();
@@ -35,11 +50,16 @@ class Trust {
    * @param {Node[]} nodes
    * @param {Block | undefined} genesis
    * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
+   * @param {(node: Node, number: number, isOptional: boolean) => Promise<Block>} header Replaces it in a `History`.
+   * @param {import('./config-file.js').ConfigFile} [file] Saves the work.
    */
-  constructor(nodes, genesis, fetch) {
+  constructor(nodes, genesis, fetch, header = fetch, file = undefined) {
     this.#nodes = nodes;
     this.#genesis = genesis;
     this.#fetch = fetch;
+    this.#header = header;
+    this.#file = file;
+    this.#saved = file?.read().block;
     this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
   }
 
@@ -112,8 +132,12 @@ class Trust {
    * @param {Node} source
    */
   async check(block, source) {
+    const proven = this.isBft ? this.#proven : this.#raftProven;
     try {
-      await this.#prove(block, source, this.isBft ? this.#proven : this.#raftProven);
+      checkContent(block);
+      if (block.lastConfig === block.number && (await this.#isSaved(block, source, proven))) return;
+      await this.#accept(block, await this.#signingConfig(block, source, proven), source, proven);
+      if (block.isConfig() && block.number >= this.#newestClaim()) this.#save(block, proven);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       throw new UntrustedError(`block ${block.number} cannot be verified: ${error.message}`);
@@ -128,19 +152,10 @@ class Trust {
     return this.#proven.get(lastConfig) ?? this.#raftProven.get(lastConfig);
   }
 
-  /** @param {Block} block @param {Node} source @param {Configs} proven */
-  async #prove(block, source, proven) {
-    if (!block.hasItsData() || !block.isWellFormed()) {
-      throw new UntrustedError(`block ${block.number} does not match the data hash in its header`);
-    }
-    const config = await this.#signingConfig(block, source, proven);
+  /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source @param {Configs} proven */
+  async #accept(block, config, source, proven) {
     if (config?.consenters.size) {
-      if (!config.hasSigned(block)) {
-        throw new UntrustedError(`block ${block.number} lacks the signatures of a quorum`);
-      }
-      if (block.channel() !== config.channel) {
-        throw new UntrustedError(`block ${block.number} belongs to another channel`);
-      }
+      checkSignatures(block, config);
       await this.#proveInChain(block, source);
     } else if (block.number === 0 && this.#genesis) {
       if (!block.hash().equals(this.#genesis.hash())) {
@@ -148,10 +163,13 @@ class Trust {
       }
     } else {
       await this.#confirm(block, source);
-      if (config && !config.hasSigned(block)) {
-        throw new UntrustedError(`block ${block.number} lacks a valid signature of an orderer organisation`);
-      }
+      if (config) checkSignatures(block, config);
     }
+    this.#keep(block, proven);
+  }
+
+  /** @param {Block} block @param {Configs} proven */
+  #keep(block, proven) {
     if (block.isConfig()) proven.set(block.number, new ChannelConfig(block));
     if (proven !== this.#proven) return;
     if (block.isConfig()) this.#configHashes.add(block.hash().toString('hex'));
@@ -168,20 +186,143 @@ class Trust {
     if (block.number === 0) return undefined;
     const naming = block.lastConfig < block.number ? block : await this.#fetch(source, block.number - 1);
     const number = Math.min(naming.lastConfig, block.number - 1);
-    const known = proven.get(number);
-    if (known) return known;
-    const config = await this.#fetch(source, number);
-    if (config.number !== number || !config.isConfig()) {
+    return proven.get(number) ?? this.#catchUp(number, source, proven);
+  }
+
+  /**
+   * Verifies the configs up to block `number`, and returns the last one.
+   * @param {number} number @param {Node} source @param {Configs} proven
+   * @returns {Promise<ChannelConfig>}
+   */
+  async #catchUp(number, source, proven) {
+    const target = await this.#fetch(source, number);
+    if (target.number !== number || !target.isConfig()) {
       throw new UntrustedError(`block ${number} is referenced as a config block but is not one`);
     }
     if (number > 0) {
       // Keeps a faulty member from inventing one config after another.
-      await this.#confirm(config, source).catch((error) => {
+      await this.#confirm(target, source).catch((error) => {
         if (!(error instanceof UnavailableError)) throw error;
       });
     }
-    await this.#prove(config, source, proven);
-    return proven.get(number);
+    checkContent(target);
+    if (number === 0) {
+      await this.#accept(target, undefined, source, proven);
+    } else if (!(await this.#isSaved(target, source, proven))) {
+      await this.#inTurn(async () => {
+        if (proven.has(number)) return;
+        await this.#accept(target, await this.#configBefore(number, source, proven), source, proven);
+        this.#save(target, proven);
+      });
+    }
+    return /** @type {ChannelConfig} */ (proven.get(number));
+  }
+
+  /**
+   * Runs `work` after another call's verification of the history, unless that has stalled.
+   * @param {() => Promise<void>} work
+   */
+  async #inTurn(work) {
+    while (this.#turn) {
+      await within(this.#turn, TURN_IDLE_MAX);
+      if (performance.now() - this.progressAt >= TURN_IDLE_MAX) break;
+    }
+    const running = work();
+    const turn = running.catch(() => {});
+    this.#turn = turn;
+    try {
+      await running;
+    } finally {
+      if (this.#turn === turn) this.#turn = undefined;
+    }
+  }
+
+  /**
+   * Verifies the configs from the newest known one that `source` has. Returns the last before block `number`.
+   * @param {number} number @param {Node} source @param {Configs} proven
+   */
+  async #configBefore(number, source, proven) {
+    let [config, count] = [await this.#start(number, source, proven), 0];
+    const fetch = this.#header.bind(undefined, source);
+    for await (const block of new History(config.number + 1, number - 1, fetch, () => this.#searched())) {
+      checkContent(block);
+      const [next, isDue] = [new ChannelConfig(block), (count += 1) % CONFIRMED_EVERY === 0];
+      const { size } = next.consenters;
+      // The number of consenters decides how many nodes must confirm the next blocks. A link needs no request.
+      if (isDue || size !== config.consenters.size || (size && this.#isLinked(block))) {
+        await this.#accept(block, config, source, proven);
+      } else {
+        checkSignatures(block, config);
+      }
+      if (isDue) this.#save(block, proven);
+      if (block.number > this.#furthest) [this.#furthest, this.progressAt] = [block.number, performance.now()];
+      config = next;
+    }
+    return config;
+  }
+
+  /** @param {number} number @param {Node} source @param {Configs} proven */
+  async #start(number, source, proven) {
+    const known = proven.get([...proven.keys()].reduce((max, one) => (one < number && one > max ? one : max), 0));
+    const saved = this.#saved?.number ?? 0;
+    if ((known?.number ?? 0) < saved && saved < number) {
+      if (await this.#isSaved(await this.#fetch(source, saved), source, proven)) {
+        return /** @type {ChannelConfig} */ (proven.get(saved));
+      }
+    }
+    // A restore or a forced recovery may have replaced a config.
+    if (known?.number && (await this.#fetch(source, known.number)).hash().equals(known.hash)) return known;
+    return proven.get(0) ?? this.#catchUp(0, source, proven);
+  }
+
+  #searched() {
+    const now = performance.now();
+    this.#searchUntil = Math.min(this.#searchUntil, now + SEARCH_TIME_MAX);
+    if (now < this.#searchUntil) this.progressAt = now;
+  }
+
+  /**
+   * Accepts the saved config without its history, if `block` has the same header.
+   * @param {Block} block @param {Node} source @param {Configs} proven
+   */
+  async #isSaved(block, source, proven) {
+    const saved = this.#saved;
+    if (!block.number || saved?.number !== block.number) return false;
+    if (!saved.hash().equals(block.hash()) || !this.#hasCurrentType(saved, proven)) {
+      this.#saved = undefined;
+      return false;
+    }
+    try {
+      await this.#confirm(saved, source);
+    } catch (error) {
+      if (error instanceof UnavailableError) return false;
+      throw error;
+    }
+    this.#keep(saved, proven);
+    return block.isConfig();
+  }
+
+  /** @param {Block} config @param {Configs} proven */
+  #save(config, proven) {
+    const [saved, claimed] = [this.#saved?.number ?? 0, this.#newestClaim()];
+    const isOutdated = saved < config.number || (saved > claimed && claimed > 0);
+    if (!this.#file || !isOutdated || !config.number || !this.#hasCurrentType(config, proven)) return;
+    this.#saved = config;
+    try {
+      this.#file.write(config, [], true);
+    } catch {
+      // A failure only causes more work for the next client.
+    }
+  }
+
+  /** @param {Block} config @param {Configs} proven */
+  #hasCurrentType(config, proven) {
+    const isBft = bftConsenters(config).size > 0;
+    return isBft === (proven === this.#proven);
+  }
+
+  #newestClaim() {
+    return this.configClaims()[0]?.lastConfig ?? 0;
   }
 
   /**
@@ -243,6 +384,25 @@ class Trust {
     if (same >= needed) return;
     const Kind = other >= needed ? UntrustedError : UnavailableError;
     throw new Kind(`${same} orderers confirm block ${block.number}, but ${needed} are required`);
+  }
+}
+
+/** @param {Block} block */
+function checkContent(block) {
+  if (!block.hasItsData() || !block.isWellFormed()) {
+    throw new UntrustedError(`block ${block.number} does not match the data hash in its header`);
+  }
+}
+
+/** @param {Block} block @param {ChannelConfig} config */
+function checkSignatures(block, config) {
+  const isBft = config.consenters.size > 0;
+  if (!config.hasSigned(block)) {
+    const missing = isBft ? 'the signatures of a quorum' : 'a valid signature of an orderer organisation';
+    throw new UntrustedError(`block ${block.number} lacks ${missing}`);
+  }
+  if (isBft && block.channel() !== config.channel) {
+    throw new UntrustedError(`block ${block.number} belongs to another channel`);
   }
 }
 

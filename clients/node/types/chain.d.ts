@@ -6,6 +6,11 @@ export class Chain {
     discovery: Discovery;
     orderers: import("./orderer.js").Orderer[];
     trust: Trust<import("./orderer.js").Orderer>;
+    /**
+     * Starts the timeout of a call, which excludes the verification of a long config history.
+     * @param {number} patience
+     */
+    deadline(patience: number): Deadline;
     /** Signs with the newest certificate that the orderers accept. */
     get signer(): import("./signer.js").Signer;
     /** Returns the most advanced orderer and its newest header, as of at most `ageMax` ago. */
@@ -46,4 +51,5 @@ export const STREAM: 60000;
 export function ordererFault(error: unknown): Error;
 import { Discovery } from "./discovery.js";
 import { Trust } from "./trust.js";
+import { Deadline } from "./deadline.js";
 import { Block } from "./messages.js";

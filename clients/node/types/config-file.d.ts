@@ -8,7 +8,7 @@ export type SavedConfig = {
 /** The saved config of the channel with this genesis block. Other processes may update it at any time. */
 export class ConfigFile {
     /** @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file. */
-    constructor(genesis: Block, genesisPath: string, listed: string[]);
+    constructor(genesis: Block, genesisPath: string, listed: string[], extension?: string);
     genesis: Block;
     /**
      * Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version.

@@ -8,6 +8,8 @@ export class BareIdentity extends Identity {
 export class ChannelConfig {
     /** @param {Block} block */
     constructor(block: Block);
+    number: number;
+    hash: NonSharedBuffer;
     channel: string;
     root: Message;
     organisations: Organisations;
@@ -25,6 +27,11 @@ export class ChannelConfig {
      * @param {Block} block
      */
     hasSigned(block: Block): boolean;
+    /**
+     * Whether the signers satisfy the `BlockValidation` policy.
+     * @param {Identity[]} signers
+     */
+    maySignBlocks(signers: Identity[], mayReuse?: boolean): boolean;
     #private;
 }
 /**

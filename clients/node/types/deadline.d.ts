@@ -1,7 +1,10 @@
 /** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
 export class Deadline {
-    /** @param {number} patience */
-    constructor(patience: number);
+    /**
+     * @param {number} patience
+     * @param {() => number} progressAt Returns the time of the last progress in work that all calls may need.
+     */
+    constructor(patience: number, progressAt?: () => number);
     start: number;
     /** Whether it is too late for another attempt. */
     hasPassed(): boolean;

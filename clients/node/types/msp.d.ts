@@ -18,6 +18,8 @@ export class Identity {
      * @param {number} role
      */
     hasRole(role: number): boolean;
+    /** False if the organisation defines the orderer OU, and the identity lacks it. */
+    mayBeNode(): boolean;
 }
 /** An organisation's `msp.FabricMSPConfig`. The orderers have validated its CAs. */
 export class Msp {

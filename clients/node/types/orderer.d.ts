@@ -5,8 +5,11 @@ export class IdleError extends UnavailableError {
 }
 /** One orderer of the channel. */
 export class Orderer {
-    /** @param {string} address @param {import('./connection-file.js').Connection} file */
-    constructor(address: string, file: import("./connection-file.js").Connection);
+    /**
+     * By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB.
+     * @param {string} address @param {import('./connection-file.js').Connection} file
+     */
+    constructor(address: string, file: import("./connection-file.js").Connection, responseBytesMax?: number);
     /** Whether the orderer has failed to respond, and has not responded since. */
     isSuspect: boolean;
     /** Names the other endpoints that were tried in vain. */
@@ -41,6 +44,12 @@ export class Orderer {
      * @param {number} timeMax
      */
     block(request: Buffer, timeMax: number): Promise<Block>;
+    /**
+     * Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another.
+     * @param {import('./signer.js').Signer} signer @param {number} number @param {boolean} isOptional
+     * @returns {Promise<Block>}
+     */
+    header(signer: import("./signer.js").Signer, number: number, isOptional: boolean): Promise<Block>;
     /**
      * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
      * @param {Buffer} request

@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from .config import faulty_max
+from .config_file import ConfigFile
 from .connection_file import ConnectionFile
 from .deadline import PAUSE, Deadline
 from .discovery import Discovery
@@ -35,7 +36,10 @@ class Chain:
     def __init__(self, file: ConnectionFile) -> None:
         self.discovery = Discovery(file, self._newer_config)
         self.orderers = self.discovery.orderers
-        self.trust = Trust(self.orderers, file.genesis, self._fetch)
+        saved = (
+            ConfigFile(file.genesis, file.genesis_path, [], "signed") if file.genesis and file.genesis_path else None
+        )
+        self.trust = Trust(self.orderers, file.genesis, self._fetch, self.header, saved)
         self.block = lru_cache(RECENT_MAX)(self._block)
         self._avoided_until: dict[Orderer, float] = {}
         self._undelivered: dict[Orderer, int] = {}
@@ -49,6 +53,14 @@ class Chain:
     def signer(self) -> Signer:
         """Signs with the newest certificate that the orderers accept."""
         return self.discovery.file.signer
+
+    def deadline(self, patience: float) -> Deadline:
+        """Starts the timeout of a call, which excludes the verification of a long config history."""
+        return Deadline(patience, lambda: self.trust.progress_at)
+
+    def header(self, orderer: Orderer, number: int, is_optional: bool) -> Block:
+        """Fetches a block for a `History`."""
+        return orderer.header(self.signer, number, is_optional)
 
     def _newer_config(self, known: int) -> Block | None:
         """Returns a verified config block after block `known`. A single orderer cannot hide one."""

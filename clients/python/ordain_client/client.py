@@ -82,7 +82,7 @@ class Client:
         return self._read_job(lambda deadline: deadline.retry(self._chain.newest)[1].number + 1)
 
     def _read_job(self, work: Callable[[Deadline], Result]) -> Job[Result]:
-        deadline = Deadline(self._patience)
+        deadline = self._chain.deadline(self._patience)
         return Job(self._window("reads"), deadline, lambda: work(deadline))
 
     def _window(self, kind: str) -> Window:
@@ -132,7 +132,7 @@ class Client:
         channel = read_channel_header(data._envelope).text(4)
         if channel != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
-        return Call(data, signer, Deadline(self._patience))
+        return Call(data, signer, self._chain.deadline(self._patience))
 
     def _submit_job(self, call: Call) -> Job[Receipt]:
         return Job(self._window("submissions"), call.deadline, lambda: self._submit(call), len(call.transaction.data))

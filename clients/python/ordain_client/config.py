@@ -9,7 +9,8 @@ from cryptography.hazmat.primitives import hashes
 
 from .certificate import Certificate
 from .messages import Block, Message, bft_entries, channel_group, encode
-from .msp import Identity, Msp, Organisations
+from .msp import GROUPS, Identity, Msp, Organisations, child
+from .policy import Signers
 
 SIGNATURES_MAX_FLOOR = 64
 """A block or statement may have this many signatures, or four per consenter."""
@@ -38,6 +39,7 @@ class ChannelConfig:
     def __init__(self, block: Block) -> None:
         if not block.is_config():
             raise ValueError(f"block {block.number} is not a config block")
+        self.number, self.hash = block.number, block.hash()
         self.channel = block.channel()
         self.root = channel_group(block)
         self.organisations = Organisations(self.root)
@@ -64,12 +66,22 @@ class ChannelConfig:
             return False
         if self.consenters:
             return self._has_quorum(block)
-        return any(self._is_by_orderer(block, Message(signature)) for signature in signatures)
+        signers = [signer for one in signatures if (signer := self._signer(block, Message(one)))]
+        # The policy is not evaluated for a node, so that no organisation can make the package reject one.
+        return any(signer.may_be_node() for signer in signers) or (
+            bool(signers) and self.may_sign_blocks(signers, may_reuse=True)
+        )
 
-    def _is_by_orderer(self, block: Block, signature: Message) -> bool:
-        orderer = self.organisations.orderer(signature.message(1).bytes(1))
+    def may_sign_blocks(self, signers: list[Identity], *, may_reuse: bool = False) -> bool:
+        """Whether the signers satisfy the `BlockValidation` policy."""
+        orderer = child(self.root, GROUPS, b"Orderer")
+        return Signers(signers, frozenset(), may_reuse=may_reuse).satisfy(orderer, b"BlockValidation")
+
+    def _signer(self, block: Block, signature: Message) -> Identity | None:
+        """Returns the member of an orderer organisation that made the signature."""
+        member = self.organisations.orderer(signature.message(1).bytes(1))
         signed = block.metadata.bytes(1) + signature.bytes(1) + block.header_bytes()
-        return orderer is not None and orderer.has_signed(signed, signature.bytes(2))
+        return member if member and member.has_signed(signed, signature.bytes(2)) else None
 
     def _has_quorum(self, block: Block) -> bool:
         """Whether a quorum of the consenters has signed the block in one view (docs/spec/bft.md)."""

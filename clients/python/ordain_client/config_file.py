@@ -1,7 +1,4 @@
-"""The file beside the genesis block that holds the newest verified config (docs/spec/clients.md).
-
-It supplies only endpoints and TLS CAs. Blocks are always verified from the genesis block.
-"""
+"""The files beside the genesis block that hold a verified config (docs/spec/clients.md)."""
 
 from __future__ import annotations
 
@@ -39,10 +36,10 @@ class SavedConfig(NamedTuple):
 class ConfigFile:
     """The saved config of the channel with this genesis block. Other processes may update it at any time."""
 
-    def __init__(self, genesis: Block, genesis_path: Path, listed: list[str]) -> None:
+    def __init__(self, genesis: Block, genesis_path: Path, listed: list[str], extension: str = "latest") -> None:
         self.genesis = genesis
         self._listed = listed
-        self._path = Path(f"{genesis_path}.latest")
+        self._path = Path(f"{genesis_path}.{extension}")
 
     def read(self) -> SavedConfig:
         """Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version."""

@@ -20,13 +20,14 @@ Result = TypeVar("Result")
 class Deadline:
     """Passes `patience` seconds after `start`, which progress advances. A patience of 0 allows one whole attempt."""
 
-    def __init__(self, patience: float) -> None:
-        self.start, self._patience = time.monotonic(), patience
+    def __init__(self, patience: float, progress_at: Callable[[], float] = lambda: -math.inf) -> None:
+        """`progress_at` returns the time of the last progress in work that all calls may need."""
+        self.start, self._patience, self._progress_at = time.monotonic(), patience, progress_at
         self._error = UnavailableError(f"no result within {patience} s; check the nodes with ordain status")
 
     def has_passed(self) -> bool:
         """Whether it is too late for another attempt."""
-        return time.monotonic() >= self.start + self._patience
+        return time.monotonic() >= max(self.start, self._progress_at()) + self._patience
 
     def retry(self, attempt: Callable[[], Result]) -> Result:
         """Repeats `attempt` while it raises UnavailableError."""
@@ -41,7 +42,7 @@ class Deadline:
 
     def next_wait(self, progress_at: float = -math.inf) -> float:
         """Returns how long the caller may wait for a result. Raises the last attempt's error if no time is left."""
-        left = max(self.start, progress_at) + (self._patience or math.inf) - time.monotonic()
+        left = max(self.start, progress_at, self._progress_at()) + (self._patience or math.inf) - time.monotonic()
         if left <= 0:
             raise self._error
         return min(left, WAIT_MAX)

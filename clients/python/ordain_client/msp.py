@@ -138,6 +138,10 @@ class Identity:
         unit = self.msp.node_units.get(role)
         return self.is_valid and (role == MEMBER or (unit is not None and unit.bytes(2) in self.certificate.units))
 
+    def may_be_node(self) -> bool:
+        """False if the organisation defines the orderer OU, and the identity lacks it."""
+        return self.has_role(ORDERER) or ORDERER not in self.msp.node_units
+
 
 class Organisations:
     """The organisations of the config with the channel group `root`.

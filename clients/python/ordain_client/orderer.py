@@ -7,6 +7,7 @@ import secrets
 import threading
 import time
 from collections.abc import Iterator
+from itertools import islice
 
 import grpc
 
@@ -27,6 +28,8 @@ UPLOAD_RATE_MIN = 500_000
 """Bytes per second, by which the timeout of a submission grows."""
 STATEMENT_BYTES_MAX = 64 << 10
 """Far more than a certificate and a signature, so that one orderer cannot inflate a proof."""
+OPTIONAL_BYTES_MAX = 1 << 20
+"""The size limit for each of many concurrent responses."""
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 
 
@@ -37,14 +40,16 @@ class IdleError(UnavailableError):
 class Orderer:
     """One orderer of the channel."""
 
-    def __init__(self, address: str, file: ConnectionFile) -> None:
+    def __init__(self, address: str, file: ConnectionFile, response_bytes_max: int = -1) -> None:
+        """By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB."""
         self.address = address
         self.is_suspect = False
         """Whether the orderer has failed to respond, and has not responded since."""
         self.failover_error = ""
         """Names the other endpoints that were tried in vain."""
         self.pinged_at = self._heard_at = -math.inf
-        self._file = file
+        self._file, self._response_bytes_max = file, response_bytes_max
+        self._limited: Orderer | None = None
         self._is_closed = self._was_in_maintenance = False
         self._lock = threading.Lock()
         self._shared_ping = Shared(self._check_health)
@@ -59,10 +64,11 @@ class Orderer:
                 if self._previous:
                     self._previous.close()
                 self._previous, self._connection = self._connection, self._connect()
+                self._close_limited()
 
     def _connect(self) -> grpc.Channel:
         options: list[tuple[str, str | int]] = [
-            ("grpc.max_receive_message_length", -1),  # blocks may exceed the default of 4 MB
+            ("grpc.max_receive_message_length", self._response_bytes_max),
             ("grpc.max_reconnect_backoff_ms", 2000),
             ("grpc.use_local_subchannel_pool", 1),  # otherwise a new channel reuses a dead connection
         ]
@@ -79,6 +85,12 @@ class Orderer:
             self._connection.close()
             if self._previous:
                 self._previous.close()
+            self._close_limited()
+
+    def _close_limited(self) -> None:
+        if self._limited:
+            self._limited.close()
+        self._limited = None
 
     def ping(self, unless_heard_within: float = 0.0) -> None:
         """Raises unless the orderer responds. Without this, a message that was never sent looks like a lost one."""
@@ -123,6 +135,16 @@ class Orderer:
             raise (IdleError if is_idle else UnavailableError)(self._describe(error)) from error
         except ValueError as error:
             raise UntrustedError(f"{self.address} sent no block: {error}") from error
+
+    def header(self, signer: Signer, number: int, is_optional: bool) -> Block:
+        """Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another."""
+        orderer = self
+        with self._lock:
+            if is_optional and not self._is_closed:
+                orderer = self._limited = self._limited or Orderer(self.address, self._file, OPTIONAL_BYTES_MAX)
+        blocks = orderer.deliver(seek(signer, number, number, best_effort=True, headers=True), SILENCE)
+        # Reading the final status avoids a cancellation, which orderers log.
+        return only_block(iter(list(islice(blocks, 2))))
 
     def sign_statement(self, request: bytes) -> tuple[bytes, bytes] | None:
         """Returns the orderer's identity and its signature of a statement, or None if it lacks the method."""

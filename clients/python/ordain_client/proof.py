@@ -13,7 +13,7 @@ from .config import BareIdentity, ChannelConfig, faulty_max
 from .errors import ClientError
 from .messages import Block, Message, encode
 from .msp import GROUPS, ORDERER, Identity, Organisations, child
-from .policy import Signers, Update
+from .policy import Update
 from .signer import transaction_id
 from .transaction import stated_time
 
@@ -209,7 +209,7 @@ class VerifiedConfig:
             slot = b"".join(encode({2: encode({2: one.bytes(2), 3: one.bytes(1)})}) for one in signatures)
             is_sufficient = self.config.has_signed(replace(block, metadata=Message(encode({1: value}) + slot)))
         else:
-            is_sufficient = self._may_sign_blocks(witnesses.orderers)
+            is_sufficient = self.config.may_sign_blocks(witnesses.orderers)
         _require(is_sufficient, f"the signatures of {name} do not satisfy the channel's policy")
         return witnesses
 
@@ -250,18 +250,14 @@ class VerifiedConfig:
             orderer = next((one for one in consenters if one.certificate.key == key), None)
         else:
             orderer = self._node(identity)
-            if orderer and not self._may_sign_blocks([orderer]):
+            if orderer and not self.config.may_sign_blocks([orderer]):
                 return None
         return _if_signed(orderer, _signed_text(statement, identity), signature)
 
     def _node(self, identity: bytes) -> Identity | None:
         """Returns a member of an orderer organisation, unless its MSP shows that it is not an orderer."""
         member = self.config.organisations.orderer(identity)
-        return member if member and (member.has_role(ORDERER) or ORDERER not in member.msp.node_units) else None
-
-    def _may_sign_blocks(self, orderers: list[Identity]) -> bool:
-        signers = Signers(orderers, frozenset())
-        return signers.satisfy(child(self.config.root, GROUPS, b"Orderer"), b"BlockValidation")
+        return member if member and member.may_be_node() else None
 
     def _witnesses(self, signers: Iterable[Identity | None], name: str) -> _Witnesses:
         orderers: dict[bytes, Identity] = {}

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, field
+from functools import partial
 
 from .certificate import unpadded
 from .chain import STREAM, Chain
@@ -16,6 +17,7 @@ from .config import ChannelConfig
 from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather
+from .history import SEARCH_TIME_MAX, History
 from .messages import Block, HeaderType, Message, Status, encode
 from .msp import Identity
 from .orderer import SILENCE, Orderer, only_block, seek
@@ -128,25 +130,28 @@ class _Prover:
             raise ValueError(f"block {receipt.block} has transaction {proven.tx_id} there, not {receipt.tx_id}")
         return Proof(content, proven)
 
-    def _block(self, number: int | None, headers: bool = False) -> Block:
-        request = seek(self._chain.signer, number, number, best_effort=True, headers=headers)
+    def _block(self, number: int | None) -> Block:
+        request = seek(self._chain.signer, number, number, best_effort=True)
         return only_block(self._source.deliver(request, SILENCE))
 
     def _config_blocks(self, start: Block, newest: Block) -> Iterator[Block]:
-        """Yields the configs after `start`, newest first. Reads only blocks that are never pruned."""
-        number, size, deadline = newest.last_config, 0, time.monotonic() + self._timeout
-        while number > start.number:
-            if time.monotonic() > deadline:
+        """Yields the configs after `start`. Needs only blocks that are never pruned."""
+        size, verified_at = 0, time.monotonic()
+
+        def check_time() -> None:
+            if time.monotonic() - verified_at > max(self._timeout, SEARCH_TIME_MAX):
                 raise UnavailableError(f"timed out fetching the configs from {self._source.address}")
-            block = self._block(number)
+
+        fetch = partial(self._chain.header, self._source)
+        for block in History(start.number + 1, newest.last_config, fetch, check_time):
             size += sum(map(len, [*block.entries, block.metadata.bytes(1), *block.metadata.all(2)]))
             _check_size(size)
             yield block
-            number = min(self._block(number - 1, headers=True).last_config, number - 1)
+            verified_at = time.monotonic()
 
     def _configs(self, start: Block, newest: Block) -> tuple[bytes, VerifiedConfig]:
         records, last = [_record(start)], VerifiedConfig(Message(_record(start)))
-        for block in reversed(list(self._config_blocks(start, newest))):
+        for block in self._config_blocks(start, newest):
             records.append(_signed(block, last, self._is_strict) + _record(block))
             last = last.successor(Message(records[-1]))
         if any(number > last.block.number for _, number in self._chain.trust.config_claims()):

@@ -2,36 +2,63 @@
 
 from __future__ import annotations
 
+import math
+import os
 import queue
 import threading
+import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Generic, TypeVar
 
 from .config import ChannelConfig, faulty_max
+from .config_file import ConfigFile
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
+from .history import SEARCH_TIME_MAX, History
 from .messages import Block, bft_consenters
 
 RECENT_MAX = 256
 """How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
+CONFIRMED_EVERY = 32
+"""In a long history, one in so many configs is confirmed, kept and saved. The others only lead to it."""
+TURN_IDLE_MAX = 2.0
+"""Seconds for which a thread waits for another one that makes no progress in the history."""
 
 Node = TypeVar("Node")
+Configs = dict[int, ChannelConfig]
+"""Verified configs by block number."""
 
 
 class Trust(Generic[Node]):
     """The client's knowledge of its channel's consensus type and consenters."""
 
-    def __init__(self, nodes: Sequence[Node], genesis: Block | None, fetch: Callable[[Node, int], Block]) -> None:
-        """`fetch` returns the block with a number from a node."""
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        genesis: Block | None,
+        fetch: Callable[[Node, int], Block],
+        header: Callable[[Node, int, bool], Block] | None = None,
+        file: ConfigFile | None = None,
+    ) -> None:
+        """`fetch` returns a node's block with a number. `header` replaces it in a `History`. `file` saves the work."""
         self._nodes = nodes
         self._genesis = genesis
         self._fetch = fetch
+        self._header = header or (lambda node, number, _: fetch(node, number))
+        self._file = file
+        self._saved = file.read().block if file else None
+        self.progress_at = -math.inf
+        """When the verification of the config history last advanced. Repeating a part of it does not count."""
+        self._furthest, self._search_until = 0, math.inf
+        self._turns: dict[int, threading.Lock] = {}
+        """By process ID, because a verification does not continue in a forked child."""
         self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
         self._reported: dict[Node, tuple[int, int]] = {}
         # A config that was accepted under Raft's rules proves nothing after a migration.
-        self._raft_proven: dict[int, ChannelConfig] = {}
-        self._proven: dict[int, ChannelConfig] = {}
+        self._raft_proven: Configs = {}
+        self._proven: Configs = {}
         self._lock = threading.Lock()
         self._config_hashes: set[bytes] = set()
         self._recent_hashes: deque[bytes] = deque(maxlen=RECENT_MAX)
@@ -88,26 +115,117 @@ class Trust(Generic[Node]):
         """Raises an error unless `block` is verified. Configs are fetched from `source`, which delivered the block."""
         proven = self._proven if self.is_bft else self._raft_proven
         try:
-            # Walk back to a verified config, then verify forward.
-            unproven = [(block, self._signing_config(block, source))]
-            while (number := unproven[-1][1]) is not None and number not in proven:
-                config = self._fetch(source, number)
-                if config.number != number or not config.is_config():
-                    raise UntrustedError(f"block {number} is referenced as a config block but is not one")
-                self._reject_if_outvoted(config, source)
-                unproven.append((config, self._signing_config(config, source)))
-            for each, number in reversed(unproven):
-                self._prove(each, None if number is None else proven[number], source)
-                if proven is self._proven:
-                    self._remember(each)
-                if each.is_config():
-                    proven[each.number] = ChannelConfig(each)
+            if block.last_config == block.number and block.has_its_data() and self._is_saved(block, source, proven):
+                return
+            number = self._signing_config(block, source)
+            if number is not None and number not in proven:
+                self._catch_up(number, source, proven)
+            self._accept(block, None if number is None else proven[number], source, proven)
+            if block.is_config() and block.number >= self._newest_claim():
+                self._save(block, proven)
         except ValueError as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
 
     def config_of(self, block: Block) -> ChannelConfig | None:
         """The config that a verified block names."""
         return self._proven.get(block.last_config) or self._raft_proven.get(block.last_config)
+
+    def _catch_up(self, number: int, source: Node, proven: Configs) -> None:
+        """Verifies the configs up to block `number`."""
+        target = self._fetch(source, number)
+        if target.number != number or not target.is_config():
+            raise UntrustedError(f"block {number} is referenced as a config block but is not one")
+        self._reject_if_outvoted(target, source)
+        if number == 0:
+            self._accept(target, None, source, proven)
+        elif not self._is_saved(target, source, proven):
+            with self._turn():
+                if number not in proven:
+                    self._accept(target, self._config_before(number, source, proven), source, proven)
+                    self._save(target, proven)
+
+    @contextmanager
+    def _turn(self) -> Iterator[None]:
+        """Waits for another thread's verification of the history, unless it has stalled."""
+        lock = self._turns.setdefault(os.getpid(), threading.Lock())
+        has_turn = lock.acquire(timeout=TURN_IDLE_MAX)
+        while not has_turn and time.monotonic() - self.progress_at < TURN_IDLE_MAX:
+            has_turn = lock.acquire(timeout=TURN_IDLE_MAX)
+        try:
+            yield
+        finally:
+            if has_turn:
+                lock.release()
+
+    def _config_before(self, number: int, source: Node, proven: Configs) -> ChannelConfig:
+        """Verifies the configs from the newest known one that `source` has. Returns the last before block `number`."""
+        config = self._start(number, source, proven)
+        history = History(config.number + 1, number - 1, partial(self._header, source), self._searched)
+        for count, block in enumerate(history, 1):
+            new, is_due = ChannelConfig(block), count % CONFIRMED_EVERY == 0
+            # The number of consenters decides how many nodes must confirm the next blocks. A link needs no request.
+            if is_due or len(new.consenters) != len(config.consenters) or (new.consenters and self._is_linked(block)):
+                self._accept(block, config, source, proven)
+            else:
+                _check_content(block)
+                _check_signatures(block, config)
+            if is_due:
+                self._save(block, proven)
+            if block.number > self._furthest:
+                self._furthest, self.progress_at = block.number, time.monotonic()
+            config = new
+        return config
+
+    def _start(self, number: int, source: Node, proven: Configs) -> ChannelConfig:
+        known, saved = max((one for one in list(proven) if one < number), default=0), self._saved
+        if (
+            saved
+            and known < saved.number < number
+            and self._is_saved(self._fetch(source, saved.number), source, proven)
+        ):
+            return proven[saved.number]
+        # A restore or a forced recovery may have replaced a config.
+        if known and self._fetch(source, known).hash() == proven[known].hash:
+            return proven[known]
+        if 0 not in proven:
+            self._catch_up(0, source, proven)
+        return proven[0]
+
+    def _searched(self) -> None:
+        now = time.monotonic()
+        self._search_until = min(self._search_until, now + SEARCH_TIME_MAX)
+        if now < self._search_until:
+            self.progress_at = now
+
+    def _is_saved(self, block: Block, source: Node, proven: Configs) -> bool:
+        """Accepts the saved config without its history, if `block` has the same header."""
+        saved = self._saved
+        if not saved or not block.number or saved.number != block.number:
+            return False
+        if saved.hash() != block.hash() or not self._has_current_type(saved, proven):
+            self._saved = None
+            return False
+        try:
+            self._confirm(saved, source)
+        except UnavailableError:
+            return False
+        self._keep(saved, proven)
+        return block.is_config()
+
+    def _save(self, config: Block, proven: Configs) -> None:
+        """A failure only causes more work for the next client."""
+        saved = self._saved
+        is_outdated = not saved or saved.number < config.number or saved.number > self._newest_claim() > 0
+        if self._file and is_outdated and config.number and self._has_current_type(config, proven):
+            self._saved = config
+            with suppress(OSError):
+                self._file.write(config, [], may_roll_back=True)
+
+    def _has_current_type(self, config: Block, proven: Configs) -> bool:
+        return bool(bft_consenters(config)) == (proven is self._proven)
+
+    def _newest_claim(self) -> int:
+        return max((number for _, number in self.config_claims()), default=0)
 
     def _reject_if_outvoted(self, config: Block, source: Node) -> None:
         """Keeps a faulty member from inventing one config after another."""
@@ -117,7 +235,15 @@ class Trust(Generic[Node]):
             with suppress(UnavailableError):
                 self._confirm(config, source)
 
-    def _remember(self, block: Block) -> None:
+    def _accept(self, block: Block, config: ChannelConfig | None, source: Node, proven: Configs) -> None:
+        self._prove(block, config, source)
+        self._keep(block, proven)
+
+    def _keep(self, block: Block, proven: Configs) -> None:
+        if block.is_config():
+            proven[block.number] = ChannelConfig(block)
+        if proven is not self._proven:
+            return
         with self._lock:
             self._recent_hashes.append(block.hash())
             if block.is_config():
@@ -132,21 +258,17 @@ class Trust(Generic[Node]):
         return min(self._fetch(source, block.number - 1).last_config, block.number - 1)
 
     def _prove(self, block: Block, config: ChannelConfig | None, source: Node) -> None:
-        if not block.has_its_data() or not block.is_well_formed():
-            raise UntrustedError(f"block {block.number} does not match the data hash in its header")
+        _check_content(block)
         if config and config.consenters:
-            if not config.has_signed(block):
-                raise UntrustedError(f"block {block.number} lacks the signatures of a quorum")
-            if block.channel() != config.channel:
-                raise UntrustedError(f"block {block.number} belongs to another channel")
+            _check_signatures(block, config)
             self._prove_in_chain(block, source)
         elif block.number == 0 and self._genesis:
             if block.hash() != self._genesis.hash():
                 raise UntrustedError("block 0 is not the genesis block of the connection file")
         else:
             self._confirm(block, source)
-            if config and not config.has_signed(block):
-                raise UntrustedError(f"block {block.number} lacks a valid signature of an orderer organisation")
+            if config:
+                _check_signatures(block, config)
 
     def _prove_in_chain(self, block: Block, source: Node) -> None:
         """The same consenters may sign for several channels, so a block needs a hash link or confirmations."""
@@ -200,3 +322,16 @@ class Trust(Generic[Node]):
                 found = self._fetch(node, number).hash()
         finally:
             hashes.put(found)
+
+
+def _check_content(block: Block) -> None:
+    if not block.has_its_data() or not block.is_well_formed():
+        raise UntrustedError(f"block {block.number} does not match the data hash in its header")
+
+
+def _check_signatures(block: Block, config: ChannelConfig) -> None:
+    if not config.has_signed(block):
+        missing = "the signatures of a quorum" if config.consenters else "a valid signature of an orderer organisation"
+        raise UntrustedError(f"block {block.number} lacks {missing}")
+    if config.consenters and block.channel() != config.channel:
+        raise UntrustedError(f"block {block.number} belongs to another channel")

@@ -2,6 +2,7 @@
 // trust.js : tests block verification and refusals in clients/node with four members, of which the first is faulty.
 
 const assert = require('node:assert/strict');
+const { sign } = require('node:crypto');
 const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { createRequire } = require('node:module');
 const { tmpdir } = require('node:os');
@@ -16,9 +17,11 @@ const { ChannelConfig } = require('../../../clients/node/lib/config.js');
 const { ConfigFile } = require('../../../clients/node/lib/config-file.js');
 const { Deadline } = require('../../../clients/node/lib/deadline.js');
 const { Endpoints, Selection } = require('../../../clients/node/lib/endpoints.js');
+const { History } = require('../../../clients/node/lib/history.js');
 const { Orderer } = require('../../../clients/node/lib/orderer.js');
 const { Chain } = require('../../../clients/node/lib/chain.js');
 const { loadTransaction, saveTransaction } = require('../../../clients/node/lib/saved.js');
+const { readIdentity } = require('../../../clients/node/lib/signer.js');
 const { Answer, Disposition, Text } = require('../../../clients/node/lib/statuses.js');
 const { Trust } = require('../../../clients/node/lib/trust.js');
 const { Window } = require('../../../clients/node/lib/window.js');
@@ -145,6 +148,92 @@ test('invented configs are not followed', async () => {
   await believing.observe(0, invent(99));
   await believing.observe(1, bft[0]);
   assert.equal(believing.configClaims()[0].node, 1);
+});
+
+const ORDERERS = join(__dirname, '../../vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test');
+
+function signed(block, msp) {
+  const { creator, key } = readIdentity('OrdererMSP', join(ORDERERS, msp));
+  const [value, header] = [encode({ 1: encode({ 1: block.lastConfig }) }), encode({ 1: creator })];
+  const [config, message] = [new ChannelConfig(raft[0]), Buffer.concat([value, header, block.headerBytes()])];
+  // Only signatures with a low S are valid.
+  for (;;) {
+    const signature = sign('sha256', message, key);
+    if (!config.organisations.member(creator).hasSigned(message, signature)) continue;
+    return altered(block, { metadata: new Message(encode({ 1: value, 2: encode({ 1: header, 2: signature }) })) });
+  }
+}
+
+/** A Raft chain in which every odd block is a config block. */
+function longHistory(height, salt = '') {
+  return Array.from({ length: height }, (_, number) => {
+    const changes = { number, lastConfig: number - 1 + (number % 2), previousHash: Buffer.from(salt) };
+    return number ? signed(altered(raft[1 - (number % 2)], changes), 'orderers/o1.ord.vec.test/msp') : raft[0];
+  });
+}
+
+test('a long history needs few round trips', async () => {
+  for (const [height, first, distance] of [
+    [1001, 1, 1],
+    [2001, 1, 2],
+    [50_000, 7, 47],
+    [50_000, 20_000, 1],
+  ]) {
+    const configs = Array.from({ length: 1000 }, (_, index) => first + index * distance);
+    for (const isPruned of [false, true]) {
+      let roundTrips = 0;
+      const fetch = async (number, isOptional) => {
+        const isKept = configs.includes(number) || configs.includes(number + 1) || number === height - 1;
+        if (isPruned && !isKept) throw new RefusedError('pruned', { status: 404 });
+        roundTrips += Number(!isOptional);
+        const lastConfig = configs.findLast((config) => config <= number) ?? 0;
+        return altered(raft[Number(lastConfig !== number)], { number, lastConfig });
+      };
+      const found = [];
+      for await (const { number } of new History(1, height - 1, fetch, () => {})) found.push(number);
+      assert.deepEqual(found, configs);
+      assert.ok(roundTrips < 200, `${roundTrips} for ${distance}, pruned: ${isPruned}`);
+    }
+  }
+});
+
+test('the next client continues from the saved config of its chain', async (context) => {
+  const folder = mkdtempSync(join(tmpdir(), 'history-'));
+  context.after(() => rmSync(folder, { recursive: true }));
+  const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), [], 'signed');
+  const requests = async (blocks) => {
+    let count = 0;
+    const fetch = async (_, number) => {
+      count += 1;
+      return blocks[number];
+    };
+    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, file), blocks.at(-1)];
+    await believing.observe(0, newest);
+    await believing.check(newest, 0);
+    await assert.rejects(believing.check(altered(newest, { previousHash: Buffer.from('forged') }), 0), /lacks/);
+    return count;
+  };
+  const blocks = longHistory(105);
+  assert.ok((await requests(blocks.slice(0, 101))) > 40);
+  assert.ok((await requests(blocks)) < 10);
+  for (const other of [blocks.slice(0, 91), longHistory(105, 'recovered')]) {
+    assert.ok((await requests(other)) > 40);
+    assert.ok((await requests(other)) < 10);
+  }
+});
+
+test('an invalid config in a long history is rejected', () => {
+  const blocks = longHistory(21);
+  blocks[9] = altered(blocks[9], { previousHash: Buffer.from('forged') });
+  return assert.rejects(trust(blocks, blocks, raft[0]).check(blocks.at(-1), 0), /block 9 lacks/);
+});
+
+test('the policy decides whether others than nodes sign blocks', () => {
+  const block = signed(raft[1], 'users/Admin@ord.vec.test/msp');
+  assert.ok(new ChannelConfig(raft[0]).hasSigned(block));
+  const entry = raft[0].entries[0].toString('latin1').replaceAll('BlockValidation', 'BlockValidatioN');
+  const closed = new ChannelConfig(altered(raft[0], { entries: [Buffer.from(entry, 'latin1')] }));
+  assert.deepEqual([closed.hasSigned(block), closed.hasSigned(raft[1])], [false, true]);
 });
 
 const at = (ports) => [...ports].map((port) => `node:${port}`);
