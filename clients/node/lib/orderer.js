@@ -85,6 +85,7 @@ class Orderer {
     const options = {
       'grpc.max_receive_message_length': this.#responseBytesMax,
       'grpc.max_reconnect_backoff_ms': 2000,
+      'grpc-node.flow_control_window': 8 << 20, // the default allows only 64 KiB per round trip
       'grpc.use_local_subchannel_pool': 1, // otherwise a new client reuses a dead connection
     };
     const { tls } = this.#file;
