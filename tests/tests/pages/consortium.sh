@@ -168,10 +168,10 @@ user_writes() { echo data | ordain broadcast --acknowledge committed --timeout 1
 wide_writers() {
     member a A 1
     cd a
-    ordain network assemble --output ../block
+    ordain network assemble A.json --output ../block
     on_node 1
     systemctl start orderer
-    ordain network join ../block --timeout 2m
+    ordain network join ../block A.json --timeout 2m
     user_writes
     ordain config maintenance on --yes
     ordain config maintenance off --yes
