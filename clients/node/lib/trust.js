@@ -51,15 +51,16 @@ class Trust {
    * @param {Block | undefined} genesis
    * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
    * @param {(node: Node, number: number, isOptional: boolean) => Promise<Block>} header Replaces it in a `History`.
-   * @param {import('./config-file.js').ConfigFile} [file] Saves the work.
+   * @param {import('./config-file.js').ConfigFile[]} files The verification continues from the first that has a
+   *   config, and saves its work in the first.
    */
-  constructor(nodes, genesis, fetch, header = fetch, file = undefined) {
+  constructor(nodes, genesis, fetch, header = fetch, files = []) {
     this.#nodes = nodes;
     this.#genesis = genesis;
     this.#fetch = fetch;
     this.#header = header;
-    this.#file = file;
-    this.#saved = file?.read().block;
+    this.#file = files[0];
+    this.#saved = files.map((file) => file.read().block).find((block) => block.number > 0);
     this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
   }
 

@@ -36,10 +36,9 @@ class Chain:
     def __init__(self, file: ConnectionFile) -> None:
         self.discovery = Discovery(file, self._newer_config)
         self.orderers = self.discovery.orderers
-        saved = (
-            ConfigFile(file.genesis, file.genesis_path, [], "signed") if file.genesis and file.genesis_path else None
-        )
-        self.trust = Trust(self.orderers, file.genesis, self._fetch, self.header, saved)
+        genesis, path = file.genesis, file.genesis_path
+        files = [ConfigFile(genesis, path, [], name) for name in ("signed", "latest")] if genesis and path else []
+        self.trust = Trust(self.orderers, genesis, self._fetch, self.header, files)
         self.block = lru_cache(RECENT_MAX)(self._block)
         self._avoided_until: dict[Orderer, float] = {}
         self._undelivered: dict[Orderer, int] = {}

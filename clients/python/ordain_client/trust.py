@@ -40,15 +40,18 @@ class Trust(Generic[Node]):
         genesis: Block | None,
         fetch: Callable[[Node, int], Block],
         header: Callable[[Node, int, bool], Block] | None = None,
-        file: ConfigFile | None = None,
+        files: Sequence[ConfigFile] = (),
     ) -> None:
-        """`fetch` returns a node's block with a number. `header` replaces it in a `History`. `file` saves the work."""
+        """`fetch` returns a node's block with a number, and `header` replaces it in a `History`.
+
+        The verification continues from the first of `files` that has a config, and saves its work in the first.
+        """
         self._nodes = nodes
         self._genesis = genesis
         self._fetch = fetch
         self._header = header or (lambda node, number, _: fetch(node, number))
-        self._file = file
-        self._saved = file.read().block if file else None
+        self._file = files[0] if files else None
+        self._saved = next((block for file in files if (block := file.read().block).number), None)
         self.progress_at = -math.inf
         """When the verification of the config history last advanced. Repeating a part of it does not count."""
         self._furthest, self._search_until = 0, math.inf

@@ -3,7 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { sign } = require('node:crypto');
-const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
+const { mkdtempSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } = require('node:fs');
 const { createRequire } = require('node:module');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
@@ -200,14 +200,14 @@ test('a long history needs few round trips', async () => {
 test('the next client continues from the saved config of its chain', async (context) => {
   const folder = mkdtempSync(join(tmpdir(), 'history-'));
   context.after(() => rmSync(folder, { recursive: true }));
-  const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), [], 'signed');
+  const files = ['signed', 'latest'].map((name) => new ConfigFile(raft[0], join(folder, 'genesis.block'), [], name));
   const requests = async (blocks) => {
     let count = 0;
     const fetch = async (_, number) => {
       count += 1;
       return blocks[number];
     };
-    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, file), blocks.at(-1)];
+    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, files), blocks.at(-1)];
     await believing.observe(0, newest);
     await believing.check(newest, 0);
     await assert.rejects(believing.check(altered(newest, { previousHash: Buffer.from('forged') }), 0), /lacks/);
@@ -215,6 +215,8 @@ test('the next client continues from the saved config of its chain', async (cont
   };
   const blocks = longHistory(105);
   assert.ok((await requests(blocks.slice(0, 101))) > 40);
+  assert.ok((await requests(blocks)) < 10);
+  renameSync(join(folder, 'genesis.block.signed'), join(folder, 'genesis.block.latest'));
   assert.ok((await requests(blocks)) < 10);
   for (const other of [blocks.slice(0, 91), longHistory(105, 'recovered')]) {
     assert.ok((await requests(other)) > 40);

@@ -211,15 +211,18 @@ class HistoryTest(unittest.TestCase):
                 fetched.append(number)
                 return blocks[number]
 
-            believing = Trust(range(1), RAFT[0], fetch, file=file)
+            believing = Trust(range(1), RAFT[0], fetch, files=files)
             believing.learn({0: blocks[-1]}, 1)
             believing.check(blocks[-1], 0)
             self.assertRaises(UntrustedError, believing.check, replace(blocks[-1], previous_hash=b"forged"), 0)
             return len(fetched)
 
         with TemporaryDirectory() as folder:
-            file, blocks = ConfigFile(RAFT[0], Path(folder, "genesis.block"), [], "signed"), long_history(105)
+            files = [ConfigFile(RAFT[0], Path(folder, "genesis.block"), [], name) for name in ("signed", "latest")]
+            blocks = long_history(105)
             self.assertGreater(requests(blocks[:101]), 40)
+            self.assertLess(requests(blocks), 10)
+            Path(folder, "genesis.block.signed").rename(Path(folder, "genesis.block.latest"))
             self.assertLess(requests(blocks), 10)
             for other in (blocks[:91], long_history(105, b"recovered")):
                 self.assertGreater(requests(other), 40)
