@@ -124,16 +124,26 @@ impl Milestones {
         });
     }
 
-    /// Continues like [`advance`].
+    /// Continues like [`advance`], with many requests per round trip.
     pub(crate) async fn advance(
-        mut self,
+        self,
         chain: &mut ChainVerifier,
         last: BlockNumber,
         reader: &BlockReader,
         timeout: Duration,
         progress: Option<&Progress>,
     ) -> Result<Self, HistoryError> {
-        let mut search = Search::new(Wanted::Chain, (chain.next(), last), reader, timeout, progress);
+        let search = Search::new(Wanted::Chain, (chain.next(), last), reader, timeout, progress);
+        Box::pin(self.pass_all(chain, search, reader, timeout)).await
+    }
+
+    async fn pass_all(
+        mut self,
+        chain: &mut ChainVerifier,
+        mut search: Search<'_>,
+        reader: &BlockReader,
+        timeout: Duration,
+    ) -> Result<Self, HistoryError> {
         while let Some(block) = Box::pin(search.next()).await? {
             let has_just_migrated = self.unlinked_migration.is_some() && self.first_quorum.is_none();
             if has_just_migrated
@@ -195,7 +205,9 @@ pub async fn advance(
     reader: &BlockReader,
     timeout: Duration,
 ) -> Result<Milestones, HistoryError> {
-    Box::pin(Milestones::default().advance(chain, last, reader, timeout, None)).await
+    // A node calls this for all sources of all its channels at once, so it cannot afford a client's streams and buffers.
+    let search = Search::new(Wanted::Chain, (chain.next(), last), reader, timeout, None).sequential();
+    Box::pin(Milestones::default().pass_all(chain, search, reader, timeout)).await
 }
 
 /// Checks that headers link the blocks with these numbers and hashes.

@@ -1,12 +1,13 @@
 //! Lets timeouts exclude the time in which a config history is being verified.
 
+use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protos::{ChannelId, SealedBlock};
 use tokio::time::{Instant, timeout};
 
-use super::search::is_config;
+use super::search::{Wanted, is_config};
 
 /// How long a search counts as progress without a verified block. A faulty node can invent config blocks indefinitely.
 const SEARCH_TIME_MAX: Duration = Duration::from_mins(3);
@@ -15,8 +16,20 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Receives the channel, and the numbers of config updates that were found and verified so far.
 pub(crate) type Observer = fn(&ChannelId, usize, usize);
 
+/// The channel, the kind and the first block of a search.
+type SearchId = (ChannelId, Wanted, u64);
+
+/// The most config blocks that any attempt at a search has found and verified.
+#[derive(Debug)]
+struct Furthest {
+    found: usize,
+    configs: usize,
+    verified_at: Instant,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
+    searches: Mutex<HashMap<SearchId, Furthest>>,
     last_step: Mutex<Option<Instant>>,
     observer: Option<Observer>,
 }
@@ -24,8 +37,8 @@ pub(crate) struct Progress {
 impl Progress {
     pub(crate) fn observed_by(observer: Observer) -> Self {
         Self {
-            last_step: Mutex::default(),
             observer: Some(observer),
+            ..Self::default()
         }
     }
 
@@ -56,53 +69,61 @@ impl Progress {
 /// Reports the steps of one search.
 pub(super) struct Reporter<'a> {
     progress: Option<&'a Progress>,
-    channel: &'a ChannelId,
-    /// Whether a block was returned, and whether it is a config block.
-    returned: Option<bool>,
+    id: SearchId,
+    /// Whether a config block was returned, and is not yet counted.
+    has_returned_config: bool,
     configs: usize,
-    verified_at: Instant,
     reported_at: Instant,
 }
 
 impl<'a> Reporter<'a> {
-    pub(super) fn new(progress: Option<&'a Progress>, channel: &'a ChannelId) -> Self {
+    pub(super) fn new(progress: Option<&'a Progress>, id: SearchId) -> Self {
         Self {
             progress,
-            channel,
-            returned: None,
+            id,
+            has_returned_config: false,
             configs: 0,
-            verified_at: Instant::now(),
             reported_at: Instant::now(),
         }
     }
 
     pub(super) fn returned(&mut self, block: &SealedBlock) {
-        self.returned = Some(is_config(block));
+        self.has_returned_config = is_config(block);
     }
 
     /// Records that the caller has verified the block that was returned last.
     pub(super) fn verified(&mut self, found: usize) {
-        if self.returned.take() == Some(true) {
+        if std::mem::take(&mut self.has_returned_config) {
             self.configs += 1;
-            self.verified_at = Instant::now();
             self.step(found);
         }
     }
 
-    pub(super) fn searched(&mut self, found: usize) {
-        if found > self.configs && self.verified_at.elapsed() < SEARCH_TIME_MAX {
-            self.step(found);
+    /// Counts as progress only if no earlier attempt got as far. Otherwise, retries would never time out.
+    pub(super) fn step(&mut self, found: usize) {
+        let Some(progress) = self.progress.filter(|_| found > 0) else {
+            return;
+        };
+        let mut searches = progress.searches.lock().unwrap_or_else(PoisonError::into_inner);
+        let furthest = searches.entry(self.id.clone()).or_insert_with(|| Furthest {
+            found: 0,
+            configs: 0,
+            verified_at: Instant::now(),
+        });
+        if self.configs > furthest.configs {
+            (furthest.configs, furthest.verified_at) = (self.configs, Instant::now());
+        } else if found > furthest.found && furthest.verified_at.elapsed() < SEARCH_TIME_MAX {
+            furthest.found = found;
+        } else {
+            return;
         }
-    }
-
-    fn step(&mut self, found: usize) {
-        let Some(progress) = self.progress else { return };
+        drop(searches);
         *progress.last_step() = Some(Instant::now());
         if let Some(observer) = progress.observer
             && self.reported_at.elapsed() >= REPORT_INTERVAL
         {
             self.reported_at = Instant::now();
-            observer(self.channel, found, self.configs);
+            observer(&self.id.0, found, self.configs);
         }
     }
 }
@@ -113,18 +134,35 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn endless_search_extends_a_timeout_only_up_to_its_limit() {
-        let (progress, channel) = (Progress::default(), ChannelId::parse("test").unwrap());
-        let (start, limit) = (Instant::now(), Duration::from_secs(5));
-        let endless = async {
-            let mut reporter = Reporter::new(Some(&progress), &channel);
-            for found in 1.. {
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    /// Starts an attempt at the same search each second, and returns the time until the timeout.
+    async fn time_of_retries(attempt: impl Fn(&mut Reporter<'_>, usize)) -> Duration {
+        let (progress, start) = (Progress::default(), Instant::now());
+        let id = (ChannelId::parse("test").unwrap(), Wanted::Chain, 1);
+        let retries = async {
+            for count in 1..1000 {
+                attempt(&mut Reporter::new(Some(&progress), id.clone()), count);
                 sleep(Duration::from_secs(1)).await;
-                reporter.searched(found);
             }
         };
-        assert_eq!(progress.timeout(limit, endless).await, None);
-        assert!((SEARCH_TIME_MAX..=SEARCH_TIME_MAX + limit).contains(&start.elapsed()));
+        assert_eq!(progress.timeout(LIMIT, retries).await, None);
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn endless_search_extends_a_timeout_only_up_to_its_limit() {
+        let time = time_of_retries(|reporter, count| reporter.step(2 * count)).await;
+        assert!((SEARCH_TIME_MAX..=SEARCH_TIME_MAX + LIMIT).contains(&time));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_verification_does_not_extend_a_timeout() {
+        let time = time_of_retries(|reporter, _| {
+            reporter.step(1);
+            reporter.has_returned_config = true;
+            reporter.verified(1);
+        });
+        assert_eq!(time.await, LIMIT);
     }
 }

@@ -27,7 +27,7 @@ const WANTED_MAX: usize = 1 << 20;
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The blocks that a [`Search`] returns.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Wanted {
     Configs,
     /// Also the block before each config block, and the last block of the range.
@@ -71,7 +71,7 @@ impl<'a> Search<'a> {
             reader,
             timeout,
             kind,
-            reporter: Reporter::new(progress, reader.channel()),
+            reporter: Reporter::new(progress, (reader.channel().clone(), kind, next)),
             next,
             gaps: last.map(|last| (last, next)).into_iter().collect(),
             wanted: last.filter(|_| kind == Wanted::Chain).into_iter().collect(),
@@ -83,6 +83,11 @@ impl<'a> Search<'a> {
             #[cfg(test)]
             round_trips: 0,
         }
+    }
+
+    /// Makes one request at a time, without guesses, and keeps no blocks.
+    pub(super) fn sequential(self) -> Self {
+        Self { width: 1, ..self }
     }
 
     /// Returns the next block. Call it only after verifying the previous one, which then counts as progress.
@@ -148,7 +153,7 @@ impl<'a> Search<'a> {
         for block in std::iter::once(first).chain(others) {
             self.narrow(block.number().0, last_config(&block)?.0);
             // Nodes send config blocks in full.
-            if self.wanted.contains(&block.number().0) && is_config(&block) {
+            if self.width > 1 && self.wanted.contains(&block.number().0) && is_config(&block) {
                 self.keep(block);
             }
         }
@@ -156,7 +161,7 @@ impl<'a> Search<'a> {
             let reason = format!("the node reports more than {} config blocks", WANTED_MAX / 2);
             return Err(DeliverError::Malformed { reason }.into());
         }
-        self.reporter.searched(self.found);
+        self.reporter.step(self.found);
         Ok(())
     }
 
@@ -313,6 +318,24 @@ mod tests {
         assert_eq!(round_trips(1, BTreeSet::new(), 0, false).await, 0);
         assert_eq!(round_trips(900, BTreeSet::new(), 0, false).await, 2);
         assert_eq!(round_trips(900, [500].into(), 0, true).await, 3);
+    }
+
+    #[tokio::test]
+    async fn sequential_search_makes_one_request_per_round_trip() {
+        let blocks = chain(100, &(1..10).map(|index| 10 * index).collect(), 0);
+        let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+        let connection = target(address).connect().await.unwrap();
+        let reader = BlockReader::new(connection, signer(), DeliverService::Orderer);
+        let range = (BlockNumber(1), BlockNumber(99));
+        let mut search =
+            Search::new(Wanted::Chain, range, &reader, Duration::from_mins(1), None).sequential();
+        let mut returned = Vec::new();
+        while let Some(block) = search.next().await.unwrap() {
+            returned.push(block.number().0);
+        }
+        let wanted = (1..10).flat_map(|index| [10 * index - 1, 10 * index]);
+        assert_eq!(returned, wanted.chain([99]).collect::<Vec<_>>());
+        assert_eq!(orderer.seeks.lock().len(), search.round_trips);
     }
 
     #[tokio::test]
