@@ -18,16 +18,20 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use configtx::capability::ChannelCapabilities;
+use configtx::decode::decode;
 use configtx::duration::GoDuration;
 use configtx::genesis::{
     ApplicationProfile, Consensus, GenesisError, OrdererProfile, Organization, Policies, Profile,
     any_of_roles, application_org_group, genesis_block, implicit, orderer_org_group,
 };
+use configtx::identity::MspLevel;
+use configtx::keys;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_role::MspRoleType as Role;
-use protos::wire::common::{Block, ConfigGroup, Policy};
+use protos::wire::common::{Block, Capabilities, Config, ConfigGroup, Policy};
 use protos::wire::msp::FabricNodeOUs;
 use protos::wire::orderer::BatchSize;
 use sdk::atomic_file::AtomicFile;
@@ -314,6 +318,22 @@ pub fn organisation_group(
         Part::Application => (application_org_policies, application_org_group),
     };
     Ok(group(&read_org(org, policies, warnings)?)?)
+}
+
+/// Adapts a generated orderer `group` to the channel with this `config`. Below the capability `V1_4_3`, no identity has
+/// the orderer role, so every member must be able to write. Not part of the API.
+#[doc(hidden)]
+pub fn adapt_orderer_group(group: &mut ConfigGroup, msp_id: &str, config: &Config) {
+    let value = config
+        .channel_group
+        .as_ref()
+        .and_then(|root| root.values.get(keys::CAPABILITIES));
+    let capabilities = value.and_then(|value| decode::<Capabilities>(value.value.clone()).ok());
+    if ChannelCapabilities::new(&capabilities.unwrap_or_default()).msp_level() < MspLevel::V1_4_3
+        && let Some(writers) = group.policies.get_mut(keys::WRITERS)
+    {
+        writers.policy = orderer_org_policies(msp_id, None).remove(keys::WRITERS);
+    }
 }
 
 /// Builds an organisation's policies from its MSP id and its node OUs.

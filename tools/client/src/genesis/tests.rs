@@ -164,6 +164,27 @@ fn orderer_group_admits_users_only_without_an_orderer_ou() {
 }
 
 #[test]
+fn every_member_writes_in_a_channel_without_the_orderer_role() {
+    let root = tempfile::tempdir().unwrap();
+    let spec = solo(root.path(), KeyType::P256);
+    let org = &spec.orderer_orgs[0];
+    let narrow = "OR('OrdererMSP.orderer', 'OrdererMSP.admin')";
+    for (capability, rule) in [("V1_4_2", "OR('OrdererMSP.member')"), ("V1_4_3", narrow)] {
+        let mut profile = spec.profile().unwrap().profile;
+        profile.capabilities = Some(only(capability));
+        let block = genesis_block(&profile, "test", rand::random(), SystemTime::now()).unwrap();
+        let config = Config {
+            channel_group: Some(group_of(&block)),
+            ..Config::default()
+        };
+        let mut group = organisation_group(Part::Orderer, org, &mut Vec::new()).unwrap();
+        adapt_orderer_group(&mut group, &org.msp_id, &config);
+        let expected = parse_policy("Signature", rule).unwrap();
+        assert_eq!(group.policies["Writers"].policy, Some(expected), "{capability}");
+    }
+}
+
+#[test]
 fn block_of_version_0_4_differs_only_in_the_orderers_writers() {
     let read = |path: &str| {
         fs::read_to_string(

@@ -81,7 +81,7 @@ impl Edit for AddOrg {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         let part = self.part.into();
         self.refuse_misplaced()?;
-        let group = self.group(part)?;
+        let group = self.group(part, &config)?;
         if let Some(consortium) = self.part.consortium(self.consortium.as_ref(), &config)? {
             return Ok(organisation::add_to_consortium(
                 config,
@@ -115,7 +115,7 @@ impl AddOrg {
         }
     }
 
-    fn group(&self, part: Part) -> Result<ConfigGroup, Failure> {
+    fn group(&self, part: Part, config: &Config) -> Result<ConfigGroup, Failure> {
         if let Some(path) = &self.org_json {
             return file::organisation(path, part);
         }
@@ -131,7 +131,11 @@ impl AddOrg {
         let mut warnings = Vec::new();
         let group = genesis::organisation_group(part, &org, &mut warnings);
         output::warn(&warnings);
-        Ok(group?)
+        let mut group = group?;
+        if part == Part::Orderer {
+            genesis::adapt_orderer_group(&mut group, &org.msp_id, config);
+        }
+        Ok(group)
     }
 }
 

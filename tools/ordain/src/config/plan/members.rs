@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use client::config_edit::bft_consenter::Enrolment;
 use client::config_edit::consenter::{TlsCertificates, add_node};
 use client::config_edit::organisation::{Part, add_organisation};
-use client::genesis::Member;
+use client::genesis::{Member, adapt_orderer_group};
 use client::removal::{self, RemovalError};
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
@@ -135,7 +135,9 @@ fn add(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failur
         member.check_distinct(draft.latest())?;
         draft.step(|mut config| -> Result<_, Failure> {
             if !member.nodes.is_empty() {
-                config = add_organisation(config, Part::Orderer, name, member.group(Part::Orderer)?)?;
+                let mut orderer = member.group(Part::Orderer)?;
+                adapt_orderer_group(&mut orderer, name, &config);
+                config = add_organisation(config, Part::Orderer, name, orderer)?;
             }
             Ok(add_organisation(config, Part::Application, name, application)?)
         })?;
