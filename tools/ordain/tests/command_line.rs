@@ -177,6 +177,23 @@ fn genesis_gives_each_organisation_its_own_endpoints() {
 }
 
 #[test]
+fn user_of_the_only_organisation_writes_but_signs_no_blocks() {
+    let folder = tempfile::tempdir().unwrap();
+    succeed(folder.path(), "crypto --orderer-org A:a:users=1");
+    succeed(folder.path(), "genesis --channel mych --crypto crypto");
+    let config = bundle(&folder.path().join("mych.block"));
+    let msp = folder
+        .path()
+        .join("crypto/ordererOrganizations/a/users/User1@a/msp");
+    let user = client::msp_folder::signing_identity(&msp, "A").unwrap();
+    let satisfied = ["/Channel/Writers", "/Channel/Orderer/BlockValidation"].map(|path| {
+        let signers = [config.identify(user.serialized()).unwrap()];
+        config.policy(path).unwrap().evaluate_identities(&signers).is_ok()
+    });
+    assert_eq!(satisfied, [true, false]);
+}
+
+#[test]
 fn genesis_refuses_two_cas_for_one_msp_id() {
     let folder = tempfile::tempdir().unwrap();
     let created = ordain(folder.path(), "crypto --orderer-org A:a --org A:a");

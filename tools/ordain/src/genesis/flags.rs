@@ -203,6 +203,9 @@ impl FlagArgs {
         let consensus = self.consensus(if self.node.len() == 1 { 1 } else { nodes.len() });
         let address_of = |node: &str| self.address_of(node);
         let mut spec = GenesisSpec::of_tree_with(consensus.into(), channel, root, manifest, address_of)?;
+        if spec.application_orgs.is_empty() {
+            spec.application_orgs = organisations_with_users(manifest, root);
+        }
         if consensus != ConsensusArg::Solo {
             self.warn_about_default_addresses(root, &nodes);
         } else if nodes.len() > 1 {
@@ -319,6 +322,24 @@ fn too_many_for_solo(nodes: usize) -> Failure {
         "pass --consensus etcdraft or bft (without --crypto, also pass --consenter for each node), or \
          specify only one node",
     )
+}
+
+/// Users write only through an application group, so an orderer organisation that has users needs one too.
+fn organisations_with_users(manifest: &Manifest, root: &Path) -> Vec<GenesisOrg> {
+    let organisations = manifest.organisations.iter();
+    organisations
+        .filter(|org| {
+            org.paths(root)
+                .user_msp(&format!("User1@{}", org.domain))
+                .is_dir()
+        })
+        .map(|org| GenesisOrg {
+            name: org.msp_id.clone(),
+            msp_id: org.msp_id.clone(),
+            msp_folder: org.paths(root).msp(),
+            endpoints: Vec::new(),
+        })
+        .collect()
 }
 
 fn orderer_nodes(manifest: &Manifest) -> Vec<&str> {
