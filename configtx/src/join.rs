@@ -9,6 +9,7 @@ use protos::wire::common::{Block, ConfigGroup};
 
 use crate::bundle::{Bundle, BundleError, UnsupportedCapabilities};
 use crate::config_block::ConfigBlock;
+use crate::identity::MspManager;
 use crate::keys::{APPLICATION, BLOCK_VALIDATION_PATH, CONSORTIUMS};
 use crate::structure::StructureError;
 
@@ -58,7 +59,8 @@ pub fn check_join_block(block: &Block) -> Result<Bundle, JoinError> {
 
 /// Like [`check_join_block`], but also accepts the block of a system channel.
 pub fn check_bootstrap_block(block: &Block) -> Result<Bundle, JoinError> {
-    let bundle = Bundle::from_config_block(read_config(block)?).map_err(InvalidJoinBlock::from)?;
+    let bundle = Bundle::from_config_block(read_config(block)?, &MspManager::default())
+        .map_err(InvalidJoinBlock::from)?;
     check_usable(block, bundle)
 }
 
@@ -95,7 +97,10 @@ fn read_config(block: &Block) -> Result<ConfigBlock, InvalidJoinBlock> {
 fn open_join_block(block: &Block) -> Result<Bundle, InvalidJoinBlock> {
     let read = read_config(block)?;
     let other_kind = read.config.channel_group.as_ref().and_then(find_other_kind);
-    match (Bundle::from_config_block(read), other_kind) {
+    match (
+        Bundle::from_config_block(read, &MspManager::default()),
+        other_kind,
+    ) {
         // Tools expect the error about the channel type even if the orderer group is also missing.
         (Ok(_) | Err(BundleError::Structure(StructureError::NoOrdererGroup)), Some(other)) => Err(other),
         (bundle, _) => Ok(bundle?),

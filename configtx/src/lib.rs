@@ -9,6 +9,7 @@
 //! | [`roster`], [`address`] | the consenters that count, with their keys and endpoints |
 //! | [`signer`] | decides who has signed a message |
 //! | [`share`] | limits on each organisation's share of a config |
+//! | [`work`] | counts verifications and parsed certificates |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, and the resulting config |
 //! | [`intake`] | the verdict of nodes and commands on a config update; the rules of solo, Raft and BFT |
@@ -83,6 +84,7 @@ pub mod tree;
 pub mod unknown_field;
 pub mod update;
 pub mod validator;
+pub mod work;
 
 pub use bundle::Bundle;
 pub use orderer_config::OrdererConfig;

@@ -78,8 +78,12 @@ impl Msps {
         Ok(name)
     }
 
-    /// Sets up all recorded MSPs.
-    pub(crate) fn into_manager(self, level: MspLevel) -> Result<MspManager, MspManagerError> {
-        MspManager::new(self.0, level)
+    /// Sets up all recorded MSPs that `previous` does not have.
+    pub(crate) fn into_manager(
+        self,
+        level: MspLevel,
+        previous: &MspManager,
+    ) -> Result<MspManager, MspManagerError> {
+        previous.successor(self.0, level)
     }
 }

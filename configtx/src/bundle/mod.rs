@@ -52,12 +52,12 @@ pub struct Bundle {
 impl Bundle {
     /// Parses and checks the config that `block` carries.
     pub fn from_block(block: &Block) -> Result<Self, BundleError> {
-        Self::from_config_block(ConfigBlock::read(block)?)
+        Self::from_config_block(ConfigBlock::read(block)?, &MspManager::default())
     }
 
     /// Checks a config that was read from a block.
-    pub(crate) fn from_config_block(read: ConfigBlock) -> Result<Self, BundleError> {
-        let bundle = Self::new(read.channel_id, read.config)?;
+    pub(crate) fn from_config_block(read: ConfigBlock, previous: &MspManager) -> Result<Self, BundleError> {
+        let bundle = Self::reusing(read.channel_id, read.config, previous)?;
         Ok(Self {
             unknown_fields: read.unknown_fields,
             ..bundle
@@ -68,13 +68,22 @@ impl Bundle {
     ///
     /// Does not check whether its capabilities are supported: see [`check_supported`](Self::check_supported).
     pub fn new(channel_id: ChannelId, config: Config) -> Result<Self, BundleError> {
+        Self::reusing(channel_id, config, &MspManager::default())
+    }
+
+    /// Like [`new`](Self::new), but takes the unchanged MSPs from `previous`.
+    pub(crate) fn reusing(
+        channel_id: ChannelId,
+        config: Config,
+        previous: &MspManager,
+    ) -> Result<Self, BundleError> {
         let root = config.channel_group.as_ref().ok_or(BundleError::NoChannelGroup)?;
         check_capabilities_order(root)?;
         let mut msps = Msps::default();
         let groups = Groups::read(root, &mut msps).map_err(BundleError::Structure)?;
         let level = groups.channel.capabilities.msp_level();
         let msps = msps
-            .into_manager(level)
+            .into_manager(level, previous)
             .map_err(|source| BundleError::Structure(source.into()))?;
         let msps = Arc::new(msps);
         let policies = PolicyTree::new(root, &msps)?;

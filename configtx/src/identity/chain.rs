@@ -6,15 +6,18 @@
 //!      -> all chains that reach a root -> filter by policies and extended key usage
 //! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
 
 use super::certificate::Certificate;
 use super::extensions::Usage;
 use super::{Dialect, policy_rules};
 
 /// Maximum number of signature checks per search. Further candidates are treated as non-issuers.
-const SIGNATURE_CHECKS_MAX: usize = 100;
+pub(super) const SIGNATURE_CHECKS_MAX: usize = 100;
 
 /// Leaf first, root last.
 pub(crate) type Chain = Vec<Arc<Certificate>>;
@@ -120,8 +123,30 @@ impl From<SystemTime> for ValidationTime {
 /// The certificates available for building chains, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
-    roots: Vec<Arc<Certificate>>,
-    intermediates: Vec<Arc<Certificate>>,
+    roots: Cas,
+    intermediates: Cas,
+}
+
+/// Distinct certificates, in the order in which they were added.
+#[derive(Clone, Debug, Default)]
+struct Cas {
+    all: Vec<Arc<Certificate>>,
+    ders: BTreeSet<Bytes>,
+    by_subject: BTreeMap<Vec<u8>, Vec<Arc<Certificate>>>,
+}
+
+impl Cas {
+    fn add(&mut self, certificate: Arc<Certificate>) {
+        if self.ders.insert(certificate.der().clone()) {
+            let namesakes = self.by_subject.entry(certificate.raw_subject().to_vec());
+            namesakes.or_default().push(certificate.clone());
+            self.all.push(certificate);
+        }
+    }
+
+    fn named(&self, subject: &[u8]) -> &[Arc<Certificate>] {
+        self.by_subject.get(subject).map_or(&[], Vec::as_slice)
+    }
 }
 
 impl Pool {
@@ -137,26 +162,44 @@ impl Pool {
     }
 
     pub(crate) fn with_root(root: Arc<Certificate>) -> Self {
-        Self {
-            roots: vec![root],
-            intermediates: Vec::new(),
-        }
+        Self::new(&[root], &[])
     }
 
     pub(crate) fn add_root(&mut self, certificate: Arc<Certificate>) {
-        add(&mut self.roots, certificate);
+        self.roots.add(certificate);
     }
 
     pub(crate) fn add_intermediate(&mut self, certificate: Arc<Certificate>) {
-        add(&mut self.intermediates, certificate);
+        self.intermediates.add(certificate);
     }
 
     pub(crate) fn roots(&self) -> &[Arc<Certificate>] {
-        &self.roots
+        &self.roots.all
     }
 
     pub(crate) fn intermediates(&self) -> &[Arc<Certificate>] {
-        &self.intermediates
+        &self.intermediates.all
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+        self.roots().iter().chain(self.intermediates())
+    }
+
+    pub(crate) fn has_root(&self, certificate: &Certificate) -> bool {
+        self.roots.ders.contains(certificate.der())
+    }
+
+    pub(crate) fn has_intermediate(&self, certificate: &Certificate) -> bool {
+        self.intermediates.ders.contains(certificate.der())
+    }
+
+    /// Returns the CAs with this subject, roots first, each with whether it is a root.
+    pub(super) fn named<'a>(
+        &'a self,
+        subject: &[u8],
+    ) -> impl Iterator<Item = (&'a Arc<Certificate>, bool)> + use<'a> {
+        let roots = self.roots.named(subject).iter().map(|ca| (ca, true));
+        roots.chain(self.intermediates.named(subject).iter().map(|ca| (ca, false)))
     }
 
     /// Returns the only chain of `leaf`, verified one second after the start of its validity period. The leaf's own
@@ -216,7 +259,7 @@ impl Pool {
         at: ValidationTime,
         dialect: Dialect,
     ) -> Result<Vec<Chain>, ChainError> {
-        if self.roots.contains(leaf) {
+        if self.has_root(leaf) {
             return Ok(vec![vec![leaf.clone()]]);
         }
         let mut search = Search {
@@ -241,12 +284,6 @@ impl Pool {
     }
 }
 
-fn add(list: &mut Vec<Arc<Certificate>>, certificate: Arc<Certificate>) {
-    if !list.contains(&certificate) {
-        list.push(certificate);
-    }
-}
-
 struct Search<'a> {
     pool: &'a Pool,
     at: ValidationTime,
@@ -260,15 +297,16 @@ impl Search<'_> {
     /// Finds every path to a root from the last certificate of `chain`. Each step checks a signature, so
     /// [`SIGNATURE_CHECKS_MAX`] also bounds the depth.
     fn extend(&mut self, chain: &Chain) {
-        let pool = self.pool;
-        for root in &pool.roots {
-            if let Some(longer) = self.try_issuer(chain, root) {
-                self.found.push(longer);
-            }
-        }
-        for intermediate in &pool.intermediates {
-            if let Some(longer) = self.try_issuer(chain, intermediate) {
-                self.extend(&longer);
+        let (pool, Some(child)) = (self.pool, chain.last()) else {
+            return;
+        };
+        for (candidate, is_root) in pool.named(child.raw_issuer()) {
+            match self.try_issuer(chain, candidate) {
+                Some(longer) if is_root => self.found.push(longer),
+                Some(longer) => self.extend(&longer),
+                // Every further candidate would be rejected for the same reason.
+                None if self.checks > SIGNATURE_CHECKS_MAX => return,
+                None => {}
             }
         }
     }
@@ -276,7 +314,7 @@ impl Search<'_> {
     /// Returns the chain extended by `candidate` if `candidate` issued the last certificate.
     fn try_issuer(&mut self, chain: &Chain, candidate: &Arc<Certificate>) -> Option<Chain> {
         let child = chain.last()?;
-        if child.raw_issuer() != candidate.raw_subject() || is_in_chain(candidate, chain) {
+        if is_in_chain(candidate, chain) {
             return None;
         }
         self.checks += 1;
@@ -300,7 +338,7 @@ impl Search<'_> {
 }
 
 /// Returns true if the chain already contains a certificate with the same subject, key and alternative names.
-fn is_in_chain(candidate: &Certificate, chain: &Chain) -> bool {
+pub(super) fn is_in_chain(candidate: &Certificate, chain: &Chain) -> bool {
     chain.iter().any(|member| {
         candidate.raw_subject() == member.raw_subject()
             && candidate.public_key() == member.public_key()

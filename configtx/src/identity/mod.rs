@@ -15,6 +15,7 @@
 //! | `idemix`, `any` | [`IdemixIdentity`]: an anonymous identity; [`AnyIdentity`]: either kind |
 //! | [`manager`] | [`MspManager`]: all MSPs of a channel |
 //! | `cache`, `generation_cache` | [`IdentityCache`]: recently parsed identities |
+//! | `verified`, `cost` | the known results of a signature; estimates the cost of validating certificates |
 //! | [`go_reader`] | parses certificates as Go does |
 //! | `dialect` | Fabric's rules, and the rules under which older releases committed blocks |
 //! | [`principal`] | [`Principal`]: the signers that a policy allows |
@@ -34,6 +35,7 @@ mod any;
 mod cache;
 pub mod certificate;
 pub mod chain;
+pub(crate) mod cost;
 mod dialect;
 pub(crate) mod ecdsa;
 mod extensions;
@@ -54,6 +56,7 @@ mod signing;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;
+mod verified;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

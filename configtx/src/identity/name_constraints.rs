@@ -1,6 +1,11 @@
 //! Checks alternative names against the name constraints of CAs.
+//!
+//! Names and constraints are converted to keys, such that a name is within a constraint if its key begins with the
+//! constraint's key. A name then costs one lookup, however many constraints the CA has.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::ops::Bound;
 
 use x509_parser::extensions::{
     GeneralName, GeneralSubtree, NameConstraints as ParsedConstraints, SubjectAlternativeName,
@@ -56,10 +61,106 @@ pub(crate) struct NameConstraints {
 
 #[derive(Debug, Default)]
 struct Subtrees {
-    dns: Vec<String>,
-    emails: Vec<String>,
-    uris: Vec<String>,
-    networks: Vec<Network>,
+    dns: Trees,
+    emails: Trees,
+    uris: Trees,
+    networks: Trees,
+    /// Whether a constraint is not [plain](NameConstraints::are_plain).
+    has_unusual: bool,
+}
+
+/// The constraints for one type of name.
+#[derive(Debug, Default)]
+struct Trees {
+    /// No key begins with another, so only its predecessor can match a name.
+    keys: BTreeSet<Vec<u8>>,
+    /// The domains without their first label.
+    parents: BTreeSet<String>,
+}
+
+/// Delimiters in keys. Labels are printable, and mailboxes are ASCII.
+const LABEL_START: u8 = 0;
+const LABEL_END: u8 = 1;
+const LOCAL_PART: u8 = 0xff;
+
+impl Trees {
+    fn contains(&self, name: &[u8]) -> bool {
+        let mut before = self
+            .keys
+            .range::<[u8], _>((Bound::Unbounded, Bound::Included(name)));
+        before.next_back().is_some_and(|key| name.starts_with(key))
+    }
+
+    fn add(&mut self, key: Vec<u8>) {
+        if self.contains(&key) {
+            return;
+        }
+        let later = self.keys.range::<Vec<u8>, _>(&key..);
+        let within: Vec<_> = later
+            .take_while(|other| other.starts_with(&key))
+            .cloned()
+            .collect();
+        for other in &within {
+            self.keys.remove(other);
+        }
+        self.keys.insert(key);
+    }
+
+    /// Adds a domain. A leading period matches subdomains only. Returns `None` if the domain is malformed.
+    fn add_domain(&mut self, tree: &str) -> Option<()> {
+        let below = tree.strip_prefix('.');
+        let mut key = domain_key(below.unwrap_or(tree))?;
+        key.extend(below.map(|_| LABEL_START));
+        self.add(key);
+        self.parents.extend(parent(tree).filter(|_| !tree.contains('@')));
+        Some(())
+    }
+
+    /// Whether `name` is a wildcard that covers one of the domains.
+    fn is_covered_by(&self, name: &str) -> bool {
+        name.starts_with('*') && parent(name).is_some_and(|parent| self.parents.contains(&parent))
+    }
+}
+
+fn parent(domain: &str) -> Option<String> {
+    domain
+        .split_once('.')
+        .map(|(_, parent)| parent.to_ascii_lowercase())
+}
+
+/// Returns `None` if a label is empty or not printable.
+fn domain_key(domain: &str) -> Option<Vec<u8>> {
+    let mut key = Vec::new();
+    for label in labels(domain)? {
+        key.push(LABEL_START);
+        key.extend(label.bytes().map(|byte| byte.to_ascii_lowercase()));
+        key.push(LABEL_END);
+    }
+    Some(key)
+}
+
+fn mailbox_key(address: &str) -> Option<Vec<u8>> {
+    let (local, domain) = mailbox(address)?;
+    Some(
+        [
+            &domain_key(domain)?[..],
+            &[LOCAL_PART],
+            local.as_bytes(),
+            &[LOCAL_PART],
+        ]
+        .concat(),
+    )
+}
+
+/// The type of an IP address, followed by its first `bits` bits.
+fn address_key(address: &[u8], bits: usize) -> Vec<u8> {
+    let all = address
+        .iter()
+        .flat_map(|byte| (0..8).rev().map(move |bit| (byte >> bit) & 1));
+    [u8::from(address.len() == 4)]
+        .into_iter()
+        .chain(all.take(bits))
+        .collect()
 }
 
 /// A range of addresses.
@@ -89,69 +190,46 @@ impl NameConstraints {
     /// The conditions that Go adds to [`permit`](Self::permit): mailboxes and URIs are well formed, no wildcard covers
     /// an excluded name, and no permitted range matches an IPv4 address in IPv6 form.
     pub(crate) fn permit_in_go(&self, names: &SubjectNames) -> bool {
-        let parent = |name: &str| {
-            name.split_once('.')
-                .map(|(_, parent)| parent.to_ascii_lowercase())
-        };
-        let covers = |name: &str, trees: &[String]| {
-            name.starts_with('*')
-                && name.contains('.')
-                && trees
-                    .iter()
-                    .any(|tree| !tree.contains('@') && parent(tree) == parent(name))
-        };
         let no = &self.excluded;
         let is_good_email = |name: &String| {
-            is_mailbox(name) && mailbox(name).is_some_and(|(_, host)| !covers(host, &no.emails))
+            is_mailbox(name) && mailbox(name).is_some_and(|(_, host)| !no.emails.is_covered_by(host))
         };
         let is_good_uri = |name: &String| {
             let has_authority = name
                 .split_once("://")
                 .is_some_and(|(scheme, _)| is_scheme(scheme));
             has_authority
-                && uri_host(name).is_some_and(|host| labels(host).is_some() && !covers(host, &no.uris))
+                && uri_host(name).is_some_and(|host| labels(host).is_some() && !no.uris.is_covered_by(host))
         };
         names.emails.iter().all(is_good_email)
             && names.uris.iter().all(is_good_uri)
-            && !names.dns.iter().any(|name| covers(name, &no.dns))
-            && (self.permitted.networks.is_empty()
+            && !names.dns.iter().any(|name| no.dns.is_covered_by(name))
+            && (self.permitted.networks.keys.is_empty()
                 || !names.addresses.iter().any(|address| is_mapped(address)))
     }
 
     /// Whether each IP range is written as its first address, which Go's search relies on, and no mailbox is quoted.
     pub(crate) fn are_plain(&self) -> bool {
-        let mut emails = self.permitted.emails.iter().chain(&self.excluded.emails);
-        let mut ranges = self.permitted.networks.iter().chain(&self.excluded.networks);
-        !emails.any(|name| name.contains('"'))
-            && ranges.all(|range| {
-                !is_mapped(&range.base)
-                    && range
-                        .base
-                        .iter()
-                        .zip(&range.mask)
-                        .all(|(base, mask)| base & !mask == 0)
-            })
+        !self.permitted.has_unusual && !self.excluded.has_unusual
     }
 
     /// True when every name is permitted and none excluded.
     pub(crate) fn permit(&self, names: &SubjectNames) -> bool {
         let (yes, no) = (&self.permitted, &self.excluded);
-        names
-            .dns
+        // A malformed host has the empty key, so it is only within the empty constraint.
+        let uri_key = |uri: &str| uri_host(uri).map(|host| domain_key(host).unwrap_or_default());
+        let addresses = names
+            .addresses
             .iter()
-            .all(|name| labels(name).is_some() && decide(&yes.dns, &no.dns, |tree| within_domain(name, tree)))
-            && names.emails.iter().all(|name| {
-                mailbox(name).is_some()
-                    && decide(&yes.emails, &no.emails, |tree| within_mailboxes(name, tree))
-            })
-            && names.uris.iter().all(|name| {
-                let host = uri_host(name);
-                host.is_some_and(|host| decide(&yes.uris, &no.uris, |tree| within_domain(host, tree)))
-            })
-            && names
-                .addresses
-                .iter()
-                .all(|address| decide(&yes.networks, &no.networks, |network| network.contains(address)))
+            .map(|address| Some(address_key(address, usize::MAX)));
+        decide(&yes.dns, &no.dns, names.dns.iter().map(|name| domain_key(name)))
+            && decide(
+                &yes.emails,
+                &no.emails,
+                names.emails.iter().map(|name| mailbox_key(name)),
+            )
+            && decide(&yes.uris, &no.uris, names.uris.iter().map(|name| uri_key(name)))
+            && decide(&yes.networks, &no.networks, addresses)
     }
 }
 
@@ -159,8 +237,11 @@ fn is_mapped(address: &[u8]) -> bool {
     <[u8; 16]>::try_from(address).is_ok_and(|address| IpAddr::from(address).to_canonical().is_ipv4())
 }
 
-fn decide<T>(permitted: &[T], excluded: &[T], within: impl Fn(&T) -> bool) -> bool {
-    !excluded.iter().any(&within) && (permitted.is_empty() || permitted.iter().any(&within))
+/// A malformed name has no key.
+fn decide(permitted: &Trees, excluded: &Trees, mut keys: impl Iterator<Item = Option<Vec<u8>>>) -> bool {
+    let is_allowed =
+        |key: Vec<u8>| !excluded.contains(&key) && (permitted.keys.is_empty() || permitted.contains(&key));
+    keys.all(|key| key.is_some_and(is_allowed))
 }
 
 impl Subtrees {
@@ -168,17 +249,21 @@ impl Subtrees {
         let mut read = Self::default();
         let mut complete = true;
         for subtree in parsed {
+            read.has_unusual |= matches!(subtree.base, GeneralName::RFC822Name(name) if name.contains('"'));
             match &subtree.base {
-                GeneralName::DNSName(name) => read.dns.push(domain_tree(name)?),
+                GeneralName::DNSName(name) => read.dns.add_domain(name)?,
                 GeneralName::URI(name) if name.parse::<IpAddr>().is_err() => {
-                    read.uris.push(domain_tree(name)?);
+                    read.uris.add_domain(name)?;
                 }
                 GeneralName::RFC822Name(name) if name.contains('@') => {
-                    mailbox(name)?;
-                    read.emails.push(ascii(name)?);
+                    read.emails.add(mailbox_key(&ascii(name)?)?);
                 }
-                GeneralName::RFC822Name(name) => read.emails.push(domain_tree(name)?),
-                GeneralName::IPAddress(range) => read.networks.push(Network::read(range)?),
+                GeneralName::RFC822Name(name) => read.emails.add_domain(name)?,
+                GeneralName::IPAddress(range) => {
+                    let network = Network::read(range)?;
+                    read.has_unusual |= !network.is_plain();
+                    read.networks.add(network.key());
+                }
                 GeneralName::URI(_) => return None,
                 GeneralName::Invalid(tag, _) if matches!(tag.0, 1 | 2 | 6 | 7) => return None,
                 _ => complete = false,
@@ -186,12 +271,6 @@ impl Subtrees {
         }
         Some((read, complete))
     }
-}
-
-/// Parses a domain. A leading period matches subdomains only.
-fn domain_tree(name: &str) -> Option<String> {
-    labels(name.strip_prefix('.').unwrap_or(name))?;
-    ascii(name)
 }
 
 impl Network {
@@ -211,9 +290,18 @@ impl Network {
         })
     }
 
-    fn contains(&self, address: &[u8]) -> bool {
-        let same = |((ours, theirs), mask): ((&u8, &u8), &u8)| ours & mask == theirs & mask;
-        address.len() == self.base.len() && address.iter().zip(&self.base).zip(&self.mask).all(same)
+    fn key(&self) -> Vec<u8> {
+        let bits = self.mask.iter().map(|byte| byte.count_ones() as usize);
+        address_key(&self.base, bits.sum())
+    }
+
+    fn is_plain(&self) -> bool {
+        !is_mapped(&self.base)
+            && self
+                .base
+                .iter()
+                .zip(&self.mask)
+                .all(|(base, mask)| base & !mask == 0)
     }
 }
 
@@ -227,35 +315,10 @@ fn labels(domain: &str) -> Option<Vec<&str>> {
     labels.iter().all(legal).then_some(labels)
 }
 
-fn within_domain(domain: &str, tree: &str) -> bool {
-    if tree.is_empty() {
-        return true;
-    }
-    let (below_only, tree) = tree.strip_prefix('.').map_or((false, tree), |tree| (true, tree));
-    let (Some(domain), Some(tree)) = (labels(domain), labels(tree)) else {
-        return false;
-    };
-    domain.len() >= tree.len() + usize::from(below_only)
-        && tree
-            .iter()
-            .zip(&domain)
-            .all(|(ours, theirs)| ours.eq_ignore_ascii_case(theirs))
-}
-
 /// Splits an email address into its local part and domain.
 fn mailbox(address: &str) -> Option<(&str, &str)> {
     let (local, domain) = address.rsplit_once('@')?;
     (!local.is_empty() && !domain.is_empty() && labels(domain).is_some()).then_some((local, domain))
-}
-
-fn within_mailboxes(address: &str, tree: &str) -> bool {
-    let Some((local, domain)) = mailbox(address) else {
-        return false;
-    };
-    match mailbox(tree) {
-        Some((tree_local, tree_domain)) => local == tree_local && domain.eq_ignore_ascii_case(tree_domain),
-        None => within_domain(domain, tree),
-    }
 }
 
 /// Returns the host of a URI, or `None` if the URI has no host or the host is an IP address.
@@ -273,6 +336,36 @@ fn uri_host(uri: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn subtrees<'a>(names: impl IntoIterator<Item = GeneralName<'a>>) -> Subtrees {
+        let parsed: Vec<_> = names.into_iter().map(|base| GeneralSubtree { base }).collect();
+        Subtrees::read(&parsed).unwrap().0
+    }
+
+    fn domains(names: &[&str]) -> Trees {
+        subtrees(names.iter().copied().map(GeneralName::DNSName)).dns
+    }
+
+    fn within_domain(domain: &str, tree: &str) -> bool {
+        domain_key(domain).is_some_and(|key| domains(&[tree]).contains(&key))
+    }
+
+    fn within_mailboxes(address: &str, tree: &str) -> bool {
+        mailbox_key(address)
+            .is_some_and(|key| subtrees([GeneralName::RFC822Name(tree)]).emails.contains(&key))
+    }
+
+    #[test]
+    fn nested_constraints_match_in_any_order() {
+        for trees in [["a.b", "b", ".c.b"], ["b", ".c.b", "a.b"], [".c.b", "a.b", "b"]] {
+            for name in ["b", "a.b", "c.b", "z.b"] {
+                assert!(
+                    domains(&trees).contains(&domain_key(name).unwrap()),
+                    "{name} in {trees:?}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn a_domain_lies_within_itself_and_its_parents() {
@@ -295,6 +388,8 @@ mod tests {
         assert!(within_mailboxes("joe@Example.com", "joe@example.com"));
         assert!(!within_mailboxes("Joe@example.com", "joe@example.com"));
         assert!(within_mailboxes("joe@a.example.com", "example.com"));
+        assert!(!within_mailboxes("joe@example.com", ".example.com"));
+        assert!(!within_mailboxes("joey@example.com", "joe@example.com"));
         assert!(!within_mailboxes("joe", "example.com"));
     }
 
@@ -309,9 +404,11 @@ mod tests {
                 "{mask:?}"
             );
         }
-        let ten = Network::read(&[10, 0, 0, 0, 255, 0, 0, 0]).unwrap();
-        assert!(ten.contains(&[10, 1, 2, 3]));
-        assert!(!ten.contains(&[11, 1, 2, 3]));
+        let ten = subtrees([GeneralName::IPAddress(&[10, 0, 0, 0, 255, 0, 0, 0])]).networks;
+        let contains = |address: &[u8]| ten.contains(&address_key(address, usize::MAX));
+        assert!(contains(&[10, 1, 2, 3]));
+        assert!(!contains(&[11, 1, 2, 3]));
+        assert!(!contains(&[10; 16]));
     }
 
     #[test]
@@ -327,11 +424,12 @@ mod tests {
 
     #[test]
     fn excluded_wins_over_permitted_and_an_empty_permit_list_permits() {
-        let tree = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let within = |name: &'static str| move |tree: &String| within_domain(name, tree);
-        assert!(decide(&tree(&[]), &tree(&["b"]), within("a")));
-        assert!(decide(&tree(&["a"]), &tree(&[]), within("x.a")));
-        assert!(!decide(&tree(&["a"]), &tree(&["x.a"]), within("x.a")));
-        assert!(!decide(&tree(&["a"]), &tree(&[]), within("b")));
+        let allows = |yes: &[&str], no: &[&str], name| {
+            decide(&domains(yes), &domains(no), [domain_key(name)].into_iter())
+        };
+        assert!(allows(&[], &["b"], "a"));
+        assert!(allows(&["a"], &[], "x.a"));
+        assert!(!allows(&["a"], &["x.a"], "x.a"));
+        assert!(!allows(&["a"], &[], "b"));
     }
 }

@@ -22,6 +22,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use protos::wire::common::Policy as WirePolicy;
+use protos::wire::common::policy::PolicyType;
+
 use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
@@ -146,14 +149,6 @@ impl Policy {
         named.filter(|msp_id| !self.msps.contains(msp_id)).collect()
     }
 
-    /// Returns the number of rules, not counting sub-policies. A long principal counts as several.
-    pub(crate) fn rules(&self) -> usize {
-        match &self.rule {
-            Rule::Signature(rule) => rule.rules(),
-            Rule::ImplicitMeta(_) => 1,
-        }
-    }
-
     /// Whether a signature of `identity` counts towards the policy. A sub-policy must need no other signature, because
     /// its organisation can withhold one.
     pub(crate) fn counts(&self, identity: &AnyIdentity) -> bool {
@@ -195,6 +190,19 @@ impl fmt::Debug for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Policy({})", self.path)
     }
+}
+
+/// Returns the number of rules in an encoded policy, where a long principal counts as several. Passes each listed
+/// identity to `visit` instead of reading it.
+pub(crate) fn count_rules(policy: &WirePolicy, visit: &dyn Fn(&[u8])) -> usize {
+    if policy.r#type != PolicyType::Signature as i32 {
+        return 1;
+    }
+    let read = |serialized: &[u8]| {
+        visit(serialized);
+        None
+    };
+    SignaturePolicy::compile(&policy.value, &read).map_or(0, |rule| rule.rules())
 }
 
 fn as_signers(identities: &[Arc<Identity>]) -> Vec<AnyIdentity> {

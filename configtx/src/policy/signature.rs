@@ -15,7 +15,8 @@ use protos::limits::{Field, contents, fields};
 
 use super::{PolicyFault, RULES_MAX};
 use crate::decode::decode;
-use crate::identity::{AnyIdentity, MspManager, Principal};
+use crate::identity::principal::ReadIdentity;
+use crate::identity::{AnyIdentity, Principal};
 
 // Field numbers. `SignaturePolicyEnvelope`, `SignaturePolicy` and `NOutOf` each have a number and a nested rule.
 const NUMBER: u32 = 1;
@@ -57,13 +58,13 @@ impl Step {
 
 impl SignaturePolicy {
     /// Compiles a serialized `common.SignaturePolicyEnvelope`.
-    pub(super) fn compile(envelope: &Bytes, msps: &MspManager) -> Result<Self, PolicyFault> {
+    pub(super) fn compile(envelope: &Bytes, read: &ReadIdentity<'_>) -> Result<Self, PolicyFault> {
         let (version, rule) = number_and_messages(&[envelope])?;
         if version != 0 {
             return Err(PolicyFault::Version { found: version });
         }
         let principals = contents(envelope, IDENTITIES)
-            .map(|one| decode(envelope.slice_ref(one)).map(|one| msps.principal(&one)));
+            .map(|one| decode(envelope.slice_ref(one)).map(|one| Principal::new(&one, read)));
         let principals: Vec<_> = principals
             .collect::<Result<_, _>>()
             .map_err(|_| PolicyFault::Malformed)?;

@@ -159,7 +159,10 @@ fn compile(
 ) -> Result<Rule, PolicyFault> {
     let WirePolicy { r#type, value } = policy.policy.as_ref().ok_or(PolicyFault::Missing)?;
     match PolicyType::try_from(*r#type) {
-        Ok(PolicyType::Signature) => SignaturePolicy::compile(value, msps).map(Rule::Signature),
+        Ok(PolicyType::Signature) => {
+            let read = |serialized: &[u8]| msps.any_identity(serialized).ok();
+            SignaturePolicy::compile(value, &read).map(Rule::Signature)
+        }
         Ok(PolicyType::ImplicitMeta) => {
             let meta = decode::<ImplicitMetaPolicy>(value.clone()).map_err(|_| PolicyFault::Malformed)?;
             Ok(Rule::ImplicitMeta(ImplicitMeta::new(

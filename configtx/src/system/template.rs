@@ -45,7 +45,8 @@ pub fn template(system: &Bundle, request: &Opened) -> Result<Bundle, CreationErr
     } else {
         (root.version, root.mod_policy) = (0, String::new());
     }
-    Bundle::new(channel, config(root)).map_err(|error| CreationError::Template(Box::new(error)))
+    Bundle::reusing(channel, config(root), system.msps())
+        .map_err(|error| CreationError::Template(Box::new(error)))
 }
 
 fn write_set(channel: &ChannelId, request: &Opened) -> Result<ConfigGroup, CreationError> {

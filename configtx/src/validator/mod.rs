@@ -154,7 +154,9 @@ pub(crate) fn propose(
     data: Bytes,
     signatures: Signatures,
 ) -> Result<Proposal, ProposeError> {
-    let next = apply(current, data, signatures)?;
+    let (update, config) = apply(current, data, signatures)?;
+    share::check_growth(current.config(), &config).map_err(IntakeRefusal::Share)?;
+    let next = read_result(current, update, config)?;
     if current.msps().has_idemix() {
         let signers = next.update.signers(current.msps())?.accepted;
         signers
@@ -164,16 +166,18 @@ pub(crate) fn propose(
     }
     refuse_harmful_update(current, &next.bundle)?;
     require_known_good(&next.update, current, &next.bundle)?;
+    share::check_new_certificates(current.config(), next.bundle.config()).map_err(IntakeRefusal::Share)?;
     Ok(next)
 }
 
 /// The part of [`propose_config_update`] that applies to an update that another member has accepted. BFT members vote
 /// with it, so all releases must agree on its result.
 pub fn authorised_config(current: &Bundle, data: Bytes) -> Result<Proposal, ProposeError> {
-    apply(current, data, Signatures::Required)
+    let (update, config) = apply(current, data, Signatures::Required)?;
+    read_result(current, update, config)
 }
 
-fn apply(current: &Bundle, data: Bytes, signatures: Signatures) -> Result<Proposal, ProposeError> {
+fn apply(current: &Bundle, data: Bytes, signatures: Signatures) -> Result<(Update, Config), ProposeError> {
     let (update, outcome) = match signatures {
         Signatures::Required => Update::read_and_apply(data, current)?,
         Signatures::Incomplete => Update::read_and_preview(data, current)?,
@@ -183,7 +187,11 @@ fn apply(current: &Bundle, data: Bytes, signatures: Signatures) -> Result<Propos
     if update.has_mistyped_field() {
         return Err(IntakeRefusal::Mistyped.into());
     }
-    let bundle = Bundle::new(current.channel_id().clone(), outcome.config)?;
+    Ok((update, outcome.config))
+}
+
+fn read_result(current: &Bundle, update: Update, config: Config) -> Result<Proposal, ProposeError> {
+    let bundle = Bundle::reusing(current.channel_id().clone(), config, current.msps())?;
     bundle.check_supported()?;
     transition::check(current, &bundle)?;
     Ok(Proposal { update, bundle })
@@ -224,7 +232,7 @@ fn refuse_harmful_update(current: &Bundle, new: &Bundle) -> Result<(), IntakeRef
     if new.policy(BLOCK_VALIDATION_PATH).is_none() {
         return Err(IntakeRefusal::NoBlockValidation);
     }
-    Ok(share::check_growth(current, new)?)
+    Ok(())
 }
 
 fn require_known_good(update: &Update, current: &Bundle, new: &Bundle) -> Result<(), IntakeRefusal> {
@@ -257,7 +265,7 @@ pub fn validate(current: &Bundle, block: &Block) -> Result<Bundle, CommitError> 
     // Do not use `read_and_apply` here, because it skips lost elements. A lost element can be invalid, or can cause
     // empty mod policies to be filled in.
     check_same(&Update::read(update)?.apply(current)?.config, &read.config)?;
-    let bundle = Bundle::from_config_block(read)?;
+    let bundle = Bundle::from_config_block(read, current.msps())?;
     bundle.check_supported()?;
     Ok(bundle)
 }

@@ -19,6 +19,7 @@ use super::go_reader::{self, GoFault};
 use super::key::{KeyAlgorithm, PublicKey};
 use super::pem;
 use super::signature_algorithm::SignatureAlgorithm;
+use super::verified::Verified;
 pub(crate) use fields::Fields;
 pub(crate) use parts::{Parts, right_aligned};
 
@@ -80,6 +81,7 @@ pub struct Certificate {
     extensions: Extensions,
     signature_algorithm: SignatureAlgorithm,
     signature: Box<[u8]>,
+    verified: Verified,
     /// Set if only the legacy parser accepts the certificate.
     go_fault: Option<GoFault>,
 }
@@ -112,6 +114,7 @@ impl Certificate {
 
     /// Parses DER without trailing bytes.
     pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
+        crate::work::count(|work| &mut work.certificates);
         let der = Bytes::copy_from_slice(der);
         let parts = Parts::split(&der).ok_or(CertificateError::Malformed)?;
         if parts.inner_algorithm() != Some(parts.algorithm) {
@@ -151,6 +154,7 @@ impl Certificate {
             extensions: Extensions::read(&parsed.extensions)?,
             signature_algorithm: SignatureAlgorithm::read(&parsed.algorithm),
             signature: parts.signature.clone(),
+            verified: Verified::default(),
             der: der.clone(),
             go_fault: None,
         })
@@ -285,10 +289,12 @@ impl Certificate {
     /// Returns true if `issuer` may issue certificates and its key produced the signature. Does not check names or
     /// validity periods.
     pub fn is_signed_by(&self, issuer: &Self) -> bool {
-        issuer.may_issue()
-            && self
-                .signature_algorithm
-                .verify(&issuer.public_key, self.raw_tbs(), &self.signature)
+        let key = &issuer.public_key;
+        let verify = || {
+            self.signature_algorithm
+                .verify(key, self.raw_tbs(), &self.signature)
+        };
+        issuer.may_issue() && self.verified.with(key, verify)
     }
 
     pub(crate) fn is_self_signed_ca(&self) -> bool {

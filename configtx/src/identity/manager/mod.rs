@@ -1,12 +1,10 @@
 //! All MSPs of a channel.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message as _;
 use protos::wire::common::MspPrincipal;
 use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};
 
@@ -65,6 +63,7 @@ impl AnyMsp {
 pub struct MspManager {
     by_name: BTreeMap<String, AnyMsp>,
     by_org: BTreeMap<String, AnyMsp>,
+    by_settings: BTreeMap<(MspLevel, i32, Bytes), AnyMsp>,
     cache: IdentityCache,
 }
 
@@ -94,23 +93,34 @@ impl MspManager {
         orgs: impl IntoIterator<Item = (String, MspConfig)>,
         level: MspLevel,
     ) -> Result<Self, MspManagerError> {
+        Self::default().successor(orgs, level)
+    }
+
+    /// Like [`new`](Self::new), but reuses the MSPs whose settings are unchanged.
+    pub(crate) fn successor(
+        &self,
+        orgs: impl IntoIterator<Item = (String, MspConfig)>,
+        level: MspLevel,
+    ) -> Result<Self, MspManagerError> {
         let mut manager = Self::default();
-        // Use a map, since a config may have any number of organisations.
-        let mut by_settings = BTreeMap::<Vec<u8>, AnyMsp>::new();
         for (org, config) in orgs {
-            let msp = match by_settings.entry(config.encode_to_vec()) {
-                Entry::Occupied(known) => known.get().clone(),
-                Entry::Vacant(new) => new.insert(manager.new_msp(&org, &config, level)?).clone(),
+            let settings = (level, config.r#type, config.config.clone());
+            let msp = if let Some(known) = manager.by_settings.get(&settings) {
+                known.clone()
+            } else {
+                let unchanged = self.by_settings.get(&settings).cloned();
+                manager.admit(&org, unchanged.map_or_else(|| AnyMsp::new(&config, level), Ok))?
             };
+            manager.by_settings.insert(settings, msp.clone());
             manager.by_name.insert(msp.name().to_owned(), msp.clone());
             manager.by_org.insert(org, msp);
         }
         Ok(manager)
     }
 
-    /// Sets up an MSP. Its ID must not already be in use.
-    fn new_msp(&self, org: &str, config: &MspConfig, level: MspLevel) -> Result<AnyMsp, MspManagerError> {
-        let msp = AnyMsp::new(config, level).map_err(|source| MspManagerError::Msp {
+    /// Checks that an MSP is valid, and that its ID is not in use.
+    fn admit(&self, org: &str, msp: Result<AnyMsp, MspError>) -> Result<AnyMsp, MspManagerError> {
+        let msp = msp.map_err(|source| MspManagerError::Msp {
             org: org.to_owned(),
             source: Box::new(source),
         })?;

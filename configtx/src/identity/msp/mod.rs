@@ -14,6 +14,7 @@ mod setup;
 mod units;
 mod validity;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -59,8 +60,8 @@ struct Inner {
     hash_family: HashFamily,
     identity_hash: &'static digest::Algorithm,
     cas: Pool,
-    /// CAs with subordinate CAs, which may not issue identities.
-    not_issuing: Vec<Arc<Certificate>>,
+    /// DER-encoded CAs with subordinate CAs, which may not issue identities.
+    not_issuing: BTreeSet<Bytes>,
     revocation_lists: Vec<RevocationList>,
     /// DER-encoded admin certificates.
     admins: Vec<Bytes>,
@@ -134,9 +135,23 @@ impl Msp {
 
     /// The root and intermediate CAs, for identities and for TLS.
     pub fn all_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
-        [&self.0.cas, &self.0.tls_cas]
-            .into_iter()
-            .flat_map(|pool| pool.roots().iter().chain(pool.intermediates()))
+        self.0.cas.all().chain(self.0.tls_cas.all())
+    }
+
+    /// Verifies each revocation list now, so that validating a request's creator need not. Skips the CAs beyond an
+    /// organisation's share, which would multiply the work.
+    pub fn verify_revocation_lists(&self) {
+        let mut issuers = BTreeMap::<_, Vec<_>>::new();
+        for ca in self.0.cas.all().take(crate::share::CAS_MAX) {
+            issuers.entry(ca.subject_key_id()).or_default().push(ca);
+        }
+        for list in &self.0.revocation_lists {
+            for dialect in Dialect::ALL {
+                for ca in issuers.get(&list.key_id(dialect)).into_iter().flatten() {
+                    list.is_signed_by(ca, dialect);
+                }
+            }
+        }
     }
 
     /// Repeats, in one dialect, the checks that a certificate in `list` passed in either dialect at setup.

@@ -50,7 +50,7 @@ impl Msp {
         };
         if !self.signing_cas().any(|own| own == ca) {
             Err(ListFault::TlsCa)
-        } else if self.0.not_issuing.contains(ca) && !list.serials(Dialect::Fabric).is_empty() {
+        } else if self.0.not_issuing.contains(ca.der()) && !list.serials(Dialect::Fabric).is_empty() {
             Err(ListFault::ParentCa)
         } else if list.serials(Dialect::Fabric) != list.serials(Dialect::Legacy) {
             Err(ListFault::NegativeSerial)
@@ -109,7 +109,7 @@ impl Msp {
             let chain = Dialect::either(|dialect| self.0.cas.unique_chain(ca, dialect));
             chain.is_ok_and(|chain| ous.admits(&self.0.chain_identifier(&chain)))
         };
-        !self.0.not_issuing.contains(ca) && self.0.node_ous.as_ref().is_none_or(has_role)
+        !self.0.not_issuing.contains(ca.der()) && self.0.node_ous.as_ref().is_none_or(has_role)
     }
 
     fn revoked_serials(&self, ca: &Certificate) -> BTreeSet<&[u8]> {
@@ -122,7 +122,6 @@ impl Msp {
     }
 
     fn signing_cas(&self) -> impl Iterator<Item = &Arc<Certificate>> {
-        let cas = &self.0.cas;
-        cas.roots().iter().chain(cas.intermediates())
+        self.0.cas.all()
     }
 }

@@ -1,5 +1,6 @@
 //! Builds a validated MSP from its settings, following the steps of `docs/spec/rules.md` §10.1 in order.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
@@ -72,7 +73,7 @@ impl Inner {
             hash_family: HashFamily::Sha2,
             identity_hash: &digest::SHA256,
             cas: Pool::default(),
-            not_issuing: Vec::new(),
+            not_issuing: BTreeSet::new(),
             revocation_lists: Vec::new(),
             admins: Vec::new(),
             unit_identifiers: UnitIdentifiers::default(),
@@ -169,10 +170,10 @@ impl Inner {
         for root in self.cas.roots() {
             Dialect::either(|dialect| self.check_ca(List::Roots, root, dialect))?;
         }
-        let mut inner = Vec::new();
+        let mut inner = BTreeSet::new();
         for intermediate in self.cas.intermediates() {
             let chain = Dialect::either(|dialect| self.check_ca(List::Intermediates, intermediate, dialect))?;
-            inner.extend(chain.into_iter().skip(1));
+            inner.extend(chain.iter().skip(1).map(|ca| ca.der().clone()));
         }
         self.not_issuing = inner;
         Ok(())
@@ -234,16 +235,16 @@ impl Inner {
         let certificate = self
             .low_s(List::Roots, &Arc::new(certificate), &self.cas)
             .map_err(|_| unknown())?;
-        if self.cas.roots().contains(&certificate) {
+        if self.cas.has_root(&certificate) {
             return Ok(self.chain_identifier(&[certificate]));
         }
-        if !self.cas.intermediates().contains(&certificate) {
+        if !self.cas.has_intermediate(&certificate) {
             return Err(unknown());
         }
         let chain = Dialect::either(|dialect| self.cas.unique_chain(&certificate, dialect));
         let chain = chain.map_err(|source| self.chain_error(list, source))?;
         // A CA with subordinates issues no identities, so it never matches.
-        if self.not_issuing.contains(&certificate) {
+        if self.not_issuing.contains(certificate.der()) {
             Err(unknown())
         } else {
             Ok(self.chain_identifier(&chain))
@@ -322,18 +323,21 @@ impl Inner {
     /// If node OUs are enabled, the certificate must have the client or admin OU. If they are disabled, or the level is
     /// below 1.4.3, the certificate must be valid.
     fn check_admin(&self, admin: &Arc<Certificate>, dialect: Dialect) -> Result<(), MspError> {
-        let status = self.compute_status(admin, None, dialect);
-        let by_unit = self.node_ous.is_some();
-        if !by_unit || self.level < MspLevel::V1_4_3 {
+        if self.node_ous.is_none() || self.level < MspLevel::V1_4_3 {
             let admin_error = |source| MspError::Admin {
                 msp_id: self.name.clone(),
                 source,
             };
-            status.validity.clone().map_err(admin_error)?;
+            let status = self.compute_status(admin, None, dialect);
+            status.validity.map_err(admin_error)?;
         }
-        let has_unit = status.has_role(NodeRole::Client)
-            || self.level >= MspLevel::V1_4_3 && status.has_role(NodeRole::Admin);
-        if by_unit && !has_unit {
+        let Some(ous) = &self.node_ous else {
+            return Ok(());
+        };
+        let roles = ous.roles(admin.organizational_units());
+        let has_unit = roles.contains(NodeRole::Client)
+            || self.level >= MspLevel::V1_4_3 && roles.contains(NodeRole::Admin);
+        if !has_unit || self.identity_chain(admin, None, dialect).is_err() {
             let (msp_id, subject) = (self.name.clone(), admin.subject().to_owned());
             return Err(MspError::AdminUnit { msp_id, subject });
         }

@@ -1,6 +1,6 @@
 //! The organizational units that an MSP requires, and node OUs, which map to roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::BrokenRule;
 
@@ -108,11 +108,11 @@ impl NodeOus {
 
 /// `organizational_unit_identifiers`: maps each unit to the chain identifiers under which it is accepted.
 #[derive(Debug, Default)]
-pub(super) struct UnitIdentifiers(BTreeMap<String, Vec<Vec<u8>>>);
+pub(super) struct UnitIdentifiers(BTreeMap<String, BTreeSet<Vec<u8>>>);
 
 impl UnitIdentifiers {
     pub(super) fn add(&mut self, unit: &str, certifier: Vec<u8>) {
-        self.0.entry(unit.to_owned()).or_default().push(certifier);
+        self.0.entry(unit.to_owned()).or_default().insert(certifier);
     }
 
     /// Checks that at least one of `units` is accepted under `certifier`, unless the MSP requires no unit.
@@ -120,7 +120,7 @@ impl UnitIdentifiers {
         let counts = |unit: &String| {
             self.0
                 .get(unit)
-                .is_some_and(|certifiers| certifiers.iter().any(|known| known == certifier))
+                .is_some_and(|certifiers| certifiers.contains(certifier))
         };
         if self.0.is_empty() || units.iter().any(counts) {
             Ok(())

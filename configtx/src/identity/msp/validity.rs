@@ -111,7 +111,7 @@ impl Inner {
     }
 
     /// Returns the chain of an identity. The certificate must not be a CA, and its issuer must have no subordinate CAs.
-    fn identity_chain(
+    pub(super) fn identity_chain(
         &self,
         certificate: &Arc<Certificate>,
         known: Option<&Chain>,
@@ -132,7 +132,7 @@ impl Inner {
                 })?,
         };
         let issuer = chain.get(1).ok_or_else(|| invalid(BrokenRule::NoIssuer))?;
-        if self.not_issuing.contains(issuer) {
+        if self.not_issuing.contains(issuer.der()) {
             return Err(invalid(BrokenRule::InnerIssuer {
                 issuer: issuer.subject().to_owned(),
             }));

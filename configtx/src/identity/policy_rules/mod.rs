@@ -57,8 +57,8 @@ impl PolicyRules {
 
     /// Returns the policies from `above` that remain valid at this certificate.
     fn propagate(&self, above: &ValidPolicies, any_counts: bool) -> ValidPolicies {
-        let is_inherited =
-            |policy: &Policy| above.0.contains_key(ANY) || above.continued().any(|one| one == policy);
+        let continued: BTreeSet<_> = above.continued().collect();
+        let is_inherited = |policy: &Policy| above.0.contains_key(ANY) || continued.contains(policy);
         let own = self
             .policies
             .iter()
@@ -68,7 +68,7 @@ impl PolicyRules {
                 .collect(),
         );
         if any_counts && self.policies.contains(ANY) {
-            for policy in above.continued() {
+            for &policy in &continued {
                 let entry = valid.0.entry(policy.clone());
                 entry.or_insert_with(|| [policy.clone()].into());
             }

@@ -25,7 +25,7 @@ pub(crate) const COMBINED_DEPTH_MAX: usize = 64;
 pub struct Principal(Kind);
 
 /// Reads an encoded `SerializedIdentity` without validating it.
-type ReadIdentity<'a> = dyn Fn(&[u8]) -> Option<AnyIdentity> + 'a;
+pub(crate) type ReadIdentity<'a> = dyn Fn(&[u8]) -> Option<AnyIdentity> + 'a;
 
 #[derive(Debug)]
 enum Kind {

@@ -1,6 +1,7 @@
 //! Certificate revocation lists.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use x509_parser::asn1_rs::FromDer as _;
 use x509_parser::extensions::ParsedExtension;
@@ -11,6 +12,7 @@ use super::der::{INTEGER, Reader, SEQUENCE};
 use super::ecdsa::Pair;
 use super::go_reader::{self, GENERALIZED_TIME, RawExtension, UTC_TIME, each};
 use super::signature_algorithm::SignatureAlgorithm;
+use super::verified::Verified;
 use super::{Dialect, pem};
 
 const PEM_BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
@@ -34,6 +36,7 @@ struct Content {
     signed: Box<[u8]>,
     algorithm: SignatureAlgorithm,
     signature: Box<[u8]>,
+    verified: Arc<Verified>,
 }
 
 /// The revocation status of a certificate according to an MSP's lists.
@@ -53,10 +56,16 @@ impl RevocationList {
             .then(|| pem::first_block(bytes))
             .flatten();
         let der = block.as_deref().unwrap_or(bytes);
-        let contents: Vec<_> = Content::read(der)
+        let mut contents: Vec<_> = Content::read(der)
             .into_iter()
             .chain(Content::read_legacy(der))
             .collect();
+        if let [one, other] = &mut contents[..]
+            && (&one.signed, one.algorithm, &one.signature)
+                == (&other.signed, other.algorithm, &other.signature)
+        {
+            other.verified = Arc::clone(&one.verified);
+        }
         (!contents.is_empty()).then_some(Self(contents))
     }
 
@@ -67,13 +76,17 @@ impl RevocationList {
 
     pub(crate) fn is_signed_by(&self, issuer: &Certificate, dialect: Dialect) -> bool {
         let (list, key) = (self.content(dialect), issuer.public_key());
-        list.algorithm.is_supported(key, list.dialect)
-            && list.algorithm.verify_list(key, &list.signed, &list.signature)
+        let verify = || list.algorithm.verify_list(key, &list.signed, &list.signature);
+        list.algorithm.is_supported(key, list.dialect) && list.verified.with(key, verify)
+    }
+
+    pub(crate) fn key_id(&self, dialect: Dialect) -> Option<&[u8]> {
+        self.content(dialect).authority_key_id.as_deref()
     }
 
     /// Whether the list's authority key identifier refers to `issuer`.
     pub(crate) fn names(&self, issuer: &Certificate, dialect: Dialect) -> bool {
-        let named = self.content(dialect).authority_key_id.as_deref();
+        let named = self.key_id(dialect);
         named.is_some() && named == issuer.subject_key_id()
     }
 
@@ -83,7 +96,7 @@ impl RevocationList {
     }
 
     pub(crate) fn is_unnamed(&self, dialect: Dialect) -> bool {
-        self.content(dialect).authority_key_id.is_none()
+        self.key_id(dialect).is_none()
     }
 
     pub(crate) fn serials(&self, dialect: Dialect) -> &HashSet<Box<[u8]>> {
@@ -122,6 +135,7 @@ impl Content {
             serials: serials.into_iter().map(|serial| trimmed(serial).into()).collect(),
             signed: parts.tbs.into(),
             algorithm,
+            verified: Arc::default(),
             // Fabric re-encodes an ECDSA signature, which drops any data after its two numbers.
             signature: if algorithm.is_ecdsa() {
                 Pair::read(&parts.signature)?.to_der().into()
@@ -155,6 +169,7 @@ impl Content {
             signed: list.tbs_cert_list.as_ref().into(),
             algorithm: SignatureAlgorithm::read(&list.signature_algorithm),
             signature: list.signature_value.data.as_ref().into(),
+            verified: Arc::default(),
         })
     }
 }

@@ -25,7 +25,7 @@ impl RsaKey {
         (modulus.bits() > 0 && (1..64).contains(&exponent.bits())).then_some(Self { modulus, exponent })
     }
 
-    pub(super) fn bits(&self) -> u64 {
+    pub(crate) fn bits(&self) -> u64 {
         self.modulus.bits()
     }
 

@@ -87,3 +87,30 @@ fn only_revocations_of_shared_cas_can_be_missing() {
         assert_eq!(lacks(settings(&[&ca], &[&issuing]), &[]), is_revoked);
     }
 }
+
+#[test]
+fn each_list_is_verified_once_for_all_identities() {
+    let root = root();
+    let with = FabricMspConfig {
+        revocation_list: vec![root.revocation_list(&[1], &p256(), Some(&root)).into(); 50],
+        admins: vec![root.issue_pem(&Spec::leaf("admin"), &p256()); 20],
+        fabric_node_ous: None,
+        ..settings(&[&root], &[])
+    };
+    let (msp, work) = crate::work::measure(|| msp(&with));
+    assert_eq!(work.verifications, 1 + 20 + 50);
+    let (validity, work) = crate::work::measure(|| validate_issued(&msp, &root, &Spec::leaf("user")));
+    assert_eq!((validity, work.verifications), (Ok(()), 1));
+}
+
+#[test]
+fn verified_lists_cost_a_new_identity_nothing() {
+    let root = root();
+    let msp = msp(&FabricMspConfig {
+        revocation_list: vec![root.revocation_list(&[1], &p256(), Some(&root)).into(); 50],
+        ..settings(&[&root], &[])
+    });
+    msp.verify_revocation_lists();
+    let (validity, work) = crate::work::measure(|| validate_issued(&msp, &root, &Spec::leaf("user")));
+    assert_eq!((validity, work.verifications), (Ok(()), 1));
+}
