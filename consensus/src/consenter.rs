@@ -118,6 +118,12 @@ pub trait MetadataValidator: Send + Sync {
     /// selects the validator. Errors are reported as "bad request".
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError>;
 
+    /// Replaces [`validate`](Self::validate) for an update that has passed [`configtx::intake::metadata::check`].
+    /// Override this method to omit the rules that are checked there.
+    fn validate_at_intake(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
+        self.validate(change)
+    }
+
     /// Checks the requirements of the consensus type in `change.new` just before ordering, after all other checks have
     /// passed. Errors are reported as "service unavailable".
     fn validate_for_ordering(&self, _change: &ConfigChange<'_>) -> Result<(), MetadataError> {

@@ -230,7 +230,7 @@ impl Genesis {
         self.around(config)
     }
 
-    fn around(&self, config: Config) -> Block {
+    pub(crate) fn around(&self, config: Config) -> Block {
         let data = ConfigEnvelope {
             config: Some(config),
             last_update: None,

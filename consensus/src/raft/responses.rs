@@ -6,6 +6,7 @@ use configtx::{Bundle, Severity};
 use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
+use supervisor::block_in_place;
 
 use super::channel_state::ChannelState;
 use super::core::Event;
@@ -171,12 +172,12 @@ pub fn newest_config(support: &(impl ChannelState + ?Sized), block: &Block) -> E
 /// Whether the genesis block has more than one address for clients.
 fn has_several_endpoints(support: &(impl ChannelState + ?Sized)) -> bool {
     let genesis = support.read_block(BlockNumber::GENESIS).ok();
-    let config = genesis.and_then(|genesis| Bundle::from_block(&genesis).ok());
+    let config = genesis.and_then(|genesis| block_in_place(|| Bundle::from_block(&genesis)).ok());
     config.is_some_and(|config| config.roster().sources().len() > 1)
 }
 
 fn lists_this_node(support: &(impl ChannelState + ?Sized), block: &Block) -> Result<bool, StateError> {
-    let bundle = Bundle::from_block(block).map_err(Box::new)?;
+    let bundle = block_in_place(|| Bundle::from_block(block)).map_err(Box::new)?;
     match consenters_of(bundle.orderer())? {
         Consenters::Raft(consenters) => Ok(support
             .own_index(&Member::from_raft_entries(&consenters))

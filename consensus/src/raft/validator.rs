@@ -13,6 +13,10 @@ pub struct RaftValidator;
 impl MetadataValidator for RaftValidator {
     fn validate(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         raft::check(change.old, change.new, change.now)?;
+        self.validate_at_intake(change)
+    }
+
+    fn validate_at_intake(&self, change: &ConfigChange<'_>) -> Result<(), MetadataError> {
         let stays_raft = change.new.orderer().consensus_type.kind == ETCDRAFT;
         let Some(old) = change.old.filter(|_| stays_raft) else {
             return Ok(());

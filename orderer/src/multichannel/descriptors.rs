@@ -7,7 +7,6 @@ use std::time::Duration;
 use http_server::descriptors::DescriptorShare;
 use ledger::ReadError;
 use ledger::disk::is_out_of_descriptors;
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{LOGGER, Manager};
 use crate::cluster::NEXT;
@@ -96,10 +95,7 @@ pub(super) fn read_retrying<T>(read: impl Fn() -> Result<T, ReadError>) -> Resul
         }
     };
     // Other tasks must keep running, because they close the connections that hold the descriptors.
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(retry),
-        _ => retry(),
-    }
+    supervisor::block_in_place(retry)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 //! | [`chain_support`] | [`ChainSupport`]: one channel with its chain or follower, and its health |
 //! | [`channel_ledger`] | [`ChannelLedger`]: the current config and the ledger, for the chain or follower |
 //! | [`intake`] | checks envelopes and hands them to their chains |
+//! | [`config_turns`] | schedules the validation of config updates |
 //! | [`view`] | the current config and the blocks, for readers |
 //! | `block_writer`, [`writer_pool`] | block writing and its threads |
 //! | [`disk_space`], [`descriptors`] | pause intake during a shortage |
@@ -31,6 +32,7 @@ mod block_writer;
 pub mod chain_support;
 pub mod channel_ledger;
 pub mod cluster_services;
+pub mod config_turns;
 pub mod consenters;
 pub mod damaged_blocks;
 pub mod descriptors;

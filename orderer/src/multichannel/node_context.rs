@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use blockcutter::LimitsError;
 use configtx::Bundle;
-use configtx::identity::{BatchVerifier, SigningIdentity};
+use configtx::identity::{BatchVerifier, Msp, SigningIdentity};
 use consensus::ConsenterTable;
 use tokio::sync::watch;
 
 use super::cluster_services::{ClusterServices, Standalone};
+use super::config_turns::ConfigTurns;
 use super::damaged_blocks::RepairSignal;
 use super::descriptors::Descriptors;
 use super::disk_space::DiskSpace;
@@ -38,6 +39,8 @@ pub struct NodeContext {
     pub signatures: Arc<BatchVerifier>,
     /// Validates other consenters' proposals.
     pub proposals: ProposalChecks,
+    /// Schedules the validation of config updates.
+    pub config_turns: ConfigTurns,
     /// Free space in the data folder.
     pub space: DiskSpace,
     pub descriptors: Descriptors,
@@ -75,6 +78,7 @@ impl NodeContext {
             cut_when_idle: false,
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
+            config_turns: ConfigTurns::default(),
             space: DiskSpace::default(),
             descriptors: Descriptors::default(),
             reports,
@@ -91,8 +95,10 @@ impl NodeContext {
         }
     }
 
-    /// Creates the rules for `config` with this node's settings.
+    /// Creates the rules for `config` with this node's settings. Can be slow.
     pub(super) fn rules(&self, config: Arc<Bundle>) -> Result<Rules, LimitsError> {
+        // Otherwise a request would cause this work, on a thread that all channels share.
+        config.msps().msps().for_each(Msp::verify_revocation_lists);
         let channel = config.channel_id().as_str();
         let is_public = self.public_channels.iter().any(|name| name == channel);
         Ok(Rules::new(config, self.no_expiration_checks)?.with_public_access(is_public))

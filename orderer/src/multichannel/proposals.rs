@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use consensus::{Members, Submission};
+use consensus::{Members, Submission, SubmissionKind};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
@@ -36,8 +36,9 @@ pub struct ProposalChecks {
     /// The validation threads, started with the first proposal. The queue is bounded by the number of proposals that a
     /// chain validates concurrently.
     pool: OnceLock<Option<VerifyPool<Check>>>,
-    /// The budgets for forwarded envelopes, by the sender's enrolment certificate. One budget covers all channels.
-    senders: Mutex<HashMap<Bytes, Arc<CpuBudget>>>,
+    /// The budgets for forwarded envelopes, by the sender's enrolment certificate and whether they include a config.
+    /// One budget covers all channels. A correct member may forward another organisation's expensive config.
+    senders: Mutex<HashMap<(Bytes, bool), Arc<CpuBudget>>>,
 }
 
 type Verdict = Result<(), ProcessError>;
@@ -65,14 +66,14 @@ impl Check {
 }
 
 impl ProposalChecks {
-    fn budget(&self, rules: &Rules, sender: ConsenterId) -> Arc<CpuBudget> {
+    fn budget(&self, rules: &Rules, sender: ConsenterId, has_config: bool) -> Arc<CpuBudget> {
         let mut consenters = rules.bundle().orderer().consenters.iter();
         let sender = consenters.find(|one| u64::from(one.id) == sender.0);
         let certificate = sender.map(|one| one.identity.clone()).unwrap_or_default();
         let mut budgets = self.senders.lock();
         budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_full());
         let new = || Arc::new(CpuBudget::new(INVALID_SHARES));
-        Arc::clone(budgets.entry(certificate).or_insert_with(new))
+        Arc::clone(budgets.entry((certificate, has_config)).or_insert_with(new))
     }
 
     fn put(&self, check: Check) {
@@ -130,7 +131,8 @@ impl NodeContext {
         members: Members,
     ) -> Vec<Verdict> {
         let (node, count) = (Arc::clone(self), submissions.len());
-        let budget = self.proposals.budget(&rules, from);
+        let has_config = submissions.iter().any(|one| one.kind == SubmissionKind::Config);
+        let budget = self.proposals.budget(&rules, from, has_config);
         let check = move || {
             let proposer = node.proposer(&members, SystemTime::now());
             let verdicts = rules.check_forwarded(&submissions, &proposer, &node.signatures);

@@ -230,6 +230,16 @@ fn current_config(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, C
     }
 }
 
+/// Returns the config blocks that [`View::open`] reads, as far as they are readable.
+pub(super) fn newest_configs(reader: &BlockReader) -> impl Iterator<Item = Block> {
+    let config_at = |number| block::last_config(&read_block(reader, number).ok()?).ok();
+    let newest = reader.height().tip().and_then(config_at);
+    let previous = newest.and_then(|newest| config_at(BlockNumber(newest.0.checked_sub(1)?)));
+    [newest, previous]
+        .into_iter()
+        .filter_map(|number| read_block(reader, number?).ok())
+}
+
 fn read_block(reader: &BlockReader, number: BlockNumber) -> Result<Block, ChannelError> {
     let found = read_retrying(|| reader.get(number))?.ok_or(ChannelError::NoConfigBlock(number))?;
     found.decode().map_err(|_| ChannelError::NoConfigBlock(number))

@@ -71,7 +71,9 @@ impl AdmittedUpdate {
         check_envelope(self.envelope().entry()).map_err(|error| self.rules.refusal(error.into()))?;
         let current = self.rules.bundle();
         let own_checks = |next: &Bundle| {
-            self.check_metadata(next, proposer)?;
+            self.validator(current, proposer)?
+                .validate_at_intake(&self.change(next, proposer))
+                .map_err(|error| self.rules.refusal(Refusal::Metadata(error)))?;
             self.wrap(next, proposer)
         };
         let data = self.opened.data.clone();
@@ -100,19 +102,15 @@ impl AdmittedUpdate {
     pub(super) fn config(&self, apply: ApplyUpdate, proposer: &Proposer<'_>) -> Result<Bundle, ProcessError> {
         let next = apply(self.bundle(), self.opened.data.clone())
             .map_err(|error| self.rules.refusal(error.into()))?;
-        self.check_metadata(&next.bundle, proposer)?;
+        self.validator(self.bundle(), proposer)?
+            .validate(&self.change(&next.bundle, proposer))
+            .map_err(|error| self.rules.refusal(Refusal::Metadata(error)))?;
         maintenance::check(self.bundle(), &next.bundle, &next.update)
             .map_err(ProcessError::MaintenanceStep)?;
         self.validator(&next.bundle, proposer)?
             .validate_proposal(&self.change(&next.bundle, proposer))
             .map_err(ProcessError::Consensus)?;
         Ok(next.bundle)
-    }
-
-    fn check_metadata(&self, next: &Bundle, proposer: &Proposer<'_>) -> Result<(), ProcessError> {
-        self.validator(self.bundle(), proposer)?
-            .validate(&self.change(next, proposer))
-            .map_err(|error| self.rules.refusal(Refusal::Metadata(error)))
     }
 
     /// Returns the metadata validator for the consensus type in `config`.

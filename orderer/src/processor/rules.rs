@@ -257,6 +257,11 @@ impl UnverifiedEnvelope {
         self.class == Class::ConfigUpdate
     }
 
+    /// Returns the claimed signer.
+    pub(crate) fn signer(&self) -> &AnyIdentity {
+        &self.signer
+    }
+
     /// Returns whether this signature should be verified separately from those of other streams. A bad signature forces
     /// its whole batch to be verified again, so a client that sends many would slow down the others.
     pub fn has_recent_bad_signatures(&self) -> bool {

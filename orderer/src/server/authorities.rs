@@ -20,7 +20,7 @@ pub(super) fn start(manager: &Arc<Manager>, cluster: &Arc<Cluster>, acceptors: V
             let Some(manager) = manager.upgrade() else {
                 return;
             };
-            update_roots(&manager, &cluster, &acceptors);
+            supervisor::block_in_place(|| update_roots(&manager, &cluster, &acceptors));
         }
     });
 }

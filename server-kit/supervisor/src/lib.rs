@@ -18,6 +18,7 @@ use std::{io, thread};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::SetOnce;
 
 static FIRST_FAILURE: LazyLock<SetOnce<TaskFailure>> = LazyLock::new(SetOnce::new);
@@ -54,6 +55,14 @@ pub fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             Err(_) => std::future::pending().await,
         }
+    }
+}
+
+/// Runs slow `work` on this thread. On a multi-threaded runtime, the other tasks move to another thread meanwhile.
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 

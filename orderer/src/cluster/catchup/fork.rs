@@ -81,7 +81,9 @@ impl Search<'_> {
         let theirs = self.with_timeout(self.link.block(number)).await?;
         let ours = self.own(number)?;
         let config = last_config(&decode(&self.own(before)?)?).map_err(|error| unreadable(&error))?;
-        let config = Bundle::from_block(&decode(&self.own(config)?)?).map_err(|error| unreadable(&error))?;
+        let config = decode(&self.own(config)?)?;
+        let config =
+            supervisor::block_in_place(|| Bundle::from_block(&config)).map_err(|error| unreadable(&error))?;
         for block in [&ours, &theirs] {
             let block = decode(block)?;
             verify_content(&block).map_err(SourceError::bad_block)?;

@@ -24,7 +24,7 @@ pub(super) async fn find(link: &Link, ledger: &dyn Appender) -> Option<WriteErro
     // A member of the recovered chain could put the same update in a different block.
     let own = ledger.block(number).ok()?.and_then(|own| own.decode().ok());
     let is_recovered = own.as_ref().and_then(forced_recovery::update_in).is_some();
-    let config = Bundle::from_block(&common.decode().ok()?).ok()?;
+    let config = supervisor::block_in_place(|| Bundle::from_block(&common.decode().ok()?).ok())?;
     let is_proven = !is_recovered && block.number() == number && is_recovery(&block.decode().ok()?, &config);
     is_proven.then(|| WriteError {
         number: ledger.tip().next(),
@@ -40,7 +40,7 @@ pub(super) async fn find(link: &Link, ledger: &dyn Appender) -> Option<WriteErro
 fn is_recovery(block: &Block, config: &Bundle) -> bool {
     verify_content(block).is_ok()
         && verify_signatures(block, config).is_ok()
-        && validator::validate(config, block).is_ok()
+        && supervisor::block_in_place(|| validator::validate(config, block)).is_ok()
         && forced_recovery::update_in(block).is_some()
 }
 

@@ -53,7 +53,7 @@ impl JoinBlock {
     pub fn read(block: &Block) -> Result<Self, JoinBlockError> {
         Ok(Self {
             block: SealedBlock::seal(block)?,
-            config: Arc::new(Bundle::from_block(block)?),
+            config: Arc::new(supervisor::block_in_place(|| Bundle::from_block(block))?),
         })
     }
 

@@ -73,7 +73,7 @@ fn check(block: SealedBlock, channel: &ChannelId) -> Result<Genesis, SourceError
     if protos::block::last_config(&decoded) != Ok(BlockNumber::GENESIS) {
         return Err(bad(&"the last-config index does not point to the block itself"));
     }
-    let config = Bundle::from_block(&decoded).map_err(|error| bad(&error))?;
+    let config = supervisor::block_in_place(|| Bundle::from_block(&decoded)).map_err(|error| bad(&error))?;
     if config.channel_id() != channel {
         return Err(bad(&format_args!("belongs to channel {}", config.channel_id())));
     }

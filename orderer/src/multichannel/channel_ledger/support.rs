@@ -94,7 +94,8 @@ impl Revalidate for ChannelLedger {
     }
 
     fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError> {
-        self.propose_again(envelope, members)
+        // The chain shares its thread with other channels.
+        supervisor::block_in_place(|| self.propose_again(envelope, members))
             .map_err(|error| revalidate_error(&error))
     }
 }

@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::BatchVerifier;
+use configtx::identity::{AnyIdentity, BatchVerifier};
 use consensus::Chain;
 use logging::Excerpt;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::idempotent::IdempotentRequest;
+use protos::wire::common::HeaderType;
 
-use super::{CheckedEnvelope, Checker, Refusal, Verdicts};
+use super::{CheckedEnvelope, Checker, DeferredUpdate, Outcome, Refusal, Verdicts};
 use crate::metrics::MessageType;
+use crate::multichannel::config_turns::Sender;
 use crate::multichannel::manager::{Channels, Manager};
 use crate::processor::{ProcessError, Rules, UnverifiedEnvelope};
 
@@ -35,31 +37,59 @@ struct Batch {
 
 impl Checker for Manager {
     fn check_all(&self, batches: &[Vec<Bytes>], now: SystemTime, report: &mut dyn FnMut(usize, Verdicts)) {
-        let channels = self.channels();
-        let prepare = |batch: &Vec<Bytes>| self.prepare_all(&channels, batch, now);
-        let batches: Vec<_> = batches.iter().map(prepare).collect();
-        let mut verified = verify(self.signatures(), &batches).into_iter();
-        let mut slow = Vec::new();
-        for (index, batch) in batches.into_iter().enumerate() {
-            let verified = verified.by_ref().take(batch.candidates.len());
-            if batch.has_config_update() || !batch.creations.is_empty() {
-                slow.push((index, batch, verified.collect::<Vec<_>>()));
-            } else {
-                report(index, self.verdicts(batch, verified, now));
-            }
-        }
-        // Computing a config can be slow, so these batches are handled last to avoid delaying other streams.
-        for (index, batch, verified) in slow {
-            report(index, self.verdicts(batch, verified, now));
-        }
+        self.for_each_batch(batches, now, |index, batch, verified| {
+            let verdicts = batch.decide(
+                verified,
+                |_, candidate, verified| self.verdict(candidate, verified, now),
+                |_, request| self.creation_verdict(request, now),
+                Err,
+            );
+            report(index, verdicts);
+        });
+    }
+
+    fn check_quickly(
+        &self,
+        batches: &[Vec<Bytes>],
+        now: SystemTime,
+        report: &mut dyn FnMut(usize, Vec<Outcome>),
+    ) {
+        self.for_each_batch(batches, now, |index, batch, verified| {
+            let requests = &batches[index];
+            let outcomes = batch.decide(
+                verified,
+                |at, candidate, verified| self.outcome(&requests[at], candidate, verified, now),
+                |at, request| self.creation_outcome(&requests[at], request, now),
+                |refusal| Outcome::Decided(Err(refusal)),
+            );
+            report(index, outcomes);
+        });
     }
 }
 
 impl Batch {
-    fn has_config_update(&self) -> bool {
-        self.candidates
-            .iter()
-            .any(|candidate| candidate.prepared.is_config_update())
+    /// Returns one result for each envelope, in order. The functions also get the envelope's index.
+    fn decide<T>(
+        self,
+        verified: &[bool],
+        candidate: impl Fn(usize, Candidate, bool) -> T,
+        creation: impl Fn(usize, &Opened) -> T,
+        refusal: impl FnOnce(Refusal) -> T,
+    ) -> Vec<T> {
+        let mut results = Vec::with_capacity(self.candidates.len());
+        let mut candidates = self.candidates.into_iter().zip(verified);
+        let mut creations = self.creations.iter().peekable();
+        loop {
+            let index = results.len();
+            if let Some((_, request)) = creations.next_if(|(at, _)| *at == index) {
+                results.push(creation(index, request));
+            } else if let Some((next, verified)) = candidates.next() {
+                results.push(candidate(index, next, *verified));
+            } else {
+                results.extend(self.refusal.map(refusal));
+                return results;
+            }
+        }
     }
 
     fn has_recent_bad_signatures(&self) -> bool {
@@ -141,17 +171,50 @@ impl Manager {
         Ok((channel.id().clone(), chain, rules))
     }
 
-    /// Returns a batch's results, given the outcome of signature verification.
-    fn verdicts(&self, batch: Batch, verified: impl IntoIterator<Item = bool>, now: SystemTime) -> Verdicts {
-        let candidates = batch.candidates.into_iter().zip(verified);
-        let verdicts = candidates.map(|(candidate, verified)| self.verdict(candidate, verified, now));
-        let mut verdicts: Verdicts = verdicts.chain(batch.refusal.map(Err)).collect();
-        for (index, request) in batch.creations {
-            if verdicts.iter().take(index).all(Result::is_ok) {
-                verdicts.insert(index, self.creation_verdict(&request, now));
-            }
+    /// Passes each batch to `finish`, with its index and with whether the signature of each candidate is valid.
+    fn for_each_batch(
+        &self,
+        batches: &[Vec<Bytes>],
+        now: SystemTime,
+        mut finish: impl FnMut(usize, Batch, &[bool]),
+    ) {
+        let channels = self.channels();
+        let prepare = |batch: &Vec<Bytes>| self.prepare_all(&channels, batch, now);
+        let batches: Vec<_> = batches.iter().map(prepare).collect();
+        let mut verified = &verify(self.signatures(), &batches)[..];
+        for (index, batch) in batches.into_iter().enumerate() {
+            let (own, later) = verified.split_at(batch.candidates.len());
+            verified = later;
+            finish(index, batch, own);
         }
-        verdicts
+    }
+
+    fn outcome(&self, request: &Bytes, candidate: Candidate, verified: bool, now: SystemTime) -> Outcome {
+        if !verified || !candidate.prepared.is_config_update() {
+            return Outcome::Decided(self.verdict(candidate, verified, now));
+        }
+        Outcome::Deferred(DeferredUpdate {
+            request: request.clone(),
+            channel: candidate.channel,
+            sender: sender(Some(candidate.prepared.signer())),
+        })
+    }
+
+    fn creation_outcome(&self, request: &Bytes, opened: &Opened, now: SystemTime) -> Outcome {
+        let is_update = opened.channel_header.r#type == HeaderType::ConfigUpdate as i32;
+        let Some(channel) = self.system_channel_id().filter(|_| is_update) else {
+            return Outcome::Decided(self.creation_verdict(opened, now));
+        };
+        let rules = self
+            .get(channel.as_str())
+            .and_then(|system| Some(system.view()?.rules()));
+        let rules = rules.filter(|rules| rules.check_size(&opened.envelope).is_ok());
+        let signer = rules.and_then(|rules| rules.bundle().envelope_signer(opened).ok());
+        Outcome::Deferred(DeferredUpdate {
+            request: request.clone(),
+            channel,
+            sender: sender(signer.as_ref()),
+        })
     }
 
     fn creation_verdict(&self, request: &Opened, now: SystemTime) -> Result<CheckedEnvelope, Refusal> {
@@ -191,6 +254,14 @@ impl Manager {
             submission,
         })
     }
+}
+
+/// A public channel also admits invalid signers, which can name any organisation.
+fn sender(signer: Option<&AnyIdentity>) -> Sender {
+    let valid = signer.filter(|signer| signer.validate().is_ok());
+    valid.map_or(Sender::Unknown, |signer| {
+        Sender::Organisation(signer.msp_id().to_owned())
+    })
 }
 
 type OrderingChannel = (ChannelId, Arc<dyn Chain>, Arc<Rules>);
@@ -284,7 +355,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn config_update_does_not_delay_other_streams() {
+    async fn quick_checks_defer_only_authenticated_updates() {
         let folder = tempfile::tempdir().unwrap();
         let manager = with_channel(folder.path()).await;
         let rules = manager.get("ch").unwrap().view().unwrap().rules();
@@ -295,10 +366,23 @@ mod tests {
         };
         let update = testing::orderer_value(rules.bundle(), "BatchSize", &value, &testing::client());
         let message = testing::message(&testing::client(), "ch", "a");
-        let order = reported(&manager, &[vec![update], vec![message]])
-            .into_iter()
-            .map(|(index, statuses)| (index, statuses[0]));
-        let expected = [(1, Status::Success), (0, Status::Success)];
-        assert_eq!(order.collect::<Vec<_>>(), expected);
+        let mut forged = update.to_vec();
+        *forged.last_mut().unwrap() ^= 1;
+        let batch = vec![message, update.clone(), forged.into()];
+        let mut outcomes = Vec::new();
+        manager.check_quickly(&[batch], SystemTime::now(), &mut |_, found| outcomes = found);
+        let [
+            Outcome::Decided(Ok(_)),
+            Outcome::Deferred(deferred),
+            Outcome::Decided(Err(_)),
+        ] = &outcomes[..]
+        else {
+            panic!("only the valid update should be deferred");
+        };
+        assert_eq!(deferred.request, update);
+        assert_eq!(
+            deferred.sender,
+            Sender::Organisation(testing::client().msp_id().to_owned())
+        );
     }
 }

@@ -16,6 +16,7 @@ use protos::wire::common::{HeaderType, Status};
 
 use crate::cause::{BoxedError, cause};
 use crate::multichannel::chain_support::ChainSupport;
+use crate::multichannel::config_turns::{Sender, TurnError};
 use crate::multichannel::error::UpdateError;
 use crate::multichannel::health::Health;
 use crate::multichannel::manager::Manager;
@@ -63,7 +64,7 @@ impl Manager {
     /// Validates the config update in `envelope` and enqueues the resulting config. Completes when the chain has
     /// accepted it.
     pub async fn update(self: &Arc<Self>, envelope: Bytes) -> Result<Arc<ChainSupport>, UpdateError> {
-        let ConfigUpdate { channel, opened } = ConfigUpdate::open(envelope)?;
+        let ConfigUpdate { channel, opened } = supervisor::block_in_place(|| ConfigUpdate::open(envelope))?;
         let channel = self.get(&channel).ok_or(UpdateError::NoChannel)?;
         match channel.health() {
             Health::Following { reason: None } => return Err(UpdateError::Follower),
@@ -92,11 +93,18 @@ impl Manager {
         let until = Instant::now() + MEMBERS_TIMEOUT;
         loop {
             let (manager, checked, opened) = (Arc::clone(self), Arc::clone(channel), opened.clone());
-            // Policy and signature checks would block the connection threads.
-            let checked = tokio::task::spawn_blocking(move || manager.check_update(&checked, opened));
-            let checked = checked
+            let bytes = opened.envelope.size();
+            let check = move || manager.check_update(&checked, opened);
+            let checked = match self
+                .node()
+                .config_turns
+                .run(channel.id(), Sender::AdminListener, bytes, check)
                 .await
-                .map_err(|error| UpdateError::Internal(cause(error)))?;
+            {
+                Ok(checked) => checked,
+                Err(TurnError::Panicked(error)) => return Err(UpdateError::Internal(cause(error))),
+                Err(full) => return Err(refused(channel.id(), full)),
+            };
             match checked {
                 Err(ProcessError::MembersUnknown) if Instant::now() < until => {
                     tokio::time::sleep(MEMBERS_POLL_INTERVAL).await;

@@ -1,15 +1,15 @@
 //! Passes validated envelopes to their chains in order and updates the metrics.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use configtx::identity::{SignError, SigningIdentity};
 use consensus::{Chain, EnqueueError, Submission, Tickets};
 use protos::ChannelId;
 use protos::status::INTAKE_PAUSED;
-use protos::wire::common::Status;
+use protos::wire::common::{HeaderType, Status};
 
-use super::{CheckedBatch, CheckedEnvelope, Intake, Refusal, TracedEnvelope, Verdicts};
+use super::{CheckedBatch, CheckedEnvelope, DeferredUpdate, Intake, Outcome, Refusal, TracedEnvelope};
 use crate::metrics::channel::ResponseSeries;
 use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
@@ -56,17 +56,32 @@ impl NotEnqueued {
     }
 }
 
-/// Consecutive accepted envelopes, or the rejection that follows them.
+/// Consecutive accepted envelopes, a deferred update, or the rejection that follows them. A traced run has only
+/// one envelope.
 enum Run {
-    Accepted {
-        channel: ChannelId,
-        chain: Arc<dyn Chain>,
-        kind: MessageType,
-        submissions: Vec<Submission>,
-        /// The trace of the run's only submission.
-        trace: Option<EnvelopeTrace>,
-    },
+    Accepted(Accepted, Option<EnvelopeTrace>),
     Refused(Refusal, Option<EnvelopeTrace>),
+    Deferred(DeferredUpdate, Option<EnvelopeTrace>),
+}
+
+struct Accepted {
+    channel: ChannelId,
+    chain: Arc<dyn Chain>,
+    kind: MessageType,
+    submissions: Vec<Submission>,
+}
+
+impl Accepted {
+    fn new(first: CheckedEnvelope, capacity: usize) -> Self {
+        let mut submissions = Vec::with_capacity(capacity);
+        submissions.push(first.submission);
+        Self {
+            channel: first.channel,
+            chain: first.chain,
+            kind: first.kind,
+            submissions,
+        }
+    }
 }
 
 impl Intake {
@@ -78,7 +93,7 @@ impl Intake {
         mut report: impl FnMut(Result<Enqueued, Refusal>) -> bool,
     ) -> bool {
         let (check_time, checked_at) = (batch.check_time, batch.checked_at);
-        for run in runs(batch.verdicts, batch.traces) {
+        for run in runs(batch.outcomes, batch.traces) {
             let result = self.enqueue_run(run, check_time, checked_at).await;
             let is_refused = result.is_err();
             if !report(result) || is_refused {
@@ -90,25 +105,37 @@ impl Intake {
 
     /// Enqueues a batch of one envelope.
     pub(super) async fn enqueue_only(&self, batch: CheckedBatch) -> Option<Result<Enqueued, Refusal>> {
-        let run = runs(batch.verdicts, batch.traces).pop()?;
+        let run = runs(batch.outcomes, batch.traces).pop()?;
         Some(self.enqueue_run(run, batch.check_time, batch.checked_at).await)
     }
 
     async fn enqueue_run(
         &self,
         run: Run,
-        check_time: Duration,
-        checked_at: Instant,
+        mut check_time: Duration,
+        mut checked_at: Instant,
     ) -> Result<Enqueued, Refusal> {
-        let (channel, chain, kind, submissions, trace) = match run {
-            Run::Accepted {
-                channel,
-                chain,
-                kind,
-                submissions,
-                trace,
-            } => (channel, chain, kind, submissions, trace),
-            Run::Refused(refusal, trace) => {
+        let (accepted, trace) = match run {
+            Run::Accepted(accepted, trace) => (Ok(accepted), trace),
+            Run::Refused(refusal, trace) => (Err(refusal), trace),
+            Run::Deferred(update, mut trace) => {
+                let started_at = Instant::now();
+                // Boxed, so that the futures of other envelopes stay small.
+                let verdict = Box::pin(self.check_deferred(update)).await;
+                checked_at = Instant::now();
+                check_time += checked_at - started_at;
+                trace.iter_mut().for_each(EnvelopeTrace::checked);
+                (verdict.map(|checked| Accepted::new(checked, 1)), trace)
+            }
+        };
+        let Accepted {
+            channel,
+            chain,
+            kind,
+            submissions,
+        } = match accepted {
+            Ok(accepted) => accepted,
+            Err(refusal) => {
                 self.count_refused_check(&refusal, check_time);
                 self.trace_refused(trace, &refusal);
                 return Err(refusal);
@@ -143,6 +170,27 @@ impl Intake {
             tickets,
             processed: counted.processed,
             traced,
+        })
+    }
+
+    /// Repeats all checks when it is the update's turn, because the config may have changed by then.
+    async fn check_deferred(&self, update: DeferredUpdate) -> Result<CheckedEnvelope, Refusal> {
+        let DeferredUpdate {
+            request,
+            channel,
+            sender,
+        } = update;
+        let (checker, bytes) = (Arc::clone(&self.checker), request.len());
+        let check = move || {
+            checker
+                .check(vec![request], SystemTime::now())
+                .pop()
+                .expect("each envelope has a verdict")
+        };
+        let verdict = self.node.config_turns.run(&channel, sender, bytes, check).await;
+        verdict.unwrap_or_else(|error| {
+            let kind = MessageType::from_header_type(HeaderType::ConfigUpdate as i32);
+            Err(Refusal::unavailable(&channel, kind, "unavailable", &error))
         })
     }
 
@@ -224,44 +272,23 @@ fn to_count(count: usize) -> u64 {
 
 /// Groups adjacent envelopes of the same chain and type. A traced envelope gets its own run, and a rejection is the
 /// last run.
-fn runs(verdicts: Verdicts, traces: Vec<(usize, EnvelopeTrace)>) -> Vec<Run> {
+fn runs(outcomes: Vec<Outcome>, traces: Vec<(usize, EnvelopeTrace)>) -> Vec<Run> {
     let mut runs = Vec::with_capacity(1);
-    let count = verdicts.len();
+    let count = outcomes.len();
     let mut traces = traces.into_iter().peekable();
-    for (index, verdict) in verdicts.into_iter().enumerate() {
+    for (index, outcome) in outcomes.into_iter().enumerate() {
         let trace = traces.next_if(|(of, _)| *of == index).map(|(_, trace)| trace);
-        let CheckedEnvelope {
-            channel,
-            chain,
-            kind,
-            submission,
-        } = match verdict {
-            Ok(checked) => checked,
-            Err(refusal) => {
+        match (outcome, runs.last_mut()) {
+            (Outcome::Decided(Ok(next)), Some(Run::Accepted(last, None)))
+                if Arc::ptr_eq(&last.chain, &next.chain) && last.kind == next.kind && trace.is_none() =>
+            {
+                last.submissions.push(next.submission);
+            }
+            (Outcome::Decided(Ok(next)), _) => runs.push(Run::Accepted(Accepted::new(next, count), trace)),
+            (Outcome::Deferred(update), _) => runs.push(Run::Deferred(update, trace)),
+            (Outcome::Decided(Err(refusal)), _) => {
                 runs.push(Run::Refused(refusal, trace));
                 break;
-            }
-        };
-        match runs.last_mut() {
-            Some(Run::Accepted {
-                chain: last,
-                kind: last_kind,
-                submissions,
-                trace: None,
-                ..
-            }) if Arc::ptr_eq(last, &chain) && *last_kind == kind && trace.is_none() => {
-                submissions.push(submission);
-            }
-            _ => {
-                let mut submissions = Vec::with_capacity(count);
-                submissions.push(submission);
-                runs.push(Run::Accepted {
-                    channel,
-                    chain,
-                    kind,
-                    submissions,
-                    trace,
-                });
             }
         }
     }

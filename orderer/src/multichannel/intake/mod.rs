@@ -17,7 +17,8 @@
 //! | `traced` | traced envelopes |
 //! | `config_update` | config updates over REST |
 //!
-//! The checks themselves are in `processor`.
+//! The checks themselves are in `processor`. The pool defers config updates and creation requests, which `enqueue`
+//! validates in their [turn](super::config_turns).
 
 mod check;
 mod config_update;
@@ -36,6 +37,7 @@ use logging::Excerpt;
 use protos::ChannelId;
 use protos::wire::common::Status;
 
+use super::config_turns::Sender;
 use crate::metrics::MessageType;
 
 pub use enqueue::Enqueued;
@@ -51,11 +53,38 @@ pub trait Checker: Send + Sync {
     /// they are known. CPU-intensive.
     fn check_all(&self, batches: &[Vec<Bytes>], now: SystemTime, report: &mut dyn FnMut(usize, Verdicts));
 
+    /// Like [`check_all`](Self::check_all), but defers the checks that can take long.
+    fn check_quickly(
+        &self,
+        batches: &[Vec<Bytes>],
+        now: SystemTime,
+        report: &mut dyn FnMut(usize, Vec<Outcome>),
+    ) {
+        self.check_all(batches, now, &mut |index, verdicts| {
+            report(index, verdicts.into_iter().map(Outcome::Decided).collect());
+        });
+    }
+
     fn check(&self, batch: Vec<Bytes>, now: SystemTime) -> Verdicts {
         let mut verdicts = Vec::new();
         self.check_all(&[batch], now, &mut |_, checked| verdicts = checked);
         verdicts
     }
+}
+
+/// The result of the quick checks for one envelope.
+pub enum Outcome {
+    Decided(Result<CheckedEnvelope, Refusal>),
+    Deferred(DeferredUpdate),
+}
+
+/// A config update or creation request that must still pass [`Checker::check`].
+pub struct DeferredUpdate {
+    /// The request as it was received.
+    request: Bytes,
+    /// The channel that would order it.
+    channel: ChannelId,
+    sender: Sender,
 }
 
 /// An envelope that passed all checks.

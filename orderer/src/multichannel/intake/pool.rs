@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{Checker, Enqueued, Refusal, Verdicts};
+use super::{Checker, Enqueued, Outcome, Refusal};
 use crate::multichannel::node_context::NodeContext;
 use crate::processor::verify_pool::{VerifyPool, Work, panic_text};
 use crate::telemetry::{EnvelopeTrace, TraceParent};
@@ -23,6 +23,7 @@ const BATCHES_PER_THREAD_MAX: usize = 16;
 /// Checks envelopes and hands them to their chains.
 pub struct Intake {
     pub(super) node: Arc<NodeContext>,
+    pub(super) checker: Arc<dyn Checker>,
     pool: VerifyPool<QueuedBatch>,
     slots: Arc<Semaphore>,
 }
@@ -43,7 +44,7 @@ pub enum CheckError {
 
 /// A batch with the results of its checks.
 pub struct CheckedBatch {
-    pub(super) verdicts: Verdicts,
+    pub(super) outcomes: Vec<Outcome>,
     pub(super) check_time: Duration,
     pub(super) checked_at: Instant,
     /// Traces of sampled envelopes, with their index in the batch.
@@ -82,14 +83,14 @@ struct CheckRequest {
 }
 
 impl CheckRequest {
-    fn complete(self, verdicts: Verdicts, started_at: Instant) {
+    fn complete(self, outcomes: Vec<Outcome>, started_at: Instant) {
         let Self { mut traces, on_done } = self;
         let checked_at = Instant::now();
         for (_, trace) in &mut traces {
             trace.checked();
         }
         on_done(Ok(CheckedBatch {
-            verdicts,
+            outcomes,
             check_time: checked_at - started_at,
             checked_at,
             traces,
@@ -105,6 +106,7 @@ impl Intake {
     pub fn start(threads: usize, checker: Arc<dyn Checker>, node: Arc<NodeContext>) -> std::io::Result<Self> {
         Ok(Self {
             node,
+            checker: Arc::clone(&checker),
             pool: VerifyPool::start(threads, move |batches| check_batches(&*checker, batches))?,
             slots: Arc::new(Semaphore::new(threads.max(1) * BATCHES_PER_THREAD_MAX)),
         })
@@ -201,12 +203,12 @@ fn check(
     requests: &mut [Option<CheckRequest>],
 ) -> Result<(), CheckError> {
     let started_at = Instant::now();
-    let mut report = |index: usize, verdicts: Verdicts| {
+    let mut report = |index: usize, outcomes: Vec<Outcome>| {
         if let Some(request) = requests.get_mut(index).and_then(Option::take) {
-            request.complete(verdicts, started_at);
+            request.complete(outcomes, started_at);
         }
     };
-    let checking = || checker.check_all(batches, SystemTime::now(), &mut report);
+    let checking = || checker.check_quickly(batches, SystemTime::now(), &mut report);
     // Results of a partially checked batch are discarded.
     catch_unwind(AssertUnwindSafe(checking)).map_err(|panic| CheckError::Panicked(panic_text(&*panic)))
 }
@@ -217,6 +219,7 @@ mod tests {
 
     use super::*;
     use crate::metrics::MessageType;
+    use crate::multichannel::intake::Verdicts;
     use crate::testing;
 
     /// A stub checker that rejects each message, using the message's text as the reason. Panics on the message `panic`.
@@ -242,8 +245,11 @@ mod tests {
     }
 
     fn texts(checked: CheckedBatch) -> Vec<String> {
-        let refusals = checked.verdicts.into_iter().filter_map(Result::err);
-        refusals.map(|refusal| refusal.info).collect()
+        let text = |outcome| match outcome {
+            Outcome::Decided(Err(refusal)) => refusal.info,
+            _ => panic!("expected a refusal"),
+        };
+        checked.outcomes.into_iter().map(text).collect()
     }
 
     fn queued(text: &'static str) -> (QueuedBatch, PendingCheck<CheckedBatch>) {

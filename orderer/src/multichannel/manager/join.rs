@@ -35,7 +35,7 @@ impl Manager {
     /// Joins the channel that the block `join` belongs to. Completes when the join is durable and the chain or follower
     /// has started.
     pub async fn join(self: &Arc<Self>, join: Block) -> Result<JoinedChannel, JoinError> {
-        let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
+        let join = supervisor::block_in_place(|| CheckedJoin::check(join, &self.node, SystemTime::now()))?;
         self.check_system_join(&join)?;
         self.join_checked(join, None).await
     }
@@ -47,7 +47,7 @@ impl Manager {
         join: Block,
         at: Option<Anchor>,
     ) -> Result<JoinedChannel, JoinError> {
-        let join = CheckedJoin::check(join, &self.node, SystemTime::now())?;
+        let join = supervisor::block_in_place(|| CheckedJoin::check(join, &self.node, SystemTime::now()))?;
         self.check_system_join(&join)?;
         if self.node.system.is(&join.channel) {
             return Err(JoinError::refused(

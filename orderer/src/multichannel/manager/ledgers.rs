@@ -19,6 +19,7 @@ use prost::Message as _;
 use protos::wire::common::Block;
 use protos::{ChannelId, Height};
 
+use super::start::StoredChannel;
 use super::{Manager, log_recovery};
 use crate::cluster::NEXT;
 use crate::multichannel::LOGGER;
@@ -61,7 +62,7 @@ impl Manager {
             }
             Ok(store) => {
                 log_recovery(channel, store.recovery());
-                Some(ChainSupport::open(channel.clone(), store, None, &self.node))
+                self.open_one(StoredChannel::Store(channel.clone(), Box::new(store)))
             }
             Err(ledger::OpenError::RemovalPending { reason, .. }) => {
                 let health = Health::HalfRemoved(reason);

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `start` | opening the data folder, and every channel in it |
 //! | `ledgers` | opening ledgers, including partly corrupt or missing ones |
+//! | `expensive` | opening channels with expensive configs in the background |
 //! | `join` | joining, on request or from a join file at startup |
 //! | `reopen` | opening channels after a shortage |
 //! | `remove` | removing a channel with its blocks |
 //! | `system` | the system channel, and the channels that it creates |
 
+mod expensive;
 mod join;
 mod ledgers;
 mod remove;
@@ -64,6 +66,8 @@ pub struct Manager {
     lost: SyncMutex<HashSet<ChannelId>>,
     /// Channels that a shortage has kept from opening.
     postponed: SyncMutex<HashSet<ChannelId>>,
+    /// Channels that are opened after startup. `None` while every channel is opened immediately.
+    expensive: SyncMutex<Option<expensive::Expensive>>,
     /// Channels that are being removed.
     removing: SyncMutex<HashSet<ChannelId>>,
     /// Set once intake is closed and all envelopes are rejected.

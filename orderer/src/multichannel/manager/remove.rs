@@ -60,6 +60,7 @@ impl Manager {
     }
 
     pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+        self.until_opened(name).await;
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
         self.postponed.lock().remove(name);

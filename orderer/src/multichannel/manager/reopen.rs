@@ -25,8 +25,9 @@ impl Manager {
         ChainSupport::quarantined(channel.clone(), &self.node, &reason)
     }
 
-    /// Retries the postponed channels in the background until none is left.
+    /// Opens the expensive channels in the background, and retries the postponed ones until none is left.
     pub(crate) fn start_reopening(self: &Arc<Self>) {
+        self.start_expensive();
         let manager = Arc::downgrade(self);
         let has_work = |manager: &Arc<Self>| !manager.is_closed() && !manager.postponed.lock().is_empty();
         Task::scoped("channel reopening").spawn(async move {

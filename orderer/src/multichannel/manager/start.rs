@@ -1,6 +1,7 @@
 //! Opens the data folder and every channel in it.
 
 use std::collections::{HashSet, VecDeque};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -8,13 +9,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use ledger::disk::is_shortage;
-use ledger::{FactoryError, IndexState, LedgerFactory, LedgerOptions};
+use ledger::{BlockStore, FactoryError, IndexState, LedgerFactory, LedgerOptions};
 use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
 use tokio::sync::Mutex;
 
 use super::system::markers::Markers;
-use super::{Manager, catch_panic, forget_rest};
+use super::{Manager, catch_panic, expensive, forget_rest};
 use crate::cause::Cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::{ChainSupport, ChannelRole};
@@ -22,6 +23,7 @@ use crate::multichannel::error::JoinError;
 use crate::multichannel::join_block::CheckedJoin;
 use crate::multichannel::join_files::{JoinFile, JoinFiles};
 use crate::multichannel::node_context::NodeContext;
+use crate::multichannel::view::newest_configs;
 
 /// How long to retry opening a locked data folder.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,13 +66,27 @@ impl OpenError {
 pub(super) enum StoredChannel {
     Join(JoinFile),
     Ledger(ChannelId),
+    /// A ledger that is open and has blocks.
+    Store(ChannelId, Box<BlockStore>),
 }
 
 impl StoredChannel {
     pub(super) fn channel(&self) -> &ChannelId {
         match self {
             Self::Join(file) => &file.channel,
-            Self::Ledger(channel) => channel,
+            Self::Ledger(channel) | Self::Store(channel, _) => channel,
+        }
+    }
+
+    /// The highest cost of the config blocks that opening reads, as far as they are known.
+    pub(super) fn cost(&self) -> usize {
+        match self {
+            Self::Join(file) => file.block.as_ref().map_or(0, expensive::cost),
+            Self::Ledger(_) => 0,
+            Self::Store(_, store) => newest_configs(&store.reader())
+                .map(|block| expensive::cost(&block))
+                .max()
+                .unwrap_or(0),
         }
     }
 }
@@ -101,6 +117,7 @@ impl Manager {
             changing: Mutex::new(()),
             lost: SyncMutex::default(),
             postponed: SyncMutex::default(),
+            expensive: SyncMutex::default(),
             removing: SyncMutex::default(),
             is_closed: AtomicBool::new(false),
         };
@@ -120,6 +137,7 @@ impl Manager {
         let ledgers = ledgers.filter(|channel| !joined.contains(channel) && !lost.contains(channel));
         to_open.extend(ledgers.map(StoredChannel::Ledger));
         self.open_system_channel(&mut to_open);
+        *self.expensive.lock() = (to_open.len() > 1).then(Vec::new);
         let threads = OPENERS_MAX.min(to_open.len());
         let to_open = SyncMutex::new(to_open);
         let opened = SyncMutex::new(Vec::new());
@@ -146,9 +164,13 @@ impl Manager {
     /// Opens one channel. Returns `None` if its ledger is empty.
     pub(super) fn open_one(&self, one: StoredChannel) -> Option<Arc<ChainSupport>> {
         let channel = one.channel().clone();
-        let opened = catch_panic(|| match one {
-            StoredChannel::Join(file) => Some(self.join_or_open(file)),
-            StoredChannel::Ledger(channel) => self.open_ledger(&channel),
+        let opened = catch_panic(|| match self.defer_if_expensive(one) {
+            ControlFlow::Break(placeholder) => Some(placeholder),
+            ControlFlow::Continue(StoredChannel::Join(file)) => Some(self.join_or_open(file)),
+            ControlFlow::Continue(StoredChannel::Ledger(channel)) => self.open_ledger(&channel),
+            ControlFlow::Continue(StoredChannel::Store(channel, store)) => {
+                Some(ChainSupport::open(channel, *store, None, &self.node))
+            }
         });
         opened.unwrap_or_else(|panic| Some(ChainSupport::quarantined(channel, &self.node, &panic)))
     }

@@ -44,8 +44,6 @@ pub struct SystemChannel {
     created: Mutex<HashMap<ChannelId, Creation>>,
     /// The names in this node's pending requests.
     requested: Mutex<Vec<Weak<ChannelId>>>,
-    /// Held while a request from an unknown sender is validated, so that such senders occupy at most one thread.
-    unknown_sender: Mutex<()>,
     progress: watch::Sender<Progress>,
 }
 

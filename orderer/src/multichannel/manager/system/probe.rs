@@ -127,7 +127,7 @@ impl Probe {
         if system.is_none_or(|system| verify_later_config(&block, &system).is_err()) {
             verify_later_config(&block, &self.config).map_err(SourceError::bad_block)?;
         }
-        Bundle::from_block(&block).map_err(SourceError::bad_block)
+        supervisor::block_in_place(|| Bundle::from_block(&block)).map_err(SourceError::bad_block)
     }
 
     fn lists_this_node(&self, config: &Bundle) -> bool {

@@ -9,7 +9,6 @@ use configtx::signer::SignerError;
 use configtx::system::{self, CreationError};
 use configtx::{Bundle, maintenance};
 use consensus::{Chain, ConfigChange, Members, MetadataError, NotAvailable, Submission, SubmissionKind};
-use parking_lot::MutexGuard;
 use protos::envelope::Opened;
 use protos::idempotent::IdempotentRequest;
 use protos::status::NOT_IDEMPOTENT;
@@ -102,7 +101,7 @@ impl Manager {
         if let Some(reason) = self.node.system.progress.borrow().failure.clone() {
             return Err(ProcessError::Unavailable { reason });
         }
-        let _admitted = self.node.system.admit(&rules, request)?;
+        admit(&rules, request)?;
         let template = self.new_channel_config(request)?;
         let channel = template.channel_id();
         if self.markers.is_removed(channel).unwrap_or(false) {
@@ -124,27 +123,20 @@ impl Manager {
     }
 }
 
-impl SystemChannel {
-    /// Returns a guard if the sender is unknown. The caller holds it until the request is validated.
-    fn admit(&self, rules: &Rules, request: &Opened) -> Result<Option<MutexGuard<'_, ()>>, ProcessError> {
-        rules.check_size(&request.envelope)?;
-        request
-            .signature_header()
-            .map_err(ProcessError::SignatureHeader)?;
-        if rules.bundle().envelope_signer(request).is_ok() {
-            return Ok(None);
-        }
-        if request.envelope.size() > UNKNOWN_SENDER_BYTES_MAX {
-            return Err(refuse(CreationRefusal::UnknownSender));
-        }
-        self.unknown_sender
-            .try_lock()
-            .map(Some)
-            .ok_or_else(|| ProcessError::Unavailable {
-                reason: "too many creation requests from unknown senders; try again".to_owned(),
-            })
+/// Checks the size of a request.
+fn admit(rules: &Rules, request: &Opened) -> Result<(), ProcessError> {
+    rules.check_size(&request.envelope)?;
+    request
+        .signature_header()
+        .map_err(ProcessError::SignatureHeader)?;
+    if request.envelope.size() > UNKNOWN_SENDER_BYTES_MAX && rules.bundle().envelope_signer(request).is_err()
+    {
+        return Err(refuse(CreationRefusal::UnknownSender));
     }
+    Ok(())
+}
 
+impl SystemChannel {
     /// Counts `channel` towards the system channel's limit for as long as the result exists.
     fn reserve(&self, system: &Bundle, channel: &ChannelId) -> Result<Arc<ChannelId>, ProcessError> {
         let (mut requested, created) = (self.requested.lock(), self.created.lock());

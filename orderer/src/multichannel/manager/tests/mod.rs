@@ -431,3 +431,56 @@ async fn out_of_sequence_config_quarantines_only_its_channel() {
     assert_eq!(tip.unwrap().number(), BlockNumber(1));
     assert_eq!(order(&manager, "other", "a").await, Ok(BlockNumber(1)));
 }
+
+/// Returns a genesis block in which an organisation lists its CA as the certifier of many OUs.
+fn expensive_genesis(channel: &'static str) -> Block {
+    use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
+    let genesis = Genesis::solo(channel);
+    let mut config = configtx::config_block::ConfigBlock::read(&genesis.block())
+        .unwrap()
+        .config;
+    let application = config
+        .channel_group
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Application");
+    let org = application.unwrap().groups.values_mut().next_back().unwrap();
+    let value = &mut org.values.get_mut("MSP").unwrap().value;
+    let mut msp: MspConfig = configtx::decode::decode(value.clone()).unwrap();
+    let mut settings: FabricMspConfig = configtx::decode::decode(msp.config).unwrap();
+    let unit = FabricOuIdentifier {
+        certificate: settings.root_certs[0].clone(),
+        organizational_unit_identifier: "client".to_owned(),
+    };
+    settings.organizational_unit_identifiers = vec![unit; 150];
+    msp.config = settings.encode_to_vec().into();
+    *value = msp.encode_to_vec().into();
+    genesis.around(config)
+}
+
+#[tokio::test]
+async fn expensive_config_delays_only_its_own_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let manager = open(folder.path());
+    for block in [
+        Genesis::solo("ch").block(),
+        expensive_genesis("slow"),
+        expensive_genesis("gone"),
+    ] {
+        manager.join(block).await.unwrap();
+    }
+    close(manager).await;
+    let manager = reopen(folder.path()).await;
+    assert_eq!(order(&manager, "ch", "a").await, Ok(BlockNumber(1)));
+    assert_eq!(
+        order(&manager, "slow", "a").await.unwrap_err().status,
+        Status::ServiceUnavailable
+    );
+
+    manager.start_reopening();
+    manager.remove(ChannelId::parse("gone").unwrap()).await.unwrap();
+    testing::until(|| manager.get("slow").unwrap().health() == Health::Running).await;
+    assert_eq!(order(&manager, "slow", "a").await, Ok(BlockNumber(1)));
+    assert!(manager.get("gone").is_none());
+}
