@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `generator` | changes to the faulty organisation's groups, without a schema |
 //! | `consortium`, `channel` | the organisations, and a correct node's ledger, which checks every quorum of Commits |
-//! | `answers`, `handshakes`, `proofs` | the other checks |
+//! | `answers`, `handshakes`, `proofs`, `work` | the other checks |
 //!
 //! `ORDAIN_SEED` selects a seed or a range such as `100..200`. `ORDAIN_EXPORT` names a directory for the chains.
 
@@ -20,6 +20,7 @@ mod proofs;
 #[allow(dead_code, reason = "shared with the unit tests")]
 #[path = "../../src/testing.rs"]
 mod testing;
+mod work;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,7 +44,12 @@ use generator::{Administrator, Operator, signed_update};
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;
 
-const DEFAULT_SEEDS: Range<u64> = 0..72;
+const DEFAULT_SEEDS: Range<u64> = 0..104;
+/// In every [`DEFAULT_SEEDS`] seeds, those from this one on mostly change the contents of certificates and lists.
+const FIRST_CONTENTS_SEED: u64 = 72;
+/// One seed in this many begins with a long history.
+const HISTORY_SEEDS: u64 = 51;
+const HISTORY_UPDATES: usize = 100;
 /// Each operator must change a committed config this often in the default seeds.
 const ACCEPTED_MIN: usize = 8;
 /// Every case ends with these, because `Multiply` is too slow to reach every list.
@@ -109,6 +115,15 @@ fn draw_operators(random: &mut StdRng) -> Vec<Operator> {
     operators
 }
 
+/// Returns most of the operators for contents, and at most one other.
+fn draw_contents_operators(random: &mut StdRng) -> Vec<Operator> {
+    let mut operators = Operator::CONTENTS.to_vec();
+    operators.retain(|_| random.random_bool(0.7));
+    operators.shuffle(random);
+    operators.extend(draw_operators(random).first());
+    operators
+}
+
 struct Case<'a> {
     seed: u64,
     layout: Layout,
@@ -142,6 +157,9 @@ impl<'a> Case<'a> {
             bytes_max,
             self.seed,
         );
+        if self.seed % HISTORY_SEEDS == HISTORY_SEEDS - 1 {
+            self.commit_history().await;
+        }
         let updates = administrator.random.random_range(1..=3);
         for number in 1..=updates {
             let ending: &[_] = if number == updates { &LAST_OPERATORS } else { &[] };
@@ -163,6 +181,37 @@ impl<'a> Case<'a> {
         }
     }
 
+    fn changes_contents(&self) -> bool {
+        self.seed % DEFAULT_SEEDS.end >= FIRST_CONTENTS_SEED
+    }
+
+    /// Adds and removes a policy of the faulty organisation many times.
+    async fn commit_history(&mut self) {
+        let faulty = &self.consortium.faulty;
+        for _ in 0..HISTORY_UPDATES {
+            let current = self.channel.config();
+            let mut config = current.config().clone();
+            let application = config
+                .channel_group
+                .as_mut()
+                .unwrap()
+                .groups
+                .get_mut("Application");
+            let policies = &mut application
+                .unwrap()
+                .groups
+                .get_mut(&faulty.msp_id)
+                .unwrap()
+                .policies;
+            if policies.remove("Spare").is_none() {
+                policies.insert("Spare".to_owned(), policies["Readers"].clone());
+            }
+            let update = signed_update(&current, &config, &[&faulty.admin]).unwrap();
+            let entry = self.channel.committable(&update, None).unwrap();
+            self.channel.commit(entry).await;
+        }
+    }
+
     /// Commits an update with several mutations. Commits nothing if the administrator has locked itself out.
     async fn commit_faulty_update(&mut self, administrator: &mut Administrator<'_>, ending: &[Operator]) {
         let (current, faulty) = (self.channel.config(), &self.consortium.faulty);
@@ -172,34 +221,46 @@ impl<'a> Case<'a> {
             .then_some(faulty.msp_id.as_str());
         let mut config = current.config().clone();
         let mut accepted = None;
-        for operator in [&draw_operators(&mut administrator.random), ending].concat() {
-            let found = (0..ATTEMPTS_MAX).find_map(|_| {
+        let operators = if self.changes_contents() {
+            draw_contents_operators(&mut administrator.random)
+        } else {
+            [&draw_operators(&mut administrator.random), ending].concat()
+        };
+        for operator in operators {
+            let found = (0..ATTEMPTS_MAX).find_map(|attempt| {
+                let has_new_signer = self.changes_contents() && attempt % 2 == 0;
+                let issued = has_new_signer.then(|| administrator.issue_signer()).flatten();
+                let signer = issued.as_ref().unwrap_or(&faulty.admin);
                 let mutation = administrator.mutate(&config, operator)?;
-                let update = signed_update(&current, &mutation.config, &[&faulty.admin])?;
-                Some((self.channel.committable(&update, extended)?, mutation))
+                let update = signed_update(&current, &mutation.config, &[signer])?;
+                Some((self.channel.committable(&update, extended)?, update, mutation))
             });
-            if let Some((entry, mutation)) = found {
+            if let Some((entry, update, mutation)) = found {
                 let number = self.channel.blocks.len();
                 self.mutations
                     .push((operator, format!("block {number}: {}", mutation.description)));
                 config = mutation.config;
-                accepted = Some(entry);
+                accepted = Some((entry, update));
             }
-            if config.encoded_len() > LARGE_CONFIG_BYTES {
+            if config.encoded_len() > LARGE_CONFIG_BYTES && !self.changes_contents() {
                 break;
             }
         }
-        if let Some(entry) = accepted {
+        if let Some((entry, update)) = accepted {
+            work::check_intake(&current, &update);
             self.channel.commit(entry).await;
         }
     }
 
-    /// Reads the newest block as a restarted node does, and checks its answers and the memory that they take.
+    /// Reads the newest block as a restarted node does, and checks its answers and the memory and work that they take.
     async fn check_newest_config(&self) {
         let block = self.channel.newest();
         HEAP.reset_peak_usage();
         let heap = HEAP.current_usage();
-        let config = Arc::new(Bundle::from_block(&block.decode().unwrap()).unwrap());
+        let config = Arc::new(work::read(
+            &block.decode().unwrap(),
+            &self.consortium.faulty.msp_id,
+        ));
         let rules = Arc::new(Rules::new(Arc::clone(&config), false).unwrap());
         answers::check_identities(self.consortium, &rules);
         answers::check_consenters(self.consortium, &self.genesis, &config);
@@ -255,8 +316,8 @@ impl Drop for Case<'_> {
 #[test]
 fn faulty_administrator_cannot_harm_other_organisations() {
     let consortium = Consortium::new();
-    let mut accepted = BTreeMap::from(Operator::MAIN.map(|operator| (operator, 0)));
-    accepted.insert(Operator::Extend, 0);
+    let operators = [&Operator::MAIN[..], &Operator::CONTENTS, &[Operator::Extend]].concat();
+    let mut accepted: BTreeMap<_, _> = operators.into_iter().map(|operator| (operator, 0)).collect();
     for seed in seeds() {
         // Dropping the runtime stops the case's servers.
         let runtime = tokio::runtime::Builder::new_current_thread()

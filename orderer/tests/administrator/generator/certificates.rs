@@ -4,11 +4,11 @@ use configtx::identity::{Certificate, SigningIdentity};
 use protos::der::{BIT_STRING, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE, encode, encode_unsigned};
 
 /// Positions of the fields in the signed part of a certificate (RFC 5280 §4.1).
-const SERIAL: usize = 1;
+pub(super) const SERIAL: usize = 1;
 const ALGORITHM: usize = 2;
 const VALIDITY: usize = 4;
 const SUBJECT: usize = 5;
-const PUBLIC_KEY: usize = 6;
+pub(super) const PUBLIC_KEY: usize = 6;
 
 const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1d, 0x23];
 const IMPLICIT_0: u8 = 0x80;
@@ -61,8 +61,7 @@ impl Issuer {
         let algorithm = signed_fields(self.0.certificate())[ALGORITHM];
         let signature = encode(BIT_STRING, &[&[0], &self.0.sign(&signed)]);
         let der = encode(SEQUENCE, &[&signed, algorithm, &signature]);
-        let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-        pem::encode_config(&pem::Pem::new(label, der), format)
+        super::contents::to_pem(label, der)
     }
 }
 

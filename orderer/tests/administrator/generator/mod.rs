@@ -2,6 +2,7 @@
 //! uses this module.
 
 mod certificates;
+mod contents;
 #[path = "../../inputs/fields.rs"]
 pub(crate) mod fields;
 mod operators;
@@ -112,6 +113,11 @@ impl<'a> Administrator<'a> {
             config: changed,
             description,
         })
+    }
+
+    /// Returns a new administrator, whose certificate may be invalid.
+    pub(crate) fn issue_signer(&mut self) -> Option<SigningIdentity> {
+        contents::new_administrator(self.own, &mut self.random)
     }
 
     fn draw_site<'m>(

@@ -9,6 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
 use super::Organisation;
+use super::contents::{Draft, Flaw, key};
 use super::fields::{Path, UNKNOWN, distinct_fields, element, varint};
 
 const BOUNDARIES: [u64; 5] = [0, (1 << 31) - 1, 1 << 31, (1 << 32) - 1, u64::MAX];
@@ -26,12 +27,17 @@ const FIELD_NUMBER_MAX: u32 = 11;
 const FEW: usize = 3;
 /// Exceeds the limits that do not depend on the size of the config.
 const MANY: usize = 130;
+/// The numbers of certificates or lists that are added at once.
+const COUNTS: [usize; 4] = [1, FEW, 40, MANY];
 /// An upper bound for the keys and lengths around a field.
 const FRAMING_BYTES: usize = 64;
 
-/// A revocation list is not derived from an existing field, so its operator has to know these two positions.
+/// New lists and certificates are not derived from existing fields, so their operators have to know these positions.
 const MSP_NAME: [u32; 5] = [3, 2, 2, 2, 1];
 const REVOCATION_LIST: u32 = 5;
+const ADMINS: u32 = 4;
+const ROOTS: [u32; 2] = [2, 9];
+const INTERMEDIATES: [u32; 2] = [3, 10];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operator {
@@ -53,6 +59,14 @@ pub(crate) enum Operator {
     /// Like `Copy` for a certificate, but with the faulty organisation's key.
     Imitate,
     Revoke,
+    /// Lists copies of the administrator's certificate with new keys.
+    IssueAdmins,
+    /// Lists the CA's certificate as any kind of CA, or copies of it with new keys.
+    IssueCas,
+    /// Like `Revoke`, with any number of lists, which may be flawed.
+    IssueLists,
+    /// Replaces a certificate or list with a flawed copy, or adds one.
+    Distort,
 }
 
 /// A field of the faulty organisation.
@@ -78,7 +92,11 @@ enum Position {
 }
 
 impl Operator {
-    /// All operators except `Extend`. Ends with the ones that can lock out the administrator.
+    /// The operators that change the contents of certificates and lists.
+    pub(crate) const CONTENTS: [Self; 4] =
+        [Self::IssueAdmins, Self::IssueCas, Self::IssueLists, Self::Distort];
+
+    /// All other operators except `Extend`. Ends with the ones that can lock out the administrator.
     pub(crate) const MAIN: [Self; 11] = [
         Self::Repeat,
         Self::Imitate,
@@ -104,7 +122,8 @@ impl Operator {
             Self::Word => content.and_then(synonyms).is_some(),
             Self::Copy => site.model.is_some() && site.model != content,
             Self::Imitate => site.model.and_then(certificate).is_some(),
-            Self::Revoke => site.path == MSP_NAME,
+            Self::Revoke | Self::IssueAdmins | Self::IssueCas | Self::IssueLists => site.path == MSP_NAME,
+            Self::Distort => content.is_some_and(is_pem),
         }
     }
 
@@ -148,6 +167,14 @@ impl Operator {
                 (anywhere, fill(count, free_bytes, copy))
             }
             Self::Revoke => (After, element(REVOCATION_LIST, &revocation_list(own, random))),
+            Self::IssueAdmins => (After, new_admins(own, free_bytes, random)?),
+            Self::IssueCas => (After, new_cas(own, free_bytes, random)?),
+            Self::IssueLists => (After, new_lists(own, free_bytes, random)?),
+            Self::Distort => {
+                let flawed =
+                    Draft::read(content)?.sign(Flaw::Element, random, |signed| own.ca.0.sign(signed));
+                (anywhere, element(number, flawed.as_bytes()))
+            }
         };
         (self == Self::Remove || !fields.is_empty()).then_some(Edit { position, fields })
     }
@@ -201,7 +228,7 @@ fn synonyms(content: &[u8]) -> Option<&'static [&'static str]> {
 }
 
 /// Concatenates up to `count` fields, within `bytes_max`.
-fn fill(count: usize, bytes_max: usize, field: impl Fn(usize) -> Vec<u8>) -> Vec<u8> {
+fn fill(count: usize, bytes_max: usize, field: impl FnMut(usize) -> Vec<u8>) -> Vec<u8> {
     let mut fields = Vec::new();
     for next in (0..count).map(field) {
         if fields.len() + next.len() > bytes_max {
@@ -247,4 +274,60 @@ fn revocation_list(own: &Organisation, random: &mut StdRng) -> Vec<u8> {
         revoked.extend(random.random_bool(probability).then_some(identity));
     }
     own.ca.revoke(&revoked).into_bytes()
+}
+
+fn new_admins(own: &Organisation, bytes_max: usize, random: &mut StdRng) -> Option<Vec<u8>> {
+    let count = *COUNTS.choose(random)?;
+    let flaw = if count == 1 {
+        Flaw::draw(random)
+    } else {
+        Flaw::None
+    };
+    Some(fill(count, bytes_max, |index| {
+        let draft = Draft::of(&own.admin).with_key(index);
+        element(
+            ADMINS,
+            draft
+                .sign(flaw, random, |signed| own.ca.0.sign(signed))
+                .as_bytes(),
+        )
+    }))
+}
+
+fn new_cas(own: &Organisation, bytes_max: usize, random: &mut StdRng) -> Option<Vec<u8>> {
+    let number = *[ROOTS, ROOTS, INTERMEDIATES].choose(random)?.choose(random)?;
+    if random.random_bool(0.3) {
+        return Some(element(number, own.ca.0.certificate().to_pem().as_bytes()));
+    }
+    let count = *COUNTS.choose(random)?;
+    let flaw = if count == 1 {
+        Flaw::draw(random)
+    } else {
+        Flaw::None
+    };
+    Some(fill(count, bytes_max, |index| {
+        let draft = Draft::of(&own.ca.0).with_key(index);
+        let certificate = if ROOTS.contains(&number) {
+            draft.sign(flaw, random, |signed| key(index).sign(signed))
+        } else {
+            draft.sign(flaw, random, |signed| own.ca.0.sign(signed))
+        };
+        element(number, certificate.as_bytes())
+    }))
+}
+
+fn new_lists(own: &Organisation, bytes_max: usize, random: &mut StdRng) -> Option<Vec<u8>> {
+    let mut revoked: Vec<_> = own
+        .nodes
+        .iter()
+        .map(|node| &node.identity)
+        .chain([&own.user, &own.admin])
+        .collect();
+    revoked.retain(|_| random.random_bool(0.7));
+    let draft = Draft::read(own.ca.revoke(&revoked).as_bytes())?;
+    let (count, flaw) = (*COUNTS.choose(random)?, Flaw::draw(random));
+    let list = draft.sign(flaw, random, |signed| own.ca.0.sign(signed));
+    Some(fill(count, bytes_max, |_| {
+        element(REVOCATION_LIST, list.as_bytes())
+    }))
 }
