@@ -14,8 +14,8 @@ use protos::envelope::Opened;
 use protos::wire::common::Block;
 
 /// The limit on an organisation's validation cost, in which each verification of a certificate counts at least twice.
-/// Intake verifies a certificate up to three times.
-const INTAKE_VERIFICATIONS_MAX: u64 = 2 * 4096;
+/// Intake verifies a certificate up to five times, and a list twice.
+const INTAKE_VERIFICATIONS_MAX: u64 = 3 * 4096;
 /// The smallest certificate or revocation list in PEM is larger.
 const ENTRY_BYTES_MIN: u64 = 200;
 
