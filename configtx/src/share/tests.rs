@@ -195,3 +195,41 @@ fn large_honest_msp_is_accepted_and_read_once() {
     let reread = || Bundle::reusing(next.channel_id().clone(), next.config().clone(), next.msps());
     assert_eq!(measure(reread).1.verifications, 0);
 }
+
+#[test]
+fn group_above_the_cost_limit_can_still_revoke() {
+    let root = Issuer::root(&Spec::ca("large"), ecdsa(Curve::P521));
+    let admin = root.issue_pem(&Spec::leaf("admin"), &p256());
+    let with_lists = |count| {
+        let mut config = roomy().config().clone();
+        let org = group(config.channel_group.as_mut().unwrap(), "Orderer/OrdererOrg");
+        edit_msp(org, |msp| {
+            msp.root_certs.push(root.pem());
+            msp.admins.extend(vec![admin.clone(); COST_MAX / 8]);
+            msp.revocation_list = vec![root.revocation_list(&[9], &root.key, Some(&root)).into(); count];
+        });
+        config
+    };
+    let current = with_lists(0);
+    assert!(highest_cost(&current) > COST_MAX);
+    assert_eq!(super::check_growth(&current, &with_lists(1)), Ok(()));
+    assert_eq!(
+        super::check_growth(&current, &with_lists(2)).unwrap_err().unit,
+        COST
+    );
+}
+
+#[test]
+fn lists_of_unknown_cas_count() {
+    let other = Issuer::root(&Spec::ca("other"), p256());
+    let mut org = group(
+        &mut roomy().config().channel_group.clone().unwrap(),
+        "Orderer/OrdererOrg",
+    )
+    .clone();
+    let before = cost(&org);
+    edit_msp(&mut org, |msp| {
+        msp.revocation_list = vec![other.revocation_list(&[9], &other.key, Some(&other)).into(); 10];
+    });
+    assert_eq!(cost(&org), before + 10);
+}

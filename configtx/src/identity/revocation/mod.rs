@@ -1,6 +1,6 @@
 //! Certificate revocation lists.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use x509_parser::asn1_rs::FromDer as _;
@@ -32,7 +32,8 @@ struct Content {
     /// `None` if the list has no such identifier, which invalidates every identity of the MSP. Empty if the identifier
     /// has no key ID.
     authority_key_id: Option<Box<[u8]>>,
-    serials: HashSet<Box<[u8]>>,
+    /// Not hashed, because a certificate's serial number can be long, and is looked up in every list.
+    serials: BTreeSet<Box<[u8]>>,
     signed: Box<[u8]>,
     algorithm: SignatureAlgorithm,
     signature: Box<[u8]>,
@@ -99,7 +100,7 @@ impl RevocationList {
         self.key_id(dialect).is_none()
     }
 
-    pub(crate) fn serials(&self, dialect: Dialect) -> &HashSet<Box<[u8]>> {
+    pub(crate) fn serials(&self, dialect: Dialect) -> &BTreeSet<Box<[u8]>> {
         &self.content(dialect).serials
     }
 
