@@ -183,6 +183,17 @@ impl Update {
         }
     }
 
+    /// Whether the versions in `data`, a serialized `common.ConfigUpdateEnvelope`, fit `current`, which they never do
+    /// once the update is committed. Decodes only the elements that exist, and verifies no signature.
+    pub fn is_based_on(data: &Bytes, current: &Bundle) -> bool {
+        let existing = || {
+            let signed = signed_part(data).ok()?;
+            let outline = outline::update(&signed, current.config().channel_group.as_ref()?).ok()?;
+            Self::new(outline.message, signed, data.clone()).ok()
+        };
+        existing().is_some_and(|existing| existing.delta(current).is_ok())
+    }
+
     pub fn channel(&self) -> &str {
         &self.channel
     }

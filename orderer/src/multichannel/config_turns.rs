@@ -26,7 +26,7 @@ const UPDATE_BYTES_MIN: u32 = 64 << 10;
 pub enum Sender {
     /// A valid member of the organisation with this MSP ID, whose signature is verified.
     Organisation(String),
-    /// Any other client.
+    /// Any other client, or the sender of an outdated update.
     Unknown,
     AdminListener,
 }

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
 use configtx::identity::{AnyIdentity, BatchVerifier, HashFamily, SignatureCheck};
+use configtx::update::Update;
 use consensus::{BatchConfig, Requirements, SubmissionKind};
 use prost::Message as _;
 use protos::envelope::Opened;
@@ -257,9 +258,10 @@ impl UnverifiedEnvelope {
         self.class == Class::ConfigUpdate
     }
 
-    /// Returns the claimed signer.
-    pub(crate) fn signer(&self) -> &AnyIdentity {
-        &self.signer
+    /// Returns the claimed signer of a config update, unless the update is outdated. Every reader of the channel can
+    /// copy a committed update from its block and submit it again.
+    pub(crate) fn update_sender(&self) -> Option<&AnyIdentity> {
+        Update::is_based_on(&self.opened.data, self.rules.bundle()).then_some(&self.signer)
     }
 
     /// Returns whether this signature should be verified separately from those of other streams. A bad signature forces

@@ -196,7 +196,7 @@ impl Manager {
         Outcome::Deferred(DeferredUpdate {
             request: request.clone(),
             channel: candidate.channel,
-            sender: sender(Some(candidate.prepared.signer())),
+            sender: sender(candidate.prepared.update_sender()),
         })
     }
 
@@ -384,5 +384,32 @@ mod tests {
             deferred.sender,
             Sender::Organisation(testing::client().msp_id().to_owned())
         );
+    }
+
+    #[tokio::test]
+    async fn replayed_update_does_not_use_its_signers_queue() {
+        let folder = tempfile::tempdir().unwrap();
+        let manager = with_channel(folder.path()).await;
+        let rules = manager.get("ch").unwrap().view().unwrap().rules();
+        let value = BatchSize {
+            max_message_count: 1,
+            absolute_max_bytes: 100_000,
+            preferred_max_bytes: 50_000,
+        };
+        let update = testing::orderer_value(rules.bundle(), "BatchSize", &value, &testing::client());
+        let checked = manager
+            .check(vec![update.clone()], SystemTime::now())
+            .remove(0)
+            .unwrap();
+        let ticket = checked.chain.enqueue(checked.submission).await.unwrap();
+        ticket.await.unwrap();
+        let mut outcomes = Vec::new();
+        manager.check_quickly(&[vec![update]], SystemTime::now(), &mut |_, found| {
+            outcomes = found
+        });
+        let [Outcome::Deferred(deferred)] = &outcomes[..] else {
+            panic!("the update should be deferred");
+        };
+        assert_eq!(deferred.sender, Sender::Unknown);
     }
 }
