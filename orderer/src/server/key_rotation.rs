@@ -103,6 +103,10 @@ impl KeyRotation {
 impl NodeKeys for KeyRotation {
     fn status(&self) -> Result<KeyStatus, KeyError> {
         let manager = self.manager.upgrade().ok_or(KeyError::Stopping)?;
+        // A rotation that omits a channel would exclude this node from it.
+        if let Some(channel) = manager.channels().values().find(|channel| channel.is_opening()) {
+            return Err(KeyError::Starting(channel.id().to_string()));
+        }
         let enrolled = manager.node().identity.certificate();
         let has_new_enrolment_key = new_enrolment_key(&self.general, &manager).is_some();
         let mut status = KeyStatus {

@@ -34,6 +34,9 @@ pub enum KeyError {
     OtherKeys,
     #[error("the node is stopping")]
     Stopping,
+    /// The keys that this channel lists are not known yet.
+    #[error("channel {0} is still starting; try again when the node is ready")]
+    Starting(String),
 }
 
 pub fn router(keys: Arc<dyn NodeKeys>) -> Router {
@@ -71,7 +74,7 @@ async fn certificates(request: Request) -> Result<TlsCertificates, BodyError> {
 async fn respond(work: impl FnOnce() -> Result<Response<Body>, KeyError> + Send + 'static) -> Response<Body> {
     match tokio::task::spawn_blocking(work).await {
         Ok(Ok(response)) => response,
-        Ok(Err(error @ KeyError::Stopping)) => {
+        Ok(Err(error @ (KeyError::Stopping | KeyError::Starting(_)))) => {
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
         }
         Ok(Err(error)) => reply::error(StatusCode::CONFLICT, &error.to_string()),

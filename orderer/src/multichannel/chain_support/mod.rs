@@ -169,6 +169,11 @@ impl ChainSupport {
         self.health.get()
     }
 
+    /// Whether this is the placeholder of a channel that opens in the background. Its config is not known yet.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.view.is_none() && self.health() == Health::Starting
+    }
+
     /// Returns the state shared by all channels.
     pub(super) fn node(&self) -> &Arc<NodeContext> {
         &self.node

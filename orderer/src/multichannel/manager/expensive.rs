@@ -11,13 +11,16 @@ use configtx::validator::open_update;
 use parking_lot::Mutex;
 use protos::ChannelId;
 use protos::limits::contents;
+use protos::status::NODE_STOPPING;
 use protos::wire::common::Block;
 use supervisor::{Task, run_blocking};
 
 use super::Manager;
 use super::start::StoredChannel;
+use crate::cause::cause;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
+use crate::multichannel::error::RemoveError;
 use crate::multichannel::health::Health;
 use crate::processor::cpu_budget::CORES;
 
@@ -78,13 +81,18 @@ impl Manager {
         }
     }
 
-    /// Completes once the channel is no longer waiting to be opened.
-    pub(super) async fn until_opened(&self, name: &ChannelId) {
-        let is_waiting =
-            |channel: Arc<ChainSupport>| channel.view().is_none() && channel.health() == Health::Starting;
-        while !self.is_closed() && self.get(name.as_str()).is_some_and(is_waiting) {
+    /// Waits for the channels whose state decides the removal of `name`. For the system channel, these are all channels.
+    pub(super) async fn until_removable(&self, name: &ChannelId) -> Result<(), RemoveError> {
+        let is_awaited = |channel: &Arc<ChainSupport>| {
+            channel.is_opening() && (channel.id() == name || self.node.system.is(name))
+        };
+        while self.channels().values().any(is_awaited) {
+            if self.is_closed() {
+                return Err(RemoveError::Failed(cause(NODE_STOPPING)));
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        Ok(())
     }
 }
 
@@ -101,6 +109,8 @@ async fn open_each(manager: Weak<Manager>, expensive: Arc<Mutex<Expensive>>) {
         // The shutdown may have missed this channel.
         if manager.is_closed() {
             channel.halt().await;
+        } else if manager.postponed.lock().contains(channel.id()) {
+            manager.retry_postponed();
         }
     }
 }

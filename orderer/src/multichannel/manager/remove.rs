@@ -27,6 +27,7 @@ use crate::multichannel::view::View;
 impl Manager {
     /// Removes `channel`. Completes when all its data is deleted.
     pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
+        self.until_removable(&channel).await?;
         self.check_system_removal(&channel)?;
         if self.get(channel.as_str()).is_none() {
             return Err(RemoveError::NoChannel);
@@ -60,7 +61,6 @@ impl Manager {
     }
 
     pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
-        self.until_opened(name).await;
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
         self.postponed.lock().remove(name);

@@ -28,6 +28,10 @@ impl Manager {
     /// Opens the expensive channels in the background, and retries the postponed ones until none is left.
     pub(crate) fn start_reopening(self: &Arc<Self>) {
         self.start_expensive();
+        self.retry_postponed();
+    }
+
+    pub(super) fn retry_postponed(self: &Arc<Self>) {
         let manager = Arc::downgrade(self);
         let has_work = |manager: &Arc<Self>| !manager.is_closed() && !manager.postponed.lock().is_empty();
         Task::scoped("channel reopening").spawn(async move {

@@ -484,3 +484,24 @@ async fn expensive_config_delays_only_its_own_start() {
     assert_eq!(order(&manager, "slow", "a").await, Ok(BlockNumber(1)));
     assert!(manager.get("gone").is_none());
 }
+
+#[tokio::test]
+async fn stopping_node_does_not_remove_an_unopened_channel() {
+    let folder = tempfile::tempdir().unwrap();
+    let manager = open(folder.path());
+    for block in [Genesis::solo("ch").block(), expensive_genesis("slow")] {
+        manager.join(block).await.unwrap();
+    }
+    close(manager).await;
+    let manager = reopen(folder.path()).await;
+    manager.close_intake();
+    let refusal = manager
+        .remove(ChannelId::parse("slow").unwrap())
+        .await
+        .unwrap_err();
+    assert!(
+        refusal.to_string().ends_with(protos::status::NODE_STOPPING),
+        "{refusal}"
+    );
+    assert!(manager.get("slow").unwrap().is_opening());
+}
