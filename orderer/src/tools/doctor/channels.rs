@@ -210,13 +210,14 @@ async fn fetch_config(admin: &AdminClient, name: &str) -> Result<Bundle, AccessE
 }
 
 pub(super) fn admin(config: &Config) -> Result<AdminClient, AccessError> {
-    let (address, tls) = own_listener(&config.admin.listen, config.admin.tls.as_ref())?;
+    let (address, tls) = own_listener(config, &config.admin.listen, config.admin.tls.as_ref())?;
     Ok(AdminClient::new(&address, tls.as_ref())?)
 }
 
-/// Returns the address and TLS settings for calling one of this node's listeners. The listener's own certificate
-/// belongs to the orderer organisation, which the listener usually admits.
+/// Returns the address and TLS settings for calling one of this node's listeners. A listener usually admits its own
+/// certificate.
 pub(super) fn own_listener(
+    config: &Config,
     listen: &Listen,
     tls: Option<&ServerTls>,
 ) -> Result<(Address, Option<ClientTls>), AccessError> {
@@ -225,7 +226,14 @@ pub(super) fn own_listener(
         return Ok((address, None));
     };
     let mut cas = Vec::new();
-    for file in tls.root_cas.iter().chain(&tls.client_root_cas) {
+    // `ClientRootCAs` may list only clients. A missing file of another listener has its own finding.
+    let general = config.general.tls.iter().flat_map(|general| &general.root_cas);
+    for file in tls
+        .root_cas
+        .iter()
+        .chain(&tls.client_root_cas)
+        .chain(general.filter(|file| file.exists()))
+    {
         let found = files::certificates(file)?;
         cas.extend(found.iter().map(|der| der.to_vec()));
     }

@@ -11,7 +11,7 @@ pub(super) async fn status(config: &Config) -> Option<NodeStatus> {
     let listen = &config.operations.listen;
     // Port 0 resolves to a different port at each start.
     let operations = (listen.port != 0).then(|| {
-        let (address, tls) = own_listener(listen, config.operations.tls.as_ref()).ok()?;
+        let (address, tls) = own_listener(config, listen, config.operations.tls.as_ref()).ok()?;
         OperationsClient::new(&address, tls.as_ref()).ok()
     });
     let access = NodeAccess {

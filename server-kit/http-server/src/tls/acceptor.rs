@@ -24,6 +24,8 @@ use super::connection::Connection;
 use super::own_pair::OwnPair;
 use super::roots::{self, Roots};
 
+const HTTP_1: &[u8] = b"http/1.1";
+
 /// The name, TLS state and handshake timeout of each [registered](Acceptor::register) acceptor.
 static REGISTERED: Mutex<Vec<(&str, Weak<Tls>, Duration)>> = Mutex::new(Vec::new());
 
@@ -85,12 +87,7 @@ impl Acceptor {
         }
         let pair = tls.map(OwnPair::for_listener).transpose()?;
         let if_shown = ClientCertificates::VerifiedIfShown;
-        Self::new(
-            tls.zip(pair.map(Arc::new)),
-            if_shown,
-            b"http/1.1",
-            handshake_timeout,
-        )
+        Self::new(tls.zip(pair.map(Arc::new)), if_shown, HTTP_1, handshake_timeout)
     }
 
     fn new(
@@ -179,7 +176,14 @@ impl Acceptor {
             return Vec::new();
         };
         let mut all = tls.pair.certificates(Role::Server(listener));
-        all.extend(tls.roots.lock().certificates(&tls.settings.client_root_cas));
+        let roots = tls.roots.lock();
+        let clients: Vec<_> = roots.clients().filter(|_| tls.protocol == HTTP_1).collect();
+        for mut listed in roots.certificates(&tls.settings.client_root_cas) {
+            if clients.iter().any(|client| client.subject() == listed.subject) {
+                listed.role = Role::Admin;
+            }
+            all.push(listed);
+        }
         all
     }
 
@@ -221,12 +225,7 @@ impl Tls {
             .with_safe_default_protocol_versions()
             .map_err(TlsError::Library)?;
         let roots = Roots::from_files(&settings.client_root_cas)?;
-        let first = config(
-            base_config.clone(),
-            &pair,
-            Verifier::new(clients, &roots),
-            protocol,
-        );
+        let first = config(base_config.clone(), &pair, clients, &roots, protocol);
         Ok(Self {
             settings,
             clients,
@@ -252,8 +251,13 @@ impl Tls {
         if self.organisations.load().is_some() {
             self.organisations.store(Some(Arc::new(roots.organisations())));
         }
-        let verifier = Verifier::new(self.clients, roots);
-        let next = config(self.base_config.clone(), &self.pair, verifier, self.protocol);
+        let next = config(
+            self.base_config.clone(),
+            &self.pair,
+            self.clients,
+            roots,
+            self.protocol,
+        );
         self.current.store(Arc::new(next));
     }
 
@@ -269,9 +273,15 @@ impl Tls {
 fn config(
     base_config: ConfigBuilder<ServerConfig, WantsVerifier>,
     pair: &Arc<OwnPair>,
-    verifier: Verifier,
+    clients: ClientCertificates,
+    roots: &Roots,
     protocol: &'static [u8],
 ) -> ServerConfig {
+    let mut verifier = Verifier::new(clients, roots);
+    // A gRPC listener identifies a client by its whole certificate.
+    if protocol == HTTP_1 {
+        verifier = verifier.admitting_renewals(roots);
+    }
     let mut config = base_config
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::clone(pair) as _);

@@ -1,5 +1,6 @@
 //! Verification of client certificates (`docs/spec/dropin.md` §1.2).
 
+use configtx::identity::Certificate;
 use ordain_tls::{Authorities, SignatureVerifier};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -28,6 +29,8 @@ pub(super) struct Verifier {
     /// subjects that are too large or that a client cannot parse.
     sends_hints: bool,
     signatures: SignatureVerifier,
+    /// Listed client certificates that also admit their renewals.
+    renewable: Vec<Certificate>,
 }
 
 impl Verifier {
@@ -38,7 +41,32 @@ impl Verifier {
             authorities: verifies.then(|| roots.authorities()),
             sends_hints: roots.from_channels.is_empty(),
             signatures: SignatureVerifier::default(),
+            renewable: Vec::new(),
         }
+    }
+
+    /// Lets a listed client use a renewed certificate before the listener's files are updated. That grants nothing,
+    /// because the holder of the key could present the listed certificate.
+    pub(super) fn admitting_renewals(mut self, roots: &Roots) -> Self {
+        self.renewable = roots.clients().collect();
+        // Go withholds a certificate unless a hint names its issuer.
+        self.sends_hints &= self.renewable.is_empty();
+        self
+    }
+
+    fn is_renewal(&self, presented: &CertificateDer<'_>, now: UnixTime) -> bool {
+        let is_valid = |der: &[u8]| {
+            let der = [CertificateDer::from(der)];
+            Authorities::new(&der).check_client(&der[0], &[], now).is_ok()
+        };
+        Certificate::from_der(presented).is_ok_and(|new| {
+            self.renewable.iter().any(|listed| {
+                listed.public_key() == new.public_key()
+                    && listed.subject() == new.subject()
+                    && is_valid(listed.der())
+                    && is_valid(presented)
+            })
+        })
     }
 }
 
@@ -60,8 +88,11 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if let Some(cas) = &self.authorities {
-            cas.check_client(end_entity, intermediates, now)?;
+        if let Some(cas) = &self.authorities
+            && let Err(refusal) = cas.check_client(end_entity, intermediates, now)
+            && (self.renewable.is_empty() || !self.is_renewal(end_entity, now))
+        {
+            return Err(refusal);
         }
         Ok(ClientCertVerified::assertion())
     }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use configtx::identity::Certificate;
 use ordain_tls::Authorities;
 use ordain_tls::authorities::{OrganisationCas, check_authority};
 use ordain_tls::expiry::{self, ExpiringCertificate};
@@ -31,6 +32,15 @@ impl Roots {
     pub fn certificates(&self, files: &[PathBuf]) -> Vec<ExpiringCertificate> {
         let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
         expiry::authorities(&names.join(" or "), &self.from_settings)
+    }
+
+    /// Returns the certificates in the files that belong to a client instead of a CA.
+    pub(super) fn clients(&self) -> impl Iterator<Item = Certificate> {
+        let all = self
+            .from_settings
+            .iter()
+            .filter_map(|der| Certificate::from_der(der).ok());
+        all.filter(|one| !one.is_ca() && !one.is_signed_by(one))
     }
 
     pub fn authorities(&self) -> Authorities {

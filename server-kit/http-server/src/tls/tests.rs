@@ -239,6 +239,44 @@ async fn http_listener_verifies_presented_certificate() {
     );
 }
 
+#[tokio::test]
+async fn http_listener_admits_only_listed_clients_and_their_renewals() {
+    let (ours, next) = (Authority::new("ours"), Authority::new("next"));
+    let files = Files::new(&ours.issue("server"));
+    let (listed, expired) = (ours.issue("listed"), ours.issue_between("expired", 2020, 2021));
+    let settings = files.settings(true, &[listed.certificate.clone(), expired.certificate.clone()]);
+    let acceptor = Acceptor::for_http(Some(&settings), LIMIT).expect("good files");
+    let roles = acceptor
+        .certificates("admin")
+        .into_iter()
+        .map(|one| one.role.label());
+    assert_eq!(roles.collect::<Vec<_>>(), ["admin_tls", "admin", "admin"]);
+    let server = serve(acceptor).await;
+    for (case, pair, expected) in [
+        ("listed", &listed, true),
+        ("renewed", &ours.renew("listed", &listed), true),
+        ("from a new CA", &next.renew("listed", &listed), true),
+        ("another name", &ours.renew("other", &listed), false),
+        ("another key", &ours.issue("listed"), false),
+        (
+            "renewal of an expired entry",
+            &ours.renew("expired", &expired),
+            false,
+        ),
+    ] {
+        let result = greet(&client(&ours, Some(pair)), server.addr).await;
+        assert_eq!(result.is_ok(), expected, "{case}");
+    }
+    let roots = roots::Roots::from_files(&settings.client_root_cas).expect("good files");
+    let verifier = clients::Verifier::new(ClientCertificates::Required, &roots);
+    assert!(
+        verifier
+            .admitting_renewals(&roots)
+            .root_hint_subjects()
+            .is_empty()
+    );
+}
+
 #[test]
 fn requiring_certificates_without_client_cas_fails() {
     let ours = Authority::new("ours");
