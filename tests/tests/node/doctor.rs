@@ -152,7 +152,7 @@ async fn quarantined_channel_is_reported_with_reason_and_remedy() {
         &format!("PROBLEM  channel fixture at {}: ", address(&cluster, 0)),
     );
     assert!(
-        broken.contains("next: the other channels are not affected"),
+        broken.contains("next: channels without this finding are not affected"),
         "{broken}"
     );
     assert!(broken.contains("ordain channel join"), "{broken}");

@@ -174,6 +174,12 @@ fn compare_values(path: String, old: Option<&ConfigValue>, new: Option<&ConfigVa
         |value: Option<&ConfigValue>| value.map_or_else(Vec::new, |value| facts::value(&path, &value.value));
     let mut details = side_by_side(&facts(old), &facts(new));
     let bytes = |value: Option<&ConfigValue>| value.map(|value| value.value.clone());
+    if let Some((old, new)) = old
+        .zip(new)
+        .filter(|_| path.rsplit('/').next() == Some(keys::MSP))
+    {
+        facts::msp::shorten_replaced_lists(&old.value, &new.value, &mut details);
+    }
     let has_same_content = details.iter().all(|detail| detail.name == facts::UNKNOWN_FIELDS);
     if has_same_content && let Some((old, new)) = bytes(old).zip(bytes(new)) {
         details.splice(..0, encoding(&old, &new));

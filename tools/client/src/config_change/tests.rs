@@ -170,6 +170,36 @@ fn removed_group_is_listed_with_its_content() {
 }
 
 #[test]
+fn revocation_list_is_shown_once_for_all_groups() {
+    let list = MspFolder::read(&vector("crypto/extra/org1-msp-crl"), "Org1MSP").unwrap();
+    let mut old = config("raft-three");
+    let application = old
+        .channel_group
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Application")
+        .unwrap();
+    application
+        .groups
+        .insert("Twin".into(), application.groups["Org1"].clone());
+    let new = revoke(old.clone(), "Org1", &list.settings.revocation_list[0]).unwrap();
+    let changes = changes(&group(old), &group(new));
+    assert_eq!(changes[0].details, changes[1].details);
+    let text = Tree {
+        changes: &changes,
+        versions: false,
+        colours: false,
+    }
+    .to_string();
+    assert_eq!(text.matches("revokes 1: ").count(), 1, "{text}");
+    assert!(
+        text.contains("the same changes as in /Channel/Application/Org1/MSP"),
+        "{text}"
+    );
+}
+
+#[test]
 fn certificates_and_crls_show_subject_serial_and_date() {
     let list = MspFolder::read(&vector("crypto/extra/org1-msp-crl"), "Org1MSP").unwrap();
     let list = list.settings.revocation_list[0].clone();

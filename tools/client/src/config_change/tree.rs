@@ -14,6 +14,7 @@ use std::fmt;
 use configtx::keys;
 use configtx::tree::Kind;
 
+use super::facts::msp::LIST;
 use super::{Change, ChangeKind, Detail, printable};
 
 const STEP: &str = "  ";
@@ -90,6 +91,9 @@ impl Tree<'_> {
             self.coloured(change.what(), &line),
             self.version_text(change)
         )?;
+        if let Some(first) = self.earlier_copy(change) {
+            return writeln!(f, "{indent}{STEP}{STEP}the same changes as in {}", first.key.path);
+        }
         for detail in &change.details {
             let mut shown = Detail {
                 name: printable(&detail.name),
@@ -103,6 +107,19 @@ impl Tree<'_> {
             self.detail(f, &shown, &format!("{indent}{STEP}{STEP}"))?;
         }
         Ok(())
+    }
+
+    /// An organisation has its MSP in several groups, and a revocation list can be long.
+    fn earlier_copy(&self, change: &Change) -> Option<&Change> {
+        let is_list = |detail: &Detail| detail.name.starts_with(LIST);
+        if !change.details.iter().any(is_list) {
+            return None;
+        }
+        let first = self
+            .changes
+            .iter()
+            .find(|other| other.details == change.details)?;
+        (first.key != change.key).then_some(first)
     }
 
     fn detail(&self, f: &mut fmt::Formatter<'_>, detail: &Detail, indent: &str) -> fmt::Result {

@@ -2,7 +2,8 @@
 //!
 //! An organisation that is both an orderer and an application organisation has its MSP in two groups, which must be
 //! equal (`docs/spec/rules.md` §8.1). So a change applies to every group with this MSP id. It also removes the listed
-//! administrators that are revoked, because they could still sign.
+//! administrators that are revoked, because they could still sign. A change that adds a revocation list drops the lists
+//! whose entries the remaining lists contain.
 
 use bytes::Bytes;
 use configtx::identity::{Certificate, IDEMIX_MSP};
@@ -10,18 +11,18 @@ use configtx::keys;
 use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup};
 use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::EditError;
 use super::group::{Group, decode};
 use super::organisation::{no_organisation, parents};
+use crate::crypto::revocation::{Entries, merge};
 use crate::msp_folder::{remove_revoked_admins, split_lists};
 
 const X509: i32 = 0;
 
 /// Replaces an organisation's CAs, administrators and roles with those in `settings`.
 ///
-/// Existing revocation lists are kept, ahead of those in `settings`, so that revoked certificates stay revoked.
+/// The revocation lists in `settings` are added to the existing ones, so that revoked certificates stay revoked.
 pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result<Config, EditError> {
     change_msp(config, name, |path, old| {
         if old.name != settings.name {
@@ -35,7 +36,7 @@ pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result
             revocation_list: std::mem::take(&mut old.revocation_list),
             ..settings.clone()
         };
-        add_lists(old, settings.revocation_list.clone());
+        merge(old, settings.revocation_list.clone());
         Ok(())
     })
 }
@@ -46,7 +47,7 @@ pub fn set_msp(config: Config, name: &str, settings: &FabricMspConfig) -> Result
 /// of its own dates.
 pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditError> {
     change_msp(config, name, |path, msp| {
-        let issuer = issuer(list).ok_or_else(|| EditError::RevocationList {
+        let Entries { issuer, .. } = Entries::read(list).ok_or_else(|| EditError::RevocationList {
             path: path.to_owned(),
         })?;
         let cas = msp.root_certs.iter().chain(&msp.intermediate_certs);
@@ -59,25 +60,9 @@ pub fn revoke(config: Config, name: &str, list: &Bytes) -> Result<Config, EditEr
                 authorities: subjects,
             });
         }
-        add_lists(msp, split_lists(list));
+        merge(msp, split_lists(list));
         Ok(())
     })
-}
-
-fn add_lists(msp: &mut FabricMspConfig, lists: Vec<Bytes>) {
-    for list in lists {
-        if !msp.revocation_list.contains(&list) {
-            msp.revocation_list.push(list);
-        }
-    }
-}
-
-/// Returns the issuer of a revocation list.
-fn issuer(list: &[u8]) -> Option<String> {
-    let block = pem::parse(list).ok();
-    let der = block.as_ref().map_or(list, pem::Pem::contents);
-    let (_, list) = CertificateRevocationList::from_der(der).ok()?;
-    Some(list.issuer().to_string())
 }
 
 /// Changes the MSP of the organisation `name` in every group that has it.

@@ -12,6 +12,7 @@ use super::certificate::{
     issue, new_serial, time, to_system_time,
 };
 use super::key::{KeyType, PrivateKey};
+use super::revocation::authority_key_id;
 use super::{CryptoError, SubjectSpec, der};
 
 pub(super) const KEY_ENDING: &str = "_sk";
@@ -158,15 +159,8 @@ impl Authority {
     /// Whether this CA issued `certificate`. Compares the issuer name and key identifier, but does not verify the
     /// signature.
     pub(super) fn has_issued(&self, certificate: &X509Certificate<'_>) -> bool {
-        let named =
-            certificate
-                .extensions()
-                .iter()
-                .find_map(|extension| match extension.parsed_extension() {
-                    ParsedExtension::AuthorityKeyIdentifier(ca) => ca.key_identifier.as_ref(),
-                    _ => None,
-                });
-        certificate.issuer().as_raw() == self.name && named.is_none_or(|named| named.0 == self.identifier)
+        let named = authority_key_id(certificate.extensions());
+        certificate.issuer().as_raw() == self.name && named.is_none_or(|named| named == self.identifier)
     }
 
     /// Issues a certificate like `old` for `new_key`, or else for the old key. Also returns its expiry date.

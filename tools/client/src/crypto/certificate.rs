@@ -157,7 +157,8 @@ impl Purpose {
             ],
             Self::Enrolment => vec![key_usage(DIGITAL_SIGNATURE), basic_constraints(false)],
             Self::Tls { .. } => vec![
-                key_usage(DIGITAL_SIGNATURE | KEY_ENCIPHERMENT),
+                // Certificates follow cryptogen, but a CA may refuse a request that violates RFC 8813.
+                key_usage(DIGITAL_SIGNATURE | ca.map_or(0, |_| KEY_ENCIPHERMENT)),
                 extended_key_usage(&[SERVER_AUTH, CLIENT_AUTH]),
                 basic_constraints(false),
             ],
@@ -168,7 +169,7 @@ impl Purpose {
         if let Self::Tls { names } = self
             && !names.is_empty()
         {
-            all.push(alternative_names(names)?);
+            all.push(alternative_names(&general_names(names)?));
         }
         Ok(all)
     }
@@ -207,8 +208,12 @@ pub(super) fn authority_key_identifier(identifier: &[u8]) -> Vec<u8> {
     extension(35, false, &der::sequence(&[der::element(0x80, identifier)]))
 }
 
-/// Encodes the subject alternative names, with DNS names before IP addresses.
-fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
+pub(super) fn alternative_names(general_names: &[Vec<u8>]) -> Vec<u8> {
+    extension(17, false, &der::sequence(general_names))
+}
+
+/// Encodes each host, with DNS names before IP addresses.
+pub(super) fn general_names(names: &[String]) -> Result<Vec<Vec<u8>>, CryptoError> {
     let (mut dns, mut ips) = (Vec::new(), Vec::new());
     for name in names {
         // An IPv4 address mapped to IPv6 is written as IPv4, as Go does, since clients look for that form.
@@ -221,7 +226,7 @@ fn alternative_names(names: &[String]) -> Result<Vec<u8>, CryptoError> {
         }
     }
     dns.extend(ips);
-    Ok(extension(17, false, &der::sequence(&dns)))
+    Ok(dns)
 }
 
 pub(super) struct Issuer<'a> {

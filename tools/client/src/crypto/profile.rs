@@ -6,12 +6,14 @@ use std::time::SystemTime;
 
 use configtx::identity::Certificate;
 use jiff::Timestamp;
+use protos::der::Reader;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
 
 use super::authority::{Authority, private_key};
-use super::certificate::{Attribute, Name, Purpose};
+use super::certificate::{Attribute, Name, Purpose, alternative_names, general_names};
 use super::key::PrivateKey;
 use super::{CryptoError, KeyType, SubjectSpec, der, pem_block};
 use crate::tls::fault::certificate_fault;
@@ -78,17 +80,39 @@ impl Request {
 impl Profile {
     /// Creates the request for a PEM private key, which was read from `path`.
     pub fn request(&self, key: &str, path: &Path) -> Result<Request, CryptoError> {
+        self.renewal_request(key, path, None)
+    }
+
+    /// Like [`request`](Self::request), with the subject and the alternative names of the `installed` certificate.
+    pub fn renewal_request(
+        &self,
+        key: &str,
+        path: &Path,
+        installed: Option<&Certificate>,
+    ) -> Result<Request, CryptoError> {
         let key = private_key(key).map_err(|reason| CryptoError::Authority {
             path: path.to_owned(),
             reason,
         })?;
-        let extensions = der::sequence(&self.purpose().extensions(&key.identifier(), None)?);
-        let attribute = der::sequence(&[der::oid(EXTENSION_REQUEST), der::set_of(vec![extensions])]);
+        let installed = installed.and_then(|one| Some(X509Certificate::from_der(one.der()).ok()?.1));
+        let (purpose, hosts) = match &self.usage {
+            Usage::Enrolment(_) => (Purpose::Enrolment, Vec::new()),
+            Usage::Tls(hosts) => (Purpose::Tls { names: Vec::new() }, general_names(hosts)?),
+        };
+        let mut names = installed.as_ref().and_then(encoded_names).unwrap_or_default();
+        for host in hosts {
+            if !names.contains(&host) {
+                names.push(host);
+            }
+        }
+        let mut extensions = purpose.extensions(&key.identifier(), None)?;
+        extensions.extend((!names.is_empty()).then(|| alternative_names(&names)));
+        let extensions = der::set_of(vec![der::sequence(&extensions)]);
         let info = der::sequence(&[
             der::unsigned(&[0]),
-            self.subject(),
+            installed.map_or_else(|| self.subject(), |one| one.subject().as_raw().to_vec()),
             key.public_key_info()?,
-            der::element(0xa0, &attribute),
+            der::element(0xa0, &der::sequence(&[der::oid(EXTENSION_REQUEST), extensions])),
         ]);
         Request::parse(key.signed(info)?).ok_or(CryptoError::Key)
     }
@@ -181,6 +205,15 @@ impl Profile {
             Usage::Tls(hosts) => Purpose::Tls { names: hosts.clone() },
         }
     }
+}
+
+/// Returns the elements of the subjectAltName extension, of whichever type.
+fn encoded_names(certificate: &X509Certificate<'_>) -> Option<Vec<Vec<u8>>> {
+    let extension = certificate
+        .get_extension_unique(&OID_X509_EXT_SUBJECT_ALT_NAME)
+        .ok()??;
+    let mut names = Reader::new(extension.value).sequence()?;
+    Some(std::iter::from_fn(|| names.element().map(<[u8]>::to_vec)).collect())
 }
 
 fn is_other_host(name: &GeneralName<'_>, hosts: &[String]) -> bool {

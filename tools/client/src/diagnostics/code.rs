@@ -195,5 +195,5 @@ codes! {
     ThroughputLimited,
     /// The administrator that commands sign as is revoked, invalid or without a key.
     AdministratorUnusable => "restore the identity, or use another administrator: pass its connection file with -c, or its \
-        MSP directory with --sign-as. ordain network add-user NAME --admin creates one",
+        MSP directory with --sign-as. To appoint a successor, see docs/operating/routine.md#replace-an-administrator",
 }

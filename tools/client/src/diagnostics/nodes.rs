@@ -138,7 +138,7 @@ fn next_step(code: &str) -> &'static str {
         "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
         "unreadable" => "restore the file or its permissions before restarting the node",
         "quarantined" => {
-            "the other channels are not affected. Fix the cause, then restart the node. If the channel's \
+            "channels without this finding are not affected. Fix the cause, then restart the node. If the channel's \
              blocks are corrupt and other nodes have copies, run ordain channel remove and then ordain \
              channel join, passing -c and this node's --admin address to both"
         }

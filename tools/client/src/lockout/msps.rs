@@ -91,7 +91,7 @@ fn loss(
         let [old, new] = [old, new].map(|ca| Timestamp::try_from(ca.valid_from()).unwrap_or(Timestamp::MAX));
         return Some(format!(
             "its new certificate is valid from {new}, so identities issued earlier become invalid. Renew the CA with \
-             its original start date, {old}"
+             its original start date, {old}, or move to a CA with a new key with ordain config replace-ca"
         ));
     }
     if after.has_subordinate(new) {

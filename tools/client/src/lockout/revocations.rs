@@ -1,10 +1,12 @@
 //! Checks that the revocation lists in a new config take effect.
 
+use bytes::Bytes;
 use configtx::Bundle;
 use configtx::identity::ListFault;
 
 use super::{Definition, Impact};
 use crate::config_change::facts::plain;
+use crate::crypto::revocation::{Entries, Serials, quote};
 
 /// Describes a revocation in `new` that nodes would ignore, and the remedy. Faults that `current` already has do not count.
 pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> {
@@ -15,6 +17,9 @@ pub fn ineffective_revocation(current: &Bundle, new: &Bundle) -> Option<String> 
         let mut faults = list_faults(before, &after).into_iter();
         faults
             .find_map(|(fault, text)| is_refused(fault).then_some(text))
+            .or_else(|| {
+                added_lists(Some(before?), &after).find_map(|(_, list)| Entries::read(list)?.inversion())
+            })
             .or_else(|| revoked_admin(before, &after))
             .or_else(|| detached_list(before?, &after))
             .map(|text| plain(&text))
@@ -34,6 +39,10 @@ pub(super) fn check(new: &Bundle, before: Option<&Definition>, after: &Definitio
         if fault != ListFault::NoKeyId {
             impact.warn(&text);
         }
+    }
+    if let Some(text) = new_holds(before, after) {
+        // An organisation that joins locks none of the channel's members out.
+        impact.add(before.is_some(), &text);
     }
     for other in new.msps().msps().filter(|other| other.name() != after.msp.name()) {
         for (accepting, revoking) in [(other, &after.msp), (&after.msp, other)] {
@@ -60,9 +69,7 @@ fn is_defective(fault: ListFault) -> bool {
 /// Returns the faults of the added lists, with their descriptions.
 fn list_faults(before: Option<&Definition>, after: &Definition) -> Vec<(ListFault, String)> {
     let id = after.msp.name();
-    let lists = after.settings.revocation_list.iter().enumerate();
-    lists
-        .filter(|(_, list)| before.is_none_or(|before| !before.settings.revocation_list.contains(list)))
+    added_lists(before, after)
         .filter_map(|(index, list)| {
             let fault = after.msp.check_revocation_list(list).err()?;
             Some((
@@ -71,6 +78,32 @@ fn list_faults(before: Option<&Definition>, after: &Definition) -> Vec<(ListFaul
             ))
         })
         .collect()
+}
+
+fn added_lists<'a>(
+    before: Option<&'a Definition>,
+    after: &'a Definition,
+) -> impl Iterator<Item = (usize, &'a Bytes)> {
+    let lists = after.settings.revocation_list.iter().enumerate();
+    lists.filter(move |(_, list)| before.is_none_or(|before| !before.settings.revocation_list.contains(list)))
+}
+
+/// A list that omits a held certificate does not show whether it was released or has expired, so a hold cannot end.
+fn new_holds(before: Option<&Definition>, after: &Definition) -> Option<String> {
+    let existing = before.map_or_else(Vec::new, |before| {
+        Entries::read_all(&before.settings.revocation_list)
+    });
+    let added = added_lists(before, after).filter_map(|(_, list)| Entries::read(list));
+    let held: Serials = added
+        .flat_map(|list| list.missing_in(&list.held, &existing))
+        .collect();
+    (!held.is_empty()).then(|| {
+        format!(
+            "{} puts {} on hold (certificateHold), but a channel cannot release a certificate, so the hold is permanent",
+            after.msp.name(),
+            quote(&held)
+        )
+    })
 }
 
 fn revoked_admin(before: Option<&Definition>, after: &Definition) -> Option<String> {
@@ -88,8 +121,10 @@ fn revoked_admin(before: Option<&Definition>, after: &Definition) -> Option<Stri
 
 /// Deleting a list undoes its revocations deliberately, whereas renewing a CA does not.
 fn detached_list(before: &Definition, after: &Definition) -> Option<String> {
-    let mut lists = before.settings.revocation_list.iter();
-    let keeps_lists = lists.all(|list| after.settings.revocation_list.contains(list));
+    let [old, new] = [before, after].map(|msp| Entries::read_all(&msp.settings.revocation_list));
+    let keeps_lists = old
+        .iter()
+        .all(|list| list.missing_in(&list.serials, &new).is_empty());
     (keeps_lists && after.msp.lacks_revocations_of(&before.msp)).then(|| {
         format!(
             "revoked certificates of {} would become valid again, because a CA gets another subject key identifier. \

@@ -13,7 +13,7 @@ use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, IdemixMspConfig, Ms
 
 use crate::config_change::certificate;
 use crate::crypto::revocation::RevocationList;
-pub(crate) use revocations::{remove_revoked_admins, split_lists};
+pub(crate) use revocations::{remove_revoked_admins, split_lists, without_admins};
 use sdk::msp_folder::files;
 pub use sdk::msp_folder::{MspFolderError, PKCS11_FILE, signing_identity};
 

@@ -27,15 +27,20 @@ pub(crate) fn split_lists(file: &Bytes) -> Vec<Bytes> {
 /// Removes and returns the revoked administrators, because a listed administrator keeps its role despite a revocation.
 /// Leaves an invalid MSP to the check of the resulting config.
 pub(crate) fn remove_revoked_admins(settings: &mut FabricMspConfig) -> Vec<Bytes> {
-    // Without node OUs, a revoked administrator makes the MSP invalid. Level 1.0 needs no administrators.
-    let without_admins = FabricMspConfig {
-        admins: Vec::new(),
-        ..settings.clone()
-    };
-    let config = without_admins.encode_to_vec().into();
-    let Ok(msp) = Msp::new(&MspConfig { r#type: 0, config }, MspLevel::V1_0) else {
+    let Some(msp) = without_admins(settings) else {
         return Vec::new();
     };
     let is_revoked = |pem: &mut Bytes| Certificate::from_pem(pem).is_ok_and(|admin| msp.revokes(&admin));
     settings.admins.extract_if(.., is_revoked).collect()
+}
+
+/// Returns an MSP that answers questions about revocations, or `None` if `settings` are invalid.
+pub(crate) fn without_admins(settings: &FabricMspConfig) -> Option<Msp> {
+    // Without node OUs, a revoked administrator makes the MSP invalid. Level 1.0 needs no administrators.
+    let settings = FabricMspConfig {
+        admins: Vec::new(),
+        ..settings.clone()
+    };
+    let config = settings.encode_to_vec().into();
+    Msp::new(&MspConfig { r#type: 0, config }, MspLevel::V1_0).ok()
 }

@@ -4,7 +4,7 @@
 //! single entry with its length and fingerprint.
 
 mod consensus;
-mod msp;
+pub(super) mod msp;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

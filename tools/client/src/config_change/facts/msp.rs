@@ -3,13 +3,18 @@
 //! Each certificate is a separate entry, so that adding a CA adds one line.
 
 use bytes::Bytes;
+use configtx::decode::decode;
 use configtx::identity::IDEMIX_MSP;
 use protos::wire::msp::{
     FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, IdemixMspConfig, MspConfig, SigningIdentityInfo,
 };
 
-use super::super::certificate;
-use super::{Fact, describe, fingerprint};
+use super::super::{Detail, certificate};
+use super::{Fact, describe, fingerprint, plain};
+use crate::crypto::revocation::Entries;
+
+/// The beginning of a revocation list's label.
+pub(in super::super) const LIST: &str = "revocation list";
 
 pub(super) fn msp(value: &MspConfig) -> Vec<Fact> {
     let opaque = vec![
@@ -64,13 +69,8 @@ fn x509(settings: &FabricMspConfig) -> Vec<Fact> {
     ] {
         facts.extend(listed(label, certificates, certificate::entry));
     }
-    facts.extend(listed("revocation list", &settings.revocation_list, |list| {
-        format!(
-            "{} {}",
-            certificate::revocation_list(list),
-            certificate::file_summary(list)
-        )
-    }));
+    let lists = settings.revocation_list.iter();
+    facts.extend(lists.map(|list| Fact::present(list_label(list, &certificate::revocation_list(list)))));
     facts.extend(
         settings
             .organizational_unit_identifiers
@@ -87,6 +87,49 @@ fn x509(settings: &FabricMspConfig) -> Vec<Fact> {
     }
     facts.extend(settings.signing_identity.as_ref().map(signing_identity));
     facts
+}
+
+fn list_label(list: &[u8], description: &str) -> String {
+    plain(&format!(
+        "{LIST} {description} {}",
+        certificate::file_summary(list)
+    ))
+}
+
+/// Omits the serial numbers that both the removed and the added lists have. A CA's next list repeats thousands.
+pub(in super::super) fn shorten_replaced_lists(old: &Bytes, new: &Bytes, details: &mut [Detail]) {
+    let [old, new] = [old, new].map(|value| revocation_lists(value).unwrap_or_default());
+    let [removed, added] = [(&old, &new), (&new, &old)].map(|(own, other)| {
+        own.iter()
+            .filter(|list| !other.contains(list))
+            .cloned()
+            .collect::<Vec<_>>()
+    });
+    for (lists, others, side) in [(&removed, &added, "an added"), (&added, &removed, "a removed")] {
+        let others = Entries::read_all(others);
+        for (list, entries) in lists.iter().filter_map(|list| Some((list, Entries::read(list)?))) {
+            let own = entries.missing_in(&entries.serials, &others);
+            let shared = entries.serials.len() - own.len();
+            let label = list_label(list, &certificate::revocation_list(list));
+            if let Some(detail) = details
+                .iter_mut()
+                .find(|detail| shared > 0 && detail.name == label)
+            {
+                let parts = own
+                    .iter()
+                    .map(hex::encode)
+                    .chain([format!("{shared} as in {side} list")]);
+                let (issuer, count) = (&entries.issuer, entries.serials.len());
+                let parts = parts.collect::<Vec<_>>().join(", ");
+                detail.name = list_label(list, &format!("by {issuer}, revokes {count}: {parts}"));
+            }
+        }
+    }
+}
+
+fn revocation_lists(value: &Bytes) -> Option<Vec<Bytes>> {
+    let msp = decode::<MspConfig>(value.clone()).ok()?;
+    Some(decode::<FabricMspConfig>(msp.config).ok()?.revocation_list)
 }
 
 fn listed(label: &str, entries: &[Bytes], describe: impl Fn(&[u8]) -> String) -> Vec<Fact> {

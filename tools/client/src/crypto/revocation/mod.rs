@@ -1,13 +1,21 @@
 //! Certificate revocation lists (RFC 5280 §5).
 
+mod entries;
+#[cfg(test)]
+mod tests;
+
 use std::path::Path;
 use std::time::SystemTime;
 
 use configtx::identity::Certificate;
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
+use x509_parser::prelude::{
+    CertificateRevocationList, FromDer as _, ParsedExtension, X509Certificate, X509Extension,
+};
 
 use super::authority::Authority;
 use super::{CryptoError, SubjectSpec, pem_block};
+pub(crate) use entries::{Entries, Serials, quote};
+pub use entries::{merge, omissions};
 
 /// A revocation list whose signature has not been verified.
 #[derive(Clone, Debug)]
@@ -45,12 +53,29 @@ impl RevocationList {
             return false;
         };
         let mut entries = list.iter_revoked_certificates();
+        // A replaced CA may have had the same name, and the same serial numbers.
+        let key_ids = authority_key_id(list.extensions()).zip(authority_key_id(certificate.extensions()));
         list.issuer().to_string() == certificate.issuer().to_string()
+            && key_ids.is_none_or(|(one, other)| one == other)
             && entries.any(|entry| *entry.serial() == certificate.serial)
+    }
+
+    /// Describes why the list would have the opposite of its intended effect.
+    pub fn inversion(&self) -> Option<String> {
+        Entries::read(&self.0)?.inversion()
     }
 
     /// Encodes the list as PEM.
     pub fn to_pem(&self) -> String {
         pem_block("X509 CRL", &self.0)
     }
+}
+
+pub(super) fn authority_key_id<'a>(extensions: &'a [X509Extension<'_>]) -> Option<&'a [u8]> {
+    extensions
+        .iter()
+        .find_map(|extension| match extension.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(ca) => Some(ca.key_identifier.as_ref()?.0),
+            _ => None,
+        })
 }
