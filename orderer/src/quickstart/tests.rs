@@ -217,6 +217,7 @@ fn write_settings(folder: &Path, ports: Ports) -> PathBuf {
         cluster_port: None,
         admin: address(ports.admin),
         operations: address(ports.operations),
+        operators: "ca.crt",
         data: "data".into(),
         more: String::new(),
     };

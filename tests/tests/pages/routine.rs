@@ -7,6 +7,7 @@ const ADMIT: &str = "Admit a member without nodes";
 const RENEW: &str = "Renew certificates from your own CA";
 const NEW_KEYS: &str = "With new keys";
 const RENEW_GENERATED: &str = "Renew generated certificates";
+const SUCCEED: &str = "Replace an administrator";
 
 fn open(nodes: usize, command: &str) -> Runbook {
     let mut book = Runbook::open("routine.md", nodes);
@@ -19,6 +20,76 @@ fn open(nodes: usize, command: &str) -> Runbook {
 #[ignore = "needs openssl"]
 fn unfit_certificates_are_named_and_file_forms_accepted() {
     open(0, "unfit_certificates_and_file_forms");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn rotated_cas_install_and_renewals_keep_names() {
+    open(0, "rotated_cas_and_names");
+}
+
+#[test]
+#[ignore = "needs curl, jq and openssl"]
+fn raft_administrators_are_succeeded_and_lists_replaced() {
+    succeed(open(2, "CA_KEY=rsa:2048; found etcdraft 1 2"), &[1]);
+}
+
+#[test]
+#[ignore = "needs curl, jq and openssl"]
+fn bft_administrators_are_succeeded_and_lists_replaced() {
+    succeed(open(4, "CA_KEY=rsa:2048; found bft 1,2 3,4"), &[1, 2]);
+}
+
+/// The bank's administrator loses its directory, and the carrier's leaves. Each member has `nodes`.
+fn succeed(mut book: Runbook, nodes: &[u32]) {
+    let check = format!("check_succession {}", nodes.len());
+    book.run("create_second_channel; keep_copy_of User1 bank.test; [ $(admits $ROOT/leaver) = 0 ]");
+    book.run("NAME=Admin; keep_copy_of Admin bank.test; rm -r crypto/*/*/users/Admin@bank.test");
+    book.follow(SUCCEED, 1);
+    book.follow("Revoke a user", 0);
+    restart(&mut book, nodes);
+    book.run(&check);
+    book.run("refused 'that user is revoked' ordain network add-user Admin --admin");
+    book.follow("Add a user", 0);
+    book.run("follow_as_alice; rm -r users/alice; NAME=alice");
+    book.follow("Revoke a user", 0);
+    book.run("check_alice_is_revoked");
+
+    book.run("as_member carrier; NAME=Admin; keep_copy_of Admin carrier.test");
+    book.run("ordain network add-user carol --admin --csr; install_for carol");
+    book.follow("With your own CA", 0);
+    restart(&mut book, nodes);
+    book.run(&check);
+    book.run("complete_lists_replace_each_other");
+}
+
+fn restart(book: &mut Runbook, nodes: &[u32]) {
+    for node in nodes {
+        book.follow_on(&[*node], SUCCEED, 3);
+        book.run("order; await_ready");
+    }
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn sole_operator_converts_nodes_and_replaces_administrators() {
+    let mut book = open(
+        1,
+        "start_network; ordain channel create second; order --channel second",
+    );
+    book.run(
+        "sed -i s/admins.crt/ca.crt/ orderer1/orderer.yaml; rm -r orderer1/tls/admins.crt crypto/*/*/issued
+         systemctl restart orderer; await_ready; NAME=Admin
+         ordain network add-user erin --admin; MSP_ID=Org1MSP",
+    );
+    book.follow("Revoke a user", 0);
+    book.run("ordain config set-anchor-peers Org1MSP peer.test:7051 --yes");
+    book.run("MSP_ID=OrdererMSP; keep_copy_of Admin example.com; ordain network add-user carol --admin --org $MSP_ID");
+    book.run("ordain config revoke $MSP_ID --user Admin --yes 2> ../warnings; grep admit-only-administrators ../warnings");
+    book.run("[ $(admits $ROOT/leaver) = 2 ]");
+    book.follow("Admit only administrators", 0);
+    restart(&mut book, &[1]);
+    book.run("check_succession 1; remote_successor_revokes");
 }
 
 #[test]
@@ -94,13 +165,13 @@ fn members_grow_by_an_auditor_and_a_node() {
 #[test]
 #[ignore = "needs faketime and openssl"]
 fn raft_members_renew_before_and_after_expiry() {
-    renew(open(3, "found etcdraft 1 2,3"), &[1]);
+    renew(open(3, "CA_KEY=rsa:2048; found etcdraft 1 2,3"), &[1]);
 }
 
 #[test]
 #[ignore = "needs faketime and openssl"]
 fn bft_members_renew_before_and_after_expiry() {
-    renew(open(4, "found bft 1,2 3,4"), &[1, 2]);
+    renew(open(4, "CA_KEY=rsa:2048; found bft 1,2 3,4"), &[1, 2]);
 }
 
 /// The channel has no quorum without the carrier, whose certificates last 365 days.

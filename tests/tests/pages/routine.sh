@@ -5,6 +5,10 @@ MEMBER=$ROOT/audit/AuditMSP.json
 GENESIS=$ROOT/mychannel.block
 CA_CONFIG=$ROOT/ca.cnf
 VAULT=$ROOT/vault
+NAME=alice
+# On BFT, a client reads the config before it writes.
+REVOKED='revoked\|FORBIDDEN'
+CA_KEY="ec -pkeyopt ec_paramgen_curve:P-256"
 export ORDERER_GENERAL_CERTRELOADINTERVAL=200ms
 
 as_member() {
@@ -31,7 +35,7 @@ checksums() { find . -type f ! -path './requests/*' -exec cksum {} + | sort; }
 new_ca() {
     name=$1
     shift
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj "/CN=$name" -days 9000 \
+    openssl req -x509 -newkey $CA_KEY -noenc -subj "/CN=$name" -days 9000 \
         -keyout "$ROOT/$name.key" -out "$ROOT/$name.pem" "$@"
 }
 
@@ -98,7 +102,7 @@ check_alice_is_revoked() {
     if wait $STREAM; then return 1; fi
     grep FORBIDDEN "$ROOT/laptop/blocks"
     for channel in mychannel second; do
-        until refused revoked write_as "$ROOT/laptop/connection.json" --channel $channel; do sleep 0.2; done
+        until refused "$REVOKED" write_as "$ROOT/laptop/connection.json" --channel $channel; do sleep 0.2; done
     done
     grep -q 'X509 CRL' "$MSP_ID.json"
 }
@@ -256,11 +260,14 @@ unfit_certificates_and_file_forms() {
     rejected_with 'lacks clientAuth' extendedKeyUsage=serverAuth
     rejected_with 'lacks digitalSignature' keyUsage=keyAgreement
     rejected_with 'CA:FALSE' basicConstraints=CA:TRUE
+    echo extendedKeyUsage=clientAuth > ../extensions
+    rejected_as 'lacks serverAuth, which channels require' ca requests/ca/User1@carrier.test.csr -extfile ../extensions
     echo extendedKeyUsage=serverAuth > ../extensions
     rejected_as 'Admin@carrier.test.csr: .*lacks clientAuth' tlsca requests/tlsca/Admin@carrier.test.csr -extfile ../extensions
 
     mkdir ../issued
     openssl crl2pkcs7 -nocrl -certfile ../tlsca.pem -outform DER -out ../issued/chain.p7b
+    openssl crl2pkcs7 -nocrl -certfile ../root.pem | sed s/PKCS7/CMS/ > ../issued/root.p7c
     openssl crl2pkcs7 -nocrl -certfile ../ca.pem | sed s/PKCS7/CERTIFICATE/ > ../issued/certnew.p7b
     for file in requests/ca/*.pem; do openssl x509 -in "$file" -outform DER -out "../issued/${file##*/}.CER"; done
     sed 's/$/\r/' requests/tlsca/o*.pem | iconv -t UTF-16 > ../issued/node.crt
@@ -279,6 +286,139 @@ unfit_certificates_and_file_forms() {
     new_ca other
     issue other requests/ca/Admin@carrier.test.csr -copy_extensions copy -days 400
     refused 'from CN=other, but must be from CN=ca' ordain network export --certificates requests
+}
+
+# certify_ca NAME ISSUER DAYS: prints another certificate for the subject and key of a CA.
+certify_ca() {
+    openssl req -new -key "$ROOT/$1.key" -subj "/CN=$1" -x509 -CA "$ROOT/$2.pem" -CAkey "$ROOT/$2.key" -days "$3"
+}
+
+rotated_cas_and_names() {
+    ordain network init-member carrier --org carrier:carrier.test --nodes o1.carrier.test:7050 --csr
+    CA_KEY=rsa:2048
+    for root in old root; do new_ca $root; done
+    for ca in ca tlsca; do new_ca $ca -CA root.pem -CAkey root.key; done
+    certify_ca root old 9500 > cross.pem
+    as_member carrier
+    sign_requests
+    install='ordain network export --certificates requests ../ca.pem ../tlsca.pem ../cross.pem ../root.pem'
+    issue ca requests/ca/User1@carrier.test.csr -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max
+    refused rsa_pss_saltlen:digest $install
+    sign_requests
+    node=requests/tlsca/orderer1.carrier.test.csr
+    echo subjectAltName=DNS:o1.carrier.test,DNS:lb.carrier.test,URI:spiffe://carrier.test/o1 > ../extensions
+    issue tlsca $node -extfile ../extensions -subj /C=DE/CN=o1
+    $install
+    $install ../old.pem
+    cmp ../root.pem orderer1/msp/cacerts/ca.pem
+
+    touch genesis.block
+    ordain crypto renew --csr orderer1 > ../printed
+    if grep -e Admin -e '[*]' ../printed; then return 1; fi
+    openssl req -in $node -noout -text | tr -d ' \n' > ../request
+    grep 'Subject:C=DE,CN=o1Subject.*DNS:o1.carrier.test,DNS:lb.carrier.test,URI:spiffe' ../request
+    if grep Encipherment ../request; then return 1; fi
+    echo subjectAltName=DNS:o1.carrier.test > ../extensions
+    issue tlsca $node -extfile ../extensions -days 400
+    $install ../old.pem 2> ../warnings
+    grep 'is not valid for lb.carrier.test' ../warnings
+    cmp ../root.pem orderer1/msp/cacerts/ca.pem
+
+    sleep 1 # A certificate's start date has whole seconds.
+    for ca in ca tlsca; do certify_ca $ca root 9100 > ../reissued-$ca.pem; done
+    refused 'a new key with ordain config replace-ca' ordain network export --certificates ../reissued-ca.pem
+    ordain network export --certificates ../reissued-tlsca.pem
+    cmp ../reissued-tlsca.pem orderer1/tls/ca.crt
+
+    user=$(echo crypto/*/*/users/User1@carrier.test)
+    rm "$user/msp/keystore/priv_sk"
+    ordain crypto renew --csr --new-key "$user"
+    for ca in ca tlsca; do issue $ca requests/$ca/User1@carrier.test.csr -copy_extensions copy; done
+    ordain network export --certificates requests/*/User1*.pem
+    [ -e "$user/msp/keystore/priv_sk" ]
+}
+
+# admits USER_DIRECTORY: prints how many admin and operations listeners of this member's nodes accept its TLS certificate.
+admits() {
+    for url in $(address admin '' | sed 's|$|/participation/v1/channels|') $(address operations '' | sed 's|$|/metrics|'); do
+        curl -sf -o "$ROOT/response" --cacert orderer1/tls/ca.crt --cert "$1/tls/client.crt" --key "$1/tls/client.key" "https://$url" && echo ok
+    done | wc -l
+}
+
+# keep_copy_of USER: the user takes the keys along.
+keep_copy_of() {
+    rm -rf "$ROOT/leaver"
+    cp -rL crypto/*/*/users/"$1@$2" "$ROOT/leaver"
+}
+
+# check_succession NODES: the leaver is refused everywhere, and carol performs the routine tasks.
+check_succession() {
+    await_ready
+    [ "$(admits "$ROOT/leaver")" = 0 ]
+    [ "$(admits users/carol)" = $((2 * $1)) ]
+    for channel in mychannel second; do
+        until refused "$REVOKED" write_as connection.json --channel $channel --msp-id $MSP_ID --msp "$ROOT/leaver/msp"; do sleep 0.2; done
+        ordain config set-policy /Channel/Orderer/$MSP_ID/Routine "OR('$MSP_ID.admin')" --channel $channel --yes
+    done
+    until ordain doctor > "$ROOT/doctor.log" 2>&1; do sleep 0.2; done
+    orderer doctor --json > "$ROOT/doctor.log"
+    if grep admin_unreachable "$ROOT/doctor.log"; then return 1; fi
+}
+
+# install_for USER
+install_for() {
+    for ca in ca tlsca; do issue $ca requests/$ca/"$1"@*.csr -copy_extensions copy; done
+    ordain network export --certificates requests/*/"$1"@*.pem
+}
+
+# list_with [FLAG...]: has the CA revoke a new certificate, and writes its complete list.
+list_with() {
+    request other "/CN=other$(wc -l < "$ROOT/index")"
+    issue ca "$ROOT/other.csr"
+    openssl ca -config "$CA_CONFIG" -revoke "$ROOT/other.csr.pem" "$@"
+    openssl ca -config "$CA_CONFIG" -gencrl -out revoked.crl
+}
+
+# has_lists NUMBER
+has_lists() {
+    [ "$(cat crypto/*/*/msp/crls/* | grep -c BEGIN)" = "$1" ]
+    for channel in mychannel second; do
+        ordain config fetch --channel $channel --output ../config.json
+        [ "$(jq '.channel_group.groups.Orderer.groups.carrier.values.MSP.value.config.revocation_list | length' ../config.json)" = "$1" ]
+    done
+}
+
+complete_lists_replace_each_other() {
+    revoke='ordain config revoke carrier --crl revoked.crl --yes'
+    list_with
+    $revoke --channel mychannel > ../review
+    for line in '1 as in a removed list' 'the same changes as in'; do grep "$line" ../review; done
+    $revoke
+    has_lists 1
+    sed -i 1d ../index
+    list_with
+    $revoke 2> ../warnings
+    grep 'stay revoked' ../warnings
+    has_lists 2
+    list_with -crl_hold holdInstructionReject
+    refused 'hold is permanent' $revoke
+    $revoke --allow-lockout
+    list_with -crl_reason removeFromCRL
+    refused removeFromCRL $revoke
+    ordain config set-org-msp carrier --org-msp crypto/*/*/msp --yes 2>&1 | grep 'nothing to change'
+    has_lists 2
+}
+
+# The successor's directory is on its own machine.
+remote_successor_revokes() {
+    ordain network add-user dave --admin --org $MSP_ID
+    mv users/dave "$ROOT/dave"
+    refused 'on another machine' ordain config revoke $MSP_ID --user carol --yes
+    ordain config revoke $MSP_ID --user carol --output ../unused
+    cat crypto/*/example.com/msp/crls/* > "$ROOT/dave/revoked.crl"
+    until [ "$(admits users/carol)" = 0 ]; do sleep 0.2; done
+    (cd "$ROOT/dave" && ordain config revoke $MSP_ID --crl revoked.crl --yes)
+    refused revoked write_as users/carol/connection.json --channel second
 }
 
 add_node_with_own_ca() {

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-/// A node's settings. All listeners use the same certificate, and clients from the node's organisation administer the
-/// node.
+/// The file in a node's TLS folder that lists the TLS certificates of its administrators, and its own.
+pub const ADMINISTRATORS: &str = "admins.crt";
+
+/// A node's settings. All listeners use the same certificate.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// YAML comment at the top; may be empty.
@@ -19,6 +21,8 @@ pub struct NodeSettings {
     pub admin: String,
     /// `HOST:PORT` of the operations listener.
     pub operations: String,
+    /// The file in the TLS folder with the clients of these two listeners, or with their CAs.
+    pub operators: &'static str,
     /// Data folder.
     pub data: PathBuf,
     /// More YAML sections; may be empty.
@@ -45,6 +49,7 @@ impl fmt::Display for NodeSettings {
             port,
             admin,
             operations,
+            operators,
             data,
             more,
             ..
@@ -67,7 +72,7 @@ impl fmt::Display for NodeSettings {
     Certificate: {tls}/server.crt
     RootCAs: [{tls}/ca.crt]
 {cluster}
-# The API for joining and listing channels. Requires a client certificate from the orderers' organisation.
+# The API for joining and listing channels. ClientRootCAs lists the certificates of its clients, or their CAs.
 Admin:
   ListenAddress: {admin}
   TLS:
@@ -75,7 +80,7 @@ Admin:
     PrivateKey: {tls}/server.key
     Certificate: {tls}/server.crt
     ClientAuthRequired: true
-    ClientRootCAs: [{tls}/ca.crt]
+    ClientRootCAs: [{tls}/{operators}]
 
 # Serves the probes /healthz and /readyz. /metrics, /logspec and /readyz?verbose also require such a certificate.
 Operations:
@@ -84,7 +89,7 @@ Operations:
     Enabled: true
     PrivateKey: {tls}/server.key
     Certificate: {tls}/server.crt
-    ClientRootCAs: [{tls}/ca.crt]
+    ClientRootCAs: [{tls}/{operators}]
 
 FileLedger:
   Location: {data}

@@ -1,5 +1,6 @@
 //! Reads certificates in the forms that CAs return, and builds chains of CAs from certificates in any order.
 
+use std::collections::VecDeque;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use configtx::Bundle;
-use configtx::identity::{BrokenRule, Certificate, Identity, IdentityError};
+use configtx::identity::{BrokenRule, Certificate, ChainError, Identity, IdentityError};
 use prost::Message as _;
 use protos::der::{OBJECT_IDENTIFIER, Reader, SEQUENCE};
 use protos::wire::msp::SerializedIdentity;
@@ -21,8 +22,8 @@ const EXTENSIONS: [&str; 6] = ["pem", "crt", "cer", "der", "p7b", "p7c"];
 const GUESSED_BYTES_MAX: u64 = 1 << 20;
 const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const PEM_END: &str = "-----END CERTIFICATE-----";
-/// Longer than any real hierarchy. It also ends a cycle of CAs that have signed each other.
-const CHAIN_MAX: usize = 8;
+/// The object identifier of RSASSA-PSS, in DER.
+const RSA_PSS: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a";
 
 /// Returns the PEM blocks in `text` that are labelled as certificates. A truncated block extends to the end.
 pub(crate) fn blocks(text: &str) -> impl Iterator<Item = &str> {
@@ -75,10 +76,22 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Arc<Certificate>>, Failure> {
             "cannot read a certificate from {}: {cause}",
             path.display()
         ))
-        .hint("use PEM, DER or PKCS #7 files; convert a .pfx or .p12 file with openssl pkcs12 -nokeys")
+        .hint(
+            "use PEM, DER, or PKCS #7 with definite lengths; convert another bundle with openssl pkcs7 -print_certs or \
+             openssl cms -cmsout -certsout, and a .pfx or .p12 file with openssl pkcs12 -nokeys",
+        )
     };
     let mut found = Vec::new();
-    for der in der_blocks(path, &["CERTIFICATE", "X509 CERTIFICATE", "PKCS7"])? {
+    for der in der_blocks(
+        path,
+        &[
+            "CERTIFICATE",
+            "X509 CERTIFICATE",
+            "PKCS7",
+            "PKCS #7 SIGNED DATA",
+            "CMS",
+        ],
+    )? {
         for one in unbundle(&der).unwrap_or_else(|| vec![&der[..]]) {
             let certificate = Certificate::from_der(one).map_err(|error| refusal(&error))?;
             found.push(Arc::new(certificate));
@@ -132,6 +145,20 @@ pub(crate) fn validate(
     identify(config, msp_id, certificate)?.validate()
 }
 
+/// Names the property that an enrolment certificate lacks, if the error of [`validate`] does not.
+pub(crate) fn explain(error: &IdentityError) -> Failure {
+    match error {
+        IdentityError::Chain {
+            source: ChainError::Usage { .. },
+            ..
+        } => Failure::new(
+            "its extendedKeyUsage, or that of its CA, lacks serverAuth, which channels require even of users",
+        )
+        .hint("have it issued with serverAuth, or with no extended key usage; do not use a client profile"),
+        _ => Failure::new(error),
+    }
+}
+
 pub(crate) fn identify(
     config: &Bundle,
     msp_id: &str,
@@ -154,26 +181,68 @@ pub(crate) fn is_revoked(config: &Bundle, msp_id: &str, certificate: &Certificat
     )
 }
 
-/// Returns the CAs of `leaf`, from its issuer to the root. Earlier entries of `cas` take precedence.
+fn is_root(ca: &Certificate) -> bool {
+    ca.is_signed_by(ca)
+}
+
+/// Returns the shortest chain of CAs of `leaf`, from its issuer to a root. A root therefore takes precedence over its
+/// cross-certificate. Otherwise, earlier entries of `cas` do.
 pub(crate) fn issuers(
     cas: &[Arc<Certificate>],
     leaf: &Certificate,
 ) -> Result<Vec<Arc<Certificate>>, Failure> {
-    let mut chain = Vec::new();
+    let mut unused: Vec<_> = cas.iter().collect();
+    let mut chains = VecDeque::from([Vec::<&Arc<Certificate>>::new()]);
     let mut last = leaf;
-    while chain.len() < CHAIN_MAX
-        && let Some(ca) = cas.iter().find(|ca| last.is_signed_by(ca))
-    {
-        chain.push(Arc::clone(ca));
-        if ca.is_signed_by(ca) {
-            return Ok(chain);
+    while let Some(chain) = chains.pop_front() {
+        last = chain.last().map_or(leaf, |ca| ca);
+        for ca in unused.extract_if(.., |ca| last.is_signed_by(ca)) {
+            let longer = [&chain[..], &[ca]].concat();
+            if is_root(ca) {
+                return Ok(longer.into_iter().cloned().collect());
+            }
+            chains.push_back(longer);
         }
-        last = ca.as_ref();
     }
-    Err(Failure::new(format!(
-        "the certificate of the CA {} is missing",
-        last.issuer()
-    )))
+    let fault = cas.iter().find_map(|ca| signature_fault(last, ca));
+    Err(fault.unwrap_or_else(|| {
+        Failure::new(format!("the certificate of the CA {} is missing", last.issuer()))
+            .hint("also pass the certificates of all CAs up to the root")
+    }))
+}
+
+/// Explains why `ca` does not verify `certificate`, if it has the issuer's name.
+pub(crate) fn signature_fault(certificate: &Certificate, ca: &Certificate) -> Option<Failure> {
+    if certificate.issuer() != ca.subject() || certificate.is_signed_by(ca) {
+        return None;
+    }
+    let (cause, hint) = if !ca.may_issue() {
+        (
+            "it lacks CA:TRUE or keyCertSign",
+            "have the CA's certificate issued with both",
+        )
+    } else if certificate
+        .der()
+        .windows(RSA_PSS.len())
+        .any(|bytes| bytes == RSA_PSS)
+    {
+        (
+            "it has another key, or the RSA-PSS salt is not as long as the digest",
+            "have the certificate issued again; with OpenSSL, add -sigopt rsa_pss_saltlen:digest",
+        )
+    } else {
+        (
+            "it has another key, or the signature algorithm is not supported",
+            "use the CA certificate with the signing key, and SHA-256 or longer; after joining a channel, change \
+             a CA's key with ordain config replace-ca",
+        )
+    };
+    let text = format!(
+        "the CA {} does not verify {}: {cause}",
+        ca.subject(),
+        certificate.subject()
+    );
+    Some(Failure::new(text).hint(hint))
 }
 
 /// Returns the only issuing CA in `cas`, followed by its issuers. Issuers in `known` take precedence.
@@ -185,9 +254,15 @@ pub(crate) fn single(
         cas.iter()
             .any(|other| other.public_key() != ca.public_key() && other.is_signed_by(ca))
     };
+    let is_cross_certificate = |ca: &Certificate| {
+        !is_root(ca)
+            && cas
+                .iter()
+                .any(|root| root.public_key() == ca.public_key() && is_root(root))
+    };
     let mut issuing: Vec<_> = cas
         .iter()
-        .filter(|ca| ca.may_issue() && !is_parent(ca))
+        .filter(|ca| ca.may_issue() && !is_parent(ca) && !is_cross_certificate(ca))
         .cloned()
         .collect();
     issuing.dedup_by(|one, other| one.public_key() == other.public_key());
@@ -197,7 +272,7 @@ pub(crate) fn single(
             issuing.len()
         )));
     };
-    if !ca.is_signed_by(ca) {
+    if !is_root(ca) {
         let parents = issuers(&[known, cas].concat(), ca)?;
         issuing.extend(parents);
     }

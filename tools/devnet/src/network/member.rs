@@ -36,6 +36,9 @@ pub fn make_member(
         }
         for node in &spec.nodes {
             network.maker().make(node, None)?;
+            if let Issuer::Generated = issuer {
+                network.maker().admit_administrator(node)?;
+            }
         }
         Ok(connection.write(&connection_file(folder))?)
     })

@@ -185,6 +185,7 @@ impl Network<'_> {
         let maker = self.maker();
         for node in &self.spec.nodes {
             maker.make(node, system.map(|_| &block))?;
+            maker.admit_administrator(node)?;
         }
         Ok(connection.write(&connection_file(self.folder))?)
     }

@@ -14,7 +14,7 @@ use protos::wire::common::Block;
 
 use super::files::{CRYPTO, KEYS, SETTINGS, connection_file, is_local};
 use super::{Issuer, NetworkError, NodeSpec, names_of, remove, write_error};
-use crate::settings::{NodeIdentity, NodeSettings};
+use crate::settings::{ADMINISTRATORS, NodeIdentity, NodeSettings};
 
 /// Path from a node's keys in [`CRYPTO`] to the network's folder.
 const UP: &str = "../../../../..";
@@ -66,6 +66,20 @@ impl NodeMaker<'_> {
         fs::write(&settings, text).map_err(write_error(&settings))
     }
 
+    /// Admits the first administrator of a new organisation to the node, and the node itself for `orderer doctor`.
+    pub(super) fn admit_administrator(&self, node: &NodeSpec) -> Result<(), NetworkError> {
+        let paths = self.paths();
+        let tls = paths.node_tls(&self.common_name(node));
+        let clients = [
+            paths.user_tls(&paths.admin_name()).join("client.crt"),
+            tls.join("server.crt"),
+        ];
+        let text: io::Result<String> = clients.iter().map(fs::read_to_string).collect();
+        let list = tls.join(ADMINISTRATORS);
+        text.and_then(|text| fs::write(&list, text))
+            .map_err(write_error(&list))
+    }
+
     fn settings(&self, node: &NodeSpec) -> NodeSettings {
         let host = match node.address.host() {
             "localhost" => "127.0.0.1",
@@ -87,6 +101,7 @@ impl NodeMaker<'_> {
             cluster_port: None,
             admin: HostPort(host, node.admin_port).to_string(),
             operations: HostPort(host, node.operations_port).to_string(),
+            operators: ADMINISTRATORS,
             data: "data".into(),
             more: MORE.to_owned(),
         }
@@ -123,7 +138,7 @@ impl NodeMaker<'_> {
 
 /// Adds a node to the network in `folder`: its identity in `organisation`, its settings, and its addresses in the
 /// connection file. Does not add it to the channel. `head` is a YAML comment for the settings. With an external
-/// `issuer`, the node's key directories are empty.
+/// `issuer`, the node's key directories are empty. The caller must write its [`ADMINISTRATORS`].
 ///
 /// # Errors
 /// Returns [`NetworkError::Exists`] if a node of that name or its folder exists. No new files remain after an error.

@@ -41,7 +41,7 @@ pub(crate) async fn write_renewal_updates(renewal: &Renewal, connection: PathBuf
 async fn warn_on_failure(write: impl Future<Output = Result<(), Failure>>, command: &str) {
     if let Err(cause) = write.await {
         output::warn(&[format!(
-            "cannot write all config updates: {cause}; when the channels are ordering, run {command}"
+            "cannot write all config updates: {cause}; when the nodes have the new files and the channels are ordering, run {command}"
         )]);
     }
 }

@@ -176,6 +176,7 @@ impl Extend {
     fn run(self) -> Result<(), Failure> {
         let orgs = read(&self.config)?;
         let outcome = crypto::extend(&self.input, &orgs, SystemTime::now())?;
+        crate::organisation::refresh(self.input.parent().unwrap_or(&self.input));
         let mut all = Vec::new();
         for (org, extended) in orgs.iter().zip(outcome) {
             let mut organisation = to_json(org, &extended.paths);

@@ -51,7 +51,7 @@ pub(super) fn admin(error: &AdminError) -> Failure {
             error,
             "is this the address of the node's admin listener? If it uses TLS, pass -c with a connection \
              file that sets admin_tls, or pass --ca, --client-cert and --client-key with certificates issued \
-             by the orderer organisation's TLS CA",
+             by the orderer organisation's TLS CA. A new administrator must be in the node's tls/admins.crt",
         )),
         AdminError::Refused {
             status: 405, reason, ..

@@ -1,9 +1,33 @@
-//! Finds the administrators that commands sign as if the command line names no identity.
+//! Finds the administrators that commands sign as if the command line names no identity, and waits until nodes admit a
+//! new one.
+
+use std::time::Duration;
 
 use client::ConnectionFile;
-use client::administrators::{manifest_entry, of_nodes, of_own_organisation};
+use client::administrators::{self, manifest_entry, of_nodes};
+use client::connection::Address;
 use client::connection_file::IdentityFiles;
 use configtx::Bundle;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::LOOKUP_TIMEOUT;
+use crate::connect::wait_for;
+use crate::organisation::administrators::successor;
+use crate::output;
+
+/// Returns the administrator of the file's own organisation, unless that administrator is the file's identity.
+pub(crate) fn of_own_organisation(file: &ConnectionFile) -> Option<IdentityFiles> {
+    let users = file.identity.msp.parent()?.parent()?;
+    let Some(name) = successor(users.parent()?) else {
+        return administrators::of_own_organisation(file);
+    };
+    let msp = users.join(name).join("msp");
+    (msp != file.identity.msp).then(|| IdentityFiles {
+        msp_id: file.identity.msp_id.clone(),
+        msp,
+    })
+}
 
 /// Returns the administrators of the file's organisation and of its nodes. Their directories may lack the keys.
 pub(crate) fn associated(file: &ConnectionFile, config: Option<&Bundle>) -> Vec<IdentityFiles> {
@@ -21,4 +45,32 @@ pub(crate) fn expected(file: &ConnectionFile) -> Vec<IdentityFiles> {
     };
     let found = [of_own_organisation(file), of_nodes(file, None).or_else(unusable)];
     found.into_iter().flatten().collect()
+}
+
+/// Waits until the running nodes in `file` accept its `admin_tls`. Only warns about a failure, because the operator may
+/// copy the nodes' files later.
+pub(crate) async fn await_admission(file: &ConnectionFile, name: &str, wait_max: Duration) {
+    let mut running = Vec::new();
+    let addresses = file.orderers.iter().filter_map(|node| node.admin.as_ref());
+    for (address, admin) in addresses.zip(file.admins().unwrap_or_default()) {
+        if let Ok(address) = address.parse::<Address>()
+            && let Ok(Ok(_)) = timeout(
+                LOOKUP_TIMEOUT,
+                TcpStream::connect((address.host(), address.port())),
+            )
+            .await
+        {
+            running.push(admin);
+        }
+    }
+    let check = async || {
+        for admin in &running {
+            admin.all_channels().await.map_err(|cause| cause.to_string())?;
+        }
+        Ok(())
+    };
+    let what = format!("the nodes to reload tls/admins.crt and admit {name}");
+    if let Err(cause) = Box::pin(wait_for(&what, wait_max, check)).await {
+        output::warn(&[cause.to_string()]);
+    }
 }

@@ -20,7 +20,7 @@ use crate::config::{AddOptions, NewNode, SignAs};
 use crate::lookup::channels::SystemChannel;
 use crate::organisation::slots::{signing_steps, write};
 use crate::organisation::{CRYPTO, Directory, PUBLIC_MODE, orderers, without_certificates};
-use crate::{Failure, output};
+use crate::{Failure, organisation, output};
 
 const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
 
@@ -150,12 +150,17 @@ impl Args {
         ports.add(&directory.connection);
         let node = another(self.free_name(organisation), self.address.clone(), ports)?;
         network::add_node(&self.folder, organisation, &node, HEAD, issuer, SystemTime::now())?;
+        organisation::refresh(&self.folder);
         if self.csr {
             let name = format!("{}.{}", node.name, organisation.domain);
-            for slot in directory.node_slots(&name, vec![node.address.host().to_owned()]) {
+            let slots = directory.node_slots(&name, vec![node.address.host().to_owned()]);
+            for slot in &slots {
                 write(&slot.request, &slot.request_for(&slot.key)?.to_pem(), PUBLIC_MODE)?;
             }
-            output::step(format_args!("{}\n", signing_steps(&self.folder)))?;
+            output::step(format_args!(
+                "{}\n",
+                signing_steps(&self.folder, &slots.map(|slot| slot.request))
+            ))?;
         }
         let only_files = self.only_files || self.csr;
         output::step(next_steps(&self.folder, &node, only_files, has_system).trim_end())?;
@@ -184,9 +189,10 @@ impl Args {
             return self.sign_as.clone();
         }
         let paths = organisation.paths(&self.folder.join(CRYPTO));
+        let name = organisation::administrators::successor(paths.root());
         vec![SignAs::Named {
             msp_id: organisation.msp_id.clone(),
-            folder: paths.user_msp(&paths.admin_name()),
+            folder: paths.user_msp(&name.unwrap_or_else(|| paths.admin_name())),
         }]
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use client::ConnectionFile;
 use client::connection::Address;
@@ -12,16 +12,19 @@ use client::connection_file::{IdentityFiles, TlsFiles};
 use client::crypto::OrgKind;
 use client::crypto::profile::Request;
 use configtx::identity::Certificate;
-use devnet::network::connection_file;
+use devnet::network::{connection_file, is_local};
 use serde_json::json;
 
+use crate::lookup::administrators::await_admission;
 use crate::organisation::issued::Issued;
 use crate::organisation::slots::{GRANT, Grant, Slot, read_request, signing_steps, write};
 use crate::organisation::{Directory, PUBLIC_MODE, saved_channels};
-use crate::{Failure, files, output};
+use crate::{Failure, files, organisation, output};
 
 /// Path from a user's directory below `crypto` to the member's directory.
 const UP: &str = "../../../../..";
+/// By default, a node reloads a file within 20 seconds.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Create a user or administrator, with its own connection file.
 ///
@@ -38,7 +41,7 @@ pub(super) struct Args {
     /// Name of the user, without the domain.
     #[arg(value_parser = user_name)]
     name: String,
-    /// Create an administrator, with a TLS certificate for the admin listeners of your nodes.
+    /// Create an administrator, and add its TLS certificate to each node's tls/admins.crt.
     #[arg(long, group = "with_tls")]
     admin: bool,
     /// Create the user of an agent that listens at this address, with a TLS certificate and agent.yaml.
@@ -67,15 +70,20 @@ fn user_name(text: &str) -> Result<String, &'static str> {
 }
 
 impl Args {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let directory = Directory::for_organisation(self.org.as_deref())?;
         let name = format!("{}@{}", self.name, directory.org.domain);
         let folder = Path::new("users").join(&self.name);
         let slots = directory.user_slots(&name, self.grant());
         let new = [&folder, &slots[0].holder];
-        if let Some(path) = new.iter().find(|path| path.symlink_metadata().is_ok()) {
-            return Err(Failure::new(format!("{} already exists", path.display()))
-                .hint("choose another name; ordain crypto renew renews an existing user"));
+        let mut taken = new.into_iter().chain([&slots[0].copy]);
+        if let Some(path) = taken.find(|path| path.symlink_metadata().is_ok()) {
+            let hint = if directory.is_revoked(&slots[0])? {
+                "choose another name; that user is revoked, which a renewal does not undo"
+            } else {
+                "choose another name; ordain crypto renew renews an existing user"
+            };
+            return Err(Failure::new(format!("{} already exists", path.display())).hint(hint));
         }
         if !self.csr {
             directory.require_generated_cas()?;
@@ -91,14 +99,18 @@ impl Args {
             }
             return Err(failure);
         }
+        organisation::refresh(&directory.root);
+        if self.admin && !self.csr && directory.org.kind == OrgKind::Orderer {
+            await_local_nodes(&directory, &slots[1]).await;
+        }
         let connection = connection_file(&folder);
         output::result(
-            self.next_steps(&directory, &folder),
+            self.next_steps(&directory, &folder, &slots),
             &json!({"name": name, "folder": folder.to_string_lossy(), "connection": connection.to_string_lossy()}),
         )
     }
 
-    /// Other users get no TLS certificate, because any certificate of the TLS CA can administer the nodes.
+    /// Other users get no TLS certificate, because a node may admit every certificate of the TLS CA.
     fn grant(&self) -> Grant {
         let hosts = Vec::from_iter(self.agent.as_ref().map(|address| address.host().to_owned()));
         Grant {
@@ -206,10 +218,11 @@ impl Args {
         Ok(file)
     }
 
-    fn next_steps(&self, directory: &Directory, folder: &Path) -> String {
+    fn next_steps(&self, directory: &Directory, folder: &Path, slots: &[Slot]) -> String {
         let mut lines = Vec::new();
         if self.csr {
-            lines.push(signing_steps(&directory.root));
+            let requests: Vec<_> = slots.iter().map(|slot| slot.request.clone()).collect();
+            lines.push(signing_steps(&directory.root, &requests));
         }
         lines.push(format!("Copy {} to the user's machine.", folder.display()));
         for (request, key) in [
@@ -225,6 +238,20 @@ impl Args {
         }
         lines.join("\n")
     }
+}
+
+/// Waits until the nodes on this machine, which need no copy of their files, admit the administrator with this `tls` slot.
+pub(super) async fn await_local_nodes(directory: &Directory, tls: &Slot) {
+    let mut file = directory.connection.clone();
+    file.orderers
+        .retain(|node| node.address.parse().is_ok_and(|address| is_local(&address)));
+    file.admin_tls = Some(TlsFiles {
+        ca: tls.certificate.with_file_name("ca.crt"),
+        certificate: Some(tls.certificate.clone()),
+        key: Some(tls.key.clone()),
+        server_name: None,
+    });
+    await_admission(&file, &tls.profile.name, RELOAD_TIMEOUT).await;
 }
 
 fn issue(directory: &Directory, slot: &Slot, request: &Request) -> Result<(), Failure> {

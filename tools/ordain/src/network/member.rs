@@ -9,6 +9,7 @@ use devnet::network::{self, ChannelCapability, Issuer, NetworkSpec, connection_f
 use protos::ChannelId;
 use serde_json::json;
 
+use super::add_user::await_local_nodes;
 use super::nodes::Nodes;
 use super::{DEFAULT_CHANNEL, HEAD, refuse_unless_empty, sibling_ports};
 use crate::config::write_renewal_updates;
@@ -16,7 +17,7 @@ use crate::crypto::OrgArg;
 use crate::organisation::Directory;
 use crate::organisation::issued::{self, Pool};
 use crate::organisation::slots::{REQUESTS, signing_steps};
-use crate::{Failure, output};
+use crate::{Failure, organisation, output};
 
 /// Create only your organisation's files, to share a channel.
 ///
@@ -47,7 +48,8 @@ pub(super) struct InitMember {
 /// Run the command in the directory that ordain network init-member created. --certificates installs certificates from
 /// your own CAs. Once the organisation has joined a channel, the certificates may be for any of its nodes and users,
 /// and must come from the same CAs. All are validated first. If a node has new keys or a CA is renewed, the command
-/// writes the config updates to the directory updates.
+/// writes the config updates to the directory updates. It also writes the administrators' TLS certificates to each node's
+/// tls/admins.crt.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain network export --certificates issued ca-chain.pem")]
@@ -88,7 +90,10 @@ impl InitMember {
         }
         let requests = self.folder.join(REQUESTS);
         output::result(
-            signing_steps(&self.folder),
+            signing_steps(
+                &self.folder,
+                &["ca/*.csr", "tlsca/*.csr"].map(|all| requests.join(all)),
+            ),
             &json!({"requests": requests.to_string_lossy()}),
         )
     }
@@ -106,6 +111,12 @@ impl Export {
             return export(&directory);
         }
         let renewal = issued::install_renewed(&directory, &pool)?;
+        organisation::refresh(&directory.root);
+        for user in directory.administrators(&directory.revocation_lists()?)? {
+            if let Some(tls) = user.get(1).filter(|tls| renewal.new_keys.contains(&tls.key)) {
+                await_local_nodes(&directory, tls).await;
+            }
+        }
         Box::pin(write_renewal_updates(&renewal, connection_file(&directory.root))).await;
         // Another node's certificate may still be expired.
         export(&directory).or_else(|cause| {
@@ -116,6 +127,7 @@ impl Export {
 }
 
 fn export(directory: &Directory) -> Result<(), Failure> {
+    organisation::refresh(&directory.root);
     let fingerprint = directory.write_member_file()?;
     let path = directory.member_file();
     let msp_id = &directory.org.msp_id;

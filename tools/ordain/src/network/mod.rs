@@ -134,7 +134,7 @@ impl Args {
         match self.action {
             Action::Init(init) => init.run(),
             Action::AddNode(add) => add.run().await,
-            Action::AddUser(add) => add.run(),
+            Action::AddUser(add) => add.run().await,
             Action::InitMember(init) => init.run(),
             Action::Export(export) => export.run().await,
             Action::Assemble(assemble) => assemble.run(),
@@ -175,6 +175,7 @@ impl Init {
             agents::check(&spec)?;
         }
         network::make_with_system(&self.folder, &spec, system.as_ref(), SystemTime::now())?;
+        crate::organisation::refresh(&self.folder);
         if self.consensus == ClusterConsensus::Bft && spec.nodes.len() < 4 {
             output::warn(&[
                 "BFT with fewer than four nodes cannot tolerate any fault: use --nodes 4".to_owned(),

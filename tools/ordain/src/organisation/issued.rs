@@ -39,11 +39,7 @@ impl Pool {
 
     /// Returns the CAs of `leaf` as PEM, from its issuer to the root.
     pub(crate) fn chain(&self, leaf: &Certificate) -> Result<Vec<String>, Failure> {
-        let chain = ca_chain::issuers(&self.0, leaf).map_err(|failure| {
-            failure.hint(
-                "pass the certificates of all CAs up to the root to ordain network export --certificates",
-            )
-        })?;
+        let chain = ca_chain::issuers(&self.0, leaf)?;
         Ok(chain.iter().map(|ca| ca.to_pem()).collect())
     }
 
@@ -73,25 +69,38 @@ impl Pool {
         }))
     }
 
-    /// Replaces the CAs in `chain` that have been renewed for the same key.
-    fn renew_cas(&self, chain: &mut [String]) -> Result<(), Failure> {
-        for pem in chain {
-            let old = Certificate::from_pem(pem.as_bytes())?;
-            let found = self.find(&[old.public_key().as_bytes().to_vec()]);
-            let Some(new) = found.filter(|new| new.expires_at() > old.expires_at()) else {
-                continue;
+    /// Replaces the CAs in `chain` that their issuers have renewed for the same key. A cross-certificate is no renewal.
+    fn renew_cas(&self, chain: &mut [String], is_tls: bool) -> Result<(), Failure> {
+        let cas = chain.iter().map(|pem| Certificate::from_pem(pem.as_bytes()));
+        let cas = cas.collect::<Result<Vec<_>, _>>()?;
+        for (index, (old, pem)) in cas.iter().zip(chain).enumerate() {
+            let issuer = cas.get(index + 1).unwrap_or(old);
+            let renewals = self.0.iter().filter(|new| {
+                new.public_key() == old.public_key()
+                    && new.expires_at() > old.expires_at()
+                    && new.is_signed_by(issuer)
+            });
+            // An MSP validates a chain at the start of the certificate's validity, but TLS at the current time.
+            let start_max = if is_tls {
+                SystemTime::now()
+            } else {
+                old.valid_from()
             };
-            if new.valid_from() > old.valid_from() || new.subject() != old.subject() {
+            let is_usable =
+                |new: &&Arc<Certificate>| new.valid_from() <= start_max && new.subject() == old.subject();
+            if let Some(new) = renewals.clone().find(is_usable) {
+                *pem = new.to_pem();
+            } else if renewals.count() > 0 {
                 return Err(Failure::new(format!(
                     "the renewed CA {} would invalidate earlier certificates",
                     old.subject()
                 ))
                 .hint(format!(
-                    "renew it with its subject and its start date, {}; nothing was changed",
-                    Timestamp::try_from(old.valid_from())?
+                    "renew it with its subject and a start date of at most {:.0}, or move to a CA with a new key with \
+                     ordain config replace-ca; nothing was changed",
+                    Timestamp::try_from(start_max)?
                 )));
             }
-            *pem = new.to_pem();
         }
         Ok(())
     }
@@ -150,6 +159,9 @@ impl Issued<'_> {
         let chain = if is_tls { &member.tls_ca } else { &member.ca };
         let ca = Certificate::from_pem(chain[0].as_bytes())?;
         if !self.certificate.is_signed_by(&ca) {
+            if let Some(fault) = ca_chain::signature_fault(&self.certificate, &ca) {
+                return Err(fault);
+            }
             let issuer = self.certificate.issuer();
             return Err(Failure::new(format!("it is from {issuer}, but must be from {}", ca.subject())).hint(
                 "have that CA sign the request; after joining a channel, change CAs with ordain config replace-ca",
@@ -163,11 +175,30 @@ impl Issued<'_> {
             TlsAuthorities::new(config.msps().msps()).check(self.certificate.to_pem().as_bytes(), now)?;
             return Ok(());
         }
-        Ok(ca_chain::validate(config, &member.msp_id, &self.certificate)?)
+        ca_chain::validate(config, &member.msp_id, &self.certificate)
+            .map_err(|error| ca_chain::explain(&error))
+    }
+
+    /// A name may be dropped on purpose, so this only warns.
+    fn warn_about_lost_hosts(&self) -> Result<(), Failure> {
+        let hosts = |one: &Certificate| client::tls::names::hosts(&one.der().to_vec().into());
+        let kept = hosts(&self.certificate);
+        let installed = self.slot.installed()?.filter(|_| self.slot.ca == "tlsca");
+        let mut lost = installed.map_or_else(Vec::new, |old| hosts(&old));
+        lost.retain(|host| !kept.iter().any(|name| name.eq_ignore_ascii_case(host)));
+        if !lost.is_empty() {
+            output::warn(&[format!(
+                "the new {} is not valid for {}; if clients use that name, have the certificate issued again with it",
+                self.slot.certificate.display(),
+                lost.join(", ")
+            )]);
+        }
+        Ok(())
     }
 
     pub(crate) fn install(&self, member: &Member) -> Result<(), Failure> {
         let slot = self.slot;
+        self.warn_about_lost_hosts()?;
         if !slot.holder.join("msp/config.yaml").exists() {
             write_trust(&slot.holder, member)?;
         }
@@ -231,8 +262,14 @@ pub(crate) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Rene
     let slots = directory.slots()?;
     let old = directory.cas()?;
     let mut cas = old.clone();
-    pool.renew_cas(&mut cas.ca)?;
-    pool.renew_cas(&mut cas.tls_ca)?;
+    pool.renew_cas(&mut cas.ca, false)?;
+    pool.renew_cas(&mut cas.tls_ca, true)?;
+    if cas != old {
+        cas.validate().map_err(|cause| {
+            Failure::new(format!("cannot use the renewed CAs: {cause}"))
+                .hint("also pass the renewed certificates of the CAs below them; nothing was changed")
+        })?;
+    }
     let mut all = Vec::new();
     for slot in &slots {
         all.extend(pool.successor(slot)?);
@@ -257,7 +294,13 @@ pub(crate) fn install_renewed(directory: &Directory, pool: &Pool) -> Result<Rene
     }
     let has_renewed_ca = cas != old;
     let steps = next_steps(&all, has_renewed_ca)?;
+    let is_new = |one: &&Issued<'_>| one.has_new_key || !one.slot.certificate.exists();
     let renewal = Renewal {
+        new_keys: all
+            .iter()
+            .filter(is_new)
+            .map(|one| one.slot.key.clone())
+            .collect(),
         node: first_with_new_keys(directory, &all)?,
         msp: has_renewed_ca.then(|| (cas.msp_id.clone(), directory.paths.msp())),
     };
@@ -374,7 +417,7 @@ fn install_cas(directory: &Directory, slots: &[Slot], member: &Member) -> Result
 }
 
 fn write_trust(holder: &Path, member: &Member) -> Result<(), Failure> {
-    // Admin listeners accept every certificate below this CA, so they trust the issuing CA rather than its root.
+    // An admin listener that trusts this file accepts every certificate below it, so it must not have the root.
     write(&holder.join("tls/ca.crt"), &member.tls_ca[0], PUBLIC_MODE)?;
     write_cas(&holder.join("msp"), member)
 }
@@ -410,8 +453,10 @@ fn ca_file(chain: &[String], index: usize) -> String {
     }
 }
 
-/// The parts of a renewal that the channels must learn.
+/// The parts of a renewal that the channels and nodes must learn.
 pub(crate) struct Renewal {
+    /// The files of the keys that have received their first certificate.
+    pub(crate) new_keys: Vec<PathBuf>,
     pub(crate) node: Option<NewKeys>,
     /// The id and directory of an MSP that has a renewed CA.
     pub(crate) msp: Option<(String, PathBuf)>,

@@ -1,5 +1,6 @@
 //! The private directory of the operator's organisation, and the public member files.
 
+pub(crate) mod administrators;
 pub(crate) mod issued;
 pub(crate) mod revoked;
 pub(crate) mod slots;
@@ -17,7 +18,7 @@ use devnet::network::connection_file;
 
 use crate::config_block::fingerprint;
 use crate::connect::is_same_address;
-use crate::{Failure, files};
+use crate::{Failure, files, output};
 use issued::Pool;
 use slots::{Slot, entries};
 
@@ -43,14 +44,40 @@ impl Directory {
 
     /// Opens the working directory for `msp_id`, or else for the organisation of its connection file.
     pub(crate) fn for_organisation(msp_id: Option<&str>) -> Result<Self, Failure> {
-        let mut directory = Self::current()?;
+        let directory = Self::current()?;
         let msp_id = msp_id.unwrap_or(&directory.connection.identity.msp_id);
-        let mut all = Manifest::read(Path::new(CRYPTO))?.organisations.into_iter();
-        directory.org = all.find(|org| org.msp_id == msp_id).ok_or_else(|| {
+        let mut all = directory.organisations()?;
+        all.find(|one| one.org.msp_id == msp_id).ok_or_else(|| {
             Failure::new(format!("./{CRYPTO} has no organisation {msp_id}")).hint(WRONG_DIRECTORY)
-        })?;
-        directory.paths = directory.org.paths(Path::new(CRYPTO));
-        Ok(directory)
+        })
+    }
+
+    /// Opens this directory for each of its organisations. A network of one operator has several.
+    fn organisations(&self) -> Result<impl Iterator<Item = Self>, Failure> {
+        let crypto = self.root.join(CRYPTO);
+        let all = Manifest::read(&crypto)?.organisations.into_iter();
+        Ok(all.map(move |org| Self {
+            root: self.root.clone(),
+            paths: org.paths(&crypto),
+            org,
+            connection: self.connection.clone(),
+        }))
+    }
+
+    /// Updates the files that follow from the users' certificates: the CAs' copies, and the nodes' administrators.
+    pub(crate) fn refresh(&self) -> Result<(), Failure> {
+        for slot in self.users()?.iter().flatten() {
+            if let Some(installed) = slot.installed()? {
+                slots::update(&slot.copy, &installed.to_pem())?;
+            }
+        }
+        for file in self.write_administrators()? {
+            eprintln!(
+                "next: copy {} to the tls directory on the node's machine",
+                file.display()
+            );
+        }
+        Ok(())
     }
 
     pub(crate) fn open(root: &Path) -> Result<Self, Failure> {
@@ -94,7 +121,7 @@ impl Directory {
         // During a replacement there are two CAs of a kind, so a certificate must identify the current one.
         let chain = |ca| {
             let mut own = slots.iter().filter(|slot| slot.ca == ca);
-            own.find_map(|slot| pool.chain(&*slot.installed().ok()??).ok())
+            own.find_map(|slot| pool.chain(&*slot.latest().ok()??).ok())
                 .ok_or_else(|| {
                     Failure::new(format!("{} has no certificates yet", self.org.msp_id))
                         .hint("have the requests signed, and run ordain network export --certificates PATH")
@@ -157,6 +184,20 @@ impl Directory {
         let text = serde_json::to_string_pretty(&member)? + "\n";
         files::replace(&self.member_file(), text.as_bytes(), PUBLIC_MODE)?;
         Ok(fingerprint)
+    }
+}
+
+/// [Refreshes](Directory::refresh) all organisations in `root`, if it is the directory of a member or network. Only warns
+/// about a failure, because the command has done its work.
+pub(crate) fn refresh(root: &Path) {
+    let Ok(directory) = Directory::open(root) else {
+        return;
+    };
+    let all = directory.organisations();
+    if let Err(cause) = all.and_then(|mut all| all.try_for_each(|one| one.refresh())) {
+        output::warn(&[format!(
+            "cannot update the nodes' administrators: {cause}; fix that, and run ordain network export"
+        )]);
     }
 }
 

@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use client::crypto::revocation::RevocationList;
+use bytes::Bytes;
+use client::crypto::revocation::{RevocationList, merge};
 use client::genesis::Member;
+use client::msp_folder::MspFolder;
 use configtx::identity::Certificate;
 use protos::block::data_hash;
 
@@ -30,9 +32,12 @@ impl Directory {
     /// Returns the certificate of `user`: a name, with or without the domain, or a certificate file.
     pub(crate) fn user_certificate(&self, user: &str) -> Result<Certificate, Failure> {
         let full_name = format!("{user}@{}", self.org.domain);
-        let mut slots = self.users()?.into_iter().flatten();
+        let mut slots = self.all_users()?.into_iter().flatten();
         let named = slots.find(|slot| slot.profile.name == user || slot.profile.name == full_name);
-        let file = named.map_or_else(|| PathBuf::from(user), |slot| slot.certificate);
+        if let Some(own) = named.as_ref().map(Slot::latest).transpose()?.flatten() {
+            return Ok(Certificate::from_der(own.der())?);
+        }
+        let file = Path::new(user);
         if !file.is_file() {
             let users = self.paths.root().join("users");
             return Err(
@@ -42,7 +47,7 @@ impl Directory {
                 )),
             );
         }
-        Ok(Certificate::from_der(ca_chain::read(&file)?[0].der())?)
+        Ok(Certificate::from_der(ca_chain::read(file)?[0].der())?)
     }
 
     pub(crate) fn revoke(&self, certificate: &Certificate) -> Result<RevocationList, Failure> {
@@ -71,7 +76,7 @@ impl Directory {
     /// Returns the saved lists, including the lists of replaced CAs.
     pub(crate) fn revocation_lists(&self) -> Result<Vec<RevocationList>, Failure> {
         let mut lists = Vec::new();
-        for file in entries(&self.paths.msp().join("crls"))? {
+        for file in list_files(&self.paths.msp().join("crls"))? {
             lists.extend(read_lists(&file)?);
         }
         Ok(lists)
@@ -79,7 +84,7 @@ impl Directory {
 
     pub(crate) fn is_revoked(&self, slot: &Slot) -> Result<bool, Failure> {
         let lists = self.revocation_lists()?;
-        Ok(slot.installed()?.is_some_and(|own| is_listed(&lists, &own)))
+        Ok(slot.latest()?.is_some_and(|own| is_listed(&lists, &own)))
     }
 
     /// Saves those `lists` that take effect in this organisation, for the channels that it joins later. Deletes the
@@ -91,36 +96,54 @@ impl Directory {
         cas.validate()?;
         let mut own = lists.to_vec();
         own.retain(|list| is_effective(&cas, list));
-        for pem in own.iter().map(RevocationList::to_pem) {
-            let name = hex::encode(&data_hash([pem.as_bytes()])[..NAME_BYTES]);
-            let file = self.paths.msp().join(format!("crls/{name}.crl"));
-            write(&file, &pem, PUBLIC_MODE)?;
-        }
+        self.save_lists(&own)?;
         // `replace-ca` does not reissue a revoked certificate, which would then make the MSP directory invalid.
         for file in entries(&self.paths.msp().join("admincerts"))? {
             if ca_chain::read(&file).is_ok_and(|admin| is_listed(&own, &admin[0])) {
                 remove(&file)?;
             }
         }
+        self.refresh()?;
         let mut gaps = Vec::new();
-        for user in self.users()? {
-            let Some(own) = user[0].installed()?.filter(|own| is_listed(lists, own)) else {
+        for user in self.all_users()? {
+            let Some(own) = user[0].latest()?.filter(|own| is_listed(lists, own)) else {
                 continue;
             };
             user.iter().try_for_each(|slot| remove(&slot.request))?;
             gaps.extend(self.valid_predecessors(&user[0], &own, &cas)?);
-            if user.len() > 1 && !self.org.nodes.is_empty() {
-                output::warn(&[format!(
-                    "admin listeners ignore revocation lists, so the TLS certificate of {} can administer your \
-                     nodes until you run ordain config replace-ca",
-                    user[0].profile.name
-                )]);
-            }
+            output::warn(self.remaining_admin_access(&user)?.as_slice());
         }
         if self.member_file().exists() {
             self.write_member_file()?;
         }
         Ok(gaps)
+    }
+
+    /// Adds `lists` to `msp/crls` as to a channel's config, and then removes the files that have become redundant.
+    fn save_lists(&self, lists: &[RevocationList]) -> Result<(), Failure> {
+        let folder = self.paths.msp().join("crls");
+        let mut settings = MspFolder::read(&self.paths.msp(), &self.org.msp_id)?.settings;
+        let saved = encode(&self.revocation_lists()?);
+        settings.revocation_list.clone_from(&saved);
+        merge(&mut settings, encode(lists));
+        let needed = settings.revocation_list;
+        for pem in needed.iter().filter(|pem| !saved.contains(pem)) {
+            let name = hex::encode(&data_hash([&pem[..]])[..NAME_BYTES]);
+            write(
+                &folder.join(format!("{name}.crl")),
+                &String::from_utf8_lossy(pem),
+                PUBLIC_MODE,
+            )?;
+        }
+        for file in list_files(&folder)? {
+            if encode(&read_lists(&file)?)
+                .iter()
+                .all(|pem| !needed.contains(pem))
+            {
+                remove(&file)?;
+            }
+        }
+        Ok(())
     }
 
     /// The user still has the certificates that `current` has replaced, and they have other serial numbers.
@@ -153,6 +176,18 @@ impl Directory {
         }
         Ok(found)
     }
+}
+
+/// Skips the temporary file of an interrupted command.
+fn list_files(folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let mut files = entries(folder)?;
+    files.retain(|file| !ca_chain::has_extension(file, &["part"]));
+    Ok(files)
+}
+
+/// Returns `lists` as the entries of an MSP.
+pub(crate) fn encode(lists: &[RevocationList]) -> Vec<Bytes> {
+    lists.iter().map(|list| list.to_pem().into()).collect()
 }
 
 pub(crate) fn is_listed(lists: &[RevocationList], certificate: &Certificate) -> bool {

@@ -1,5 +1,6 @@
 //! The certificates of an organisation's nodes and users, and the signing requests for them.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,10 @@ pub(crate) const KEY_MODE: u32 = 0o600;
 pub(crate) const REQUESTS: &str = "requests";
 /// Holds the [`Grant`] of a user that `add-user` has created.
 pub(crate) const GRANT: &str = "grant.json";
+/// Holds a [copy](Slot::copy) of each user's certificates.
+const ISSUED: &str = "issued";
+/// `replace-ca` and `crypto renew --ca` would take a `.pem` or `.crt` file for a certificate in use.
+const COPY_SUFFIX: &str = ".cert";
 
 /// The role and host names that a user's certificates must have. The user's own request cannot be trusted with them.
 #[derive(Serialize, Deserialize)]
@@ -36,6 +41,8 @@ pub(crate) struct Slot {
     /// `ca` or `tlsca`.
     pub(crate) ca: &'static str,
     pub(crate) certificate: PathBuf,
+    /// Stays when a user's directory is handed over.
+    pub(crate) copy: PathBuf,
     pub(crate) key: PathBuf,
     pub(crate) request: PathBuf,
 }
@@ -55,27 +62,45 @@ impl Directory {
         Ok(slots)
     }
 
-    /// Includes revoked users. The profiles of nodes lack their hosts.
+    /// Includes [all users](Self::all_users). The profiles of nodes lack their hosts.
     pub(crate) fn all_slots(&self) -> Result<Vec<Slot>, Failure> {
         let names = self.org.nodes.iter();
         let nodes = names.flat_map(|name| self.node_slots(name, Vec::new()));
-        Ok(nodes.chain(self.users()?.into_iter().flatten()).collect())
+        Ok(nodes.chain(self.all_users()?.into_iter().flatten()).collect())
     }
 
     pub(crate) fn node_slots(&self, name: &str, hosts: Vec<String>) -> [Slot; 2] {
         [Usage::Enrolment("orderer".to_owned()), Usage::Tls(hosts)].map(|usage| self.slot(name, usage, true))
     }
 
-    /// Returns the slots of each user, beginning with the enrolment certificate.
+    /// Returns the slots of each user whose directory is here, beginning with the enrolment certificate.
     pub(crate) fn users(&self) -> Result<Vec<Vec<Slot>>, Failure> {
-        let mut users = Vec::new();
-        for folder in entries(&self.paths.root().join("users"))? {
-            let name = folder.file_name().unwrap_or_default().to_string_lossy();
-            if folder.join("msp").is_dir() {
-                users.push(self.user_slots(&name, self.grant(&name, &folder.join(GRANT))?));
-            }
-        }
+        let mut users = self.all_users()?;
+        users.retain(|user| user[0].holder.join("msp").is_dir());
         Ok(users)
+    }
+
+    /// Like [`users`](Self::users), and includes those whose directories were handed over or lost.
+    pub(crate) fn all_users(&self) -> Result<Vec<Vec<Slot>>, Failure> {
+        let folder = self.paths.root().join("users");
+        let name = |path: &PathBuf| {
+            path.file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned()
+        };
+        let present = entries(&folder)?;
+        let mut names: BTreeSet<_> = present
+            .iter()
+            .filter(|user| user.join("msp").is_dir())
+            .map(name)
+            .collect();
+        for copy in entries(&self.paths.root().join(ISSUED).join("ca"))? {
+            names.extend(name(&copy).strip_suffix(COPY_SUFFIX).map(str::to_owned));
+        }
+        let slots =
+            |name: &String| Ok(self.user_slots(name, self.grant(name, &folder.join(name).join(GRANT))?));
+        names.iter().map(slots).collect()
     }
 
     fn grant(&self, name: &str, file: &Path) -> Result<Grant, Failure> {
@@ -120,6 +145,10 @@ impl Directory {
                 usage,
             },
             certificate: holder.join(certificate),
+            copy: self
+                .paths
+                .root()
+                .join(format!("{ISSUED}/{ca}/{name}{COPY_SUFFIX}")),
             key: holder.join(key),
             request: self.root.join(REQUESTS).join(ca).join(format!("{name}.csr")),
             holder,
@@ -135,6 +164,14 @@ impl Slot {
             return Ok(None);
         }
         Ok(ca_chain::read(&self.certificate)?.into_iter().next())
+    }
+
+    /// Returns the installed certificate, or else its copy.
+    pub(crate) fn latest(&self) -> Result<Option<Arc<Certificate>>, Failure> {
+        match self.installed()? {
+            None if self.copy.exists() => Ok(ca_chain::read(&self.copy)?.into_iter().next()),
+            installed => Ok(installed),
+        }
     }
 
     /// Copies the certificate and, `with_key`, the key to new files beside the next key.
@@ -168,7 +205,7 @@ impl Slot {
         if self.key.exists() {
             return Ok(vec![public_key(&self.key)?]);
         }
-        let mut keys = Vec::from_iter(self.installed()?.map(|one| one.public_key().as_bytes().to_vec()));
+        let mut keys = Vec::from_iter(self.latest()?.map(|one| one.public_key().as_bytes().to_vec()));
         if self.request.exists() {
             keys.push(read_request(&self.request)?.key().to_vec());
         }
@@ -186,12 +223,14 @@ impl Slot {
         self.request.with_extension("old-key.csr")
     }
 
-    /// Returns the request for the key in `file`, which is generated if it does not exist.
+    /// Returns the request for the key in `file`, which is generated if it does not exist. It has the names of the
+    /// installed certificate.
     pub(crate) fn request_for(&self, file: &Path) -> Result<Request, Failure> {
         if !file.exists() {
             write(file, &new_key()?, KEY_MODE)?;
         }
-        Ok(self.profile.request(&files::read_text(file)?, file)?)
+        let (key, installed) = (files::read_text(file)?, self.installed()?);
+        Ok(self.profile.renewal_request(&key, file, installed.as_deref())?)
     }
 
     /// Returns the requests for a renewal, with their files.
@@ -220,21 +259,31 @@ pub(crate) fn request_renewal(paths: &[PathBuf], new_key: bool) -> Result<(), Fa
     let directory = Directory::current()?;
     let mut written = Vec::new();
     for slot in select(directory.slots()?, paths)? {
-        if !slot.key.exists() {
+        // A user who is named with --new-key may have lost the key.
+        if slot.key.exists() || (new_key && !paths.is_empty() && !slot.is_node) {
+            for (file, request) in slot.renewal_requests(new_key)? {
+                write(&file, &request.to_pem(), PUBLIC_MODE)?;
+                written.push(file);
+            }
+        } else if new_key {
             output::warn(&[format!(
-                "{} is on another machine: have {} signed again, or replace it with a new request from that machine",
+                "{} is not here, so it is not replaced: save a request for a new key as {}",
                 slot.key.display(),
                 slot.request.display()
             )]);
-            continue;
-        }
-        for (file, request) in slot.renewal_requests(new_key)? {
-            write(&file, &request.to_pem(), PUBLIC_MODE)?;
-            output::step(file.display())?;
-            written.push(file.to_string_lossy().into_owned());
+        } else {
+            output::warn(&[format!(
+                "{} is not here: if it is on another machine, have {} signed again; if it is lost, use --new-key",
+                slot.key.display(),
+                slot.request.display()
+            )]);
         }
     }
-    output::result(signing_steps(&directory.root), &json!({"requests": written}))
+    let names: Vec<_> = written.iter().map(|file| file.to_string_lossy()).collect();
+    output::result(
+        signing_steps(&directory.root, &written),
+        &json!({"requests": names}),
+    )
 }
 
 fn select(mut slots: Vec<Slot>, paths: &[PathBuf]) -> Result<Vec<Slot>, Failure> {
@@ -255,17 +304,32 @@ fn select(mut slots: Vec<Slot>, paths: &[PathBuf]) -> Result<Vec<Slot>, Failure>
     Ok(slots)
 }
 
-/// Describes how the requests in the directory `root` become installed certificates.
-pub(crate) fn signing_steps(root: &Path) -> String {
+/// Describes how the new `requests` in the directory `root` become installed certificates. Answered requests stay beside
+/// them for `replace-ca`, and signing those would replace certificates.
+pub(crate) fn signing_steps(root: &Path, requests: &[PathBuf]) -> String {
+    let mut lines = Vec::new();
+    for (folder, ca) in [("ca", "signing CA"), ("tlsca", "TLS CA")] {
+        let is_own = |file: &&PathBuf| file.parent().is_some_and(|parent| parent.ends_with(folder));
+        let own: Vec<_> = requests
+            .iter()
+            .filter(is_own)
+            .map(|file| format!("  {}\n", file.display()))
+            .collect();
+        if !own.is_empty() {
+            lines.push(format!(
+                "Have your {ca} sign, with the requested subjects and extensions:\n{}",
+                own.concat()
+            ));
+        }
+    }
     let change_directory = if root.as_os_str().is_empty() || root == Path::new(".") {
         String::new()
     } else {
         format!("  cd {}\n", devnet::shell::word(root))
     };
     format!(
-        "Have your signing CA sign {0}/ca/*.csr and your TLS CA {0}/tlsca/*.csr,\n\
-         with the requested subjects and extensions. Then run:\n{change_directory}  ordain network export --certificates PATH...",
-        root.join(REQUESTS).display()
+        "{}Then run:\n{change_directory}  ordain network export --certificates PATH...",
+        lines.concat()
     )
 }
 
@@ -304,6 +368,14 @@ pub(crate) fn write(file: &Path, content: &str, mode: u32) -> Result<(), Failure
         fs::create_dir_all(parent).map_err(|error| Failure::file(parent, &error))?;
     }
     files::replace(file, content.as_bytes(), mode)
+}
+
+/// Writes a public `file` unless it has this `content`. Returns whether it has written.
+pub(crate) fn update(file: &Path, content: &str) -> Result<bool, Failure> {
+    if fs::read(file).is_ok_and(|old| old == content.as_bytes()) {
+        return Ok(false);
+    }
+    write(file, content, PUBLIC_MODE).map(|()| true)
 }
 
 /// Removes `file` if it exists.

@@ -7,7 +7,6 @@ mod submit;
 
 use std::sync::Arc;
 
-use client::administrators;
 use client::config_change::facts::plain;
 use client::config_change::{changes, printable};
 use client::config_update::UpdateEnvelope;
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 use super::review;
 use super::signers::{self, SignAs};
 use crate::Failure;
+use crate::lookup::administrators;
 use crate::lookup::session::{Login, readable_config};
 
 pub(crate) use plan::RequestArgs;

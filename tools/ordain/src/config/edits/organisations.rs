@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use client::config_edit::msp;
 use client::config_edit::organisation::{self, Part};
 use client::connection::Address;
+use client::crypto::revocation::omissions;
 use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
 use configtx::identity::Certificate;
@@ -13,7 +14,7 @@ use protos::wire::common::{Config, ConfigGroup};
 
 use super::Edit;
 use crate::config::file;
-use crate::lookup::channels::other_memberships;
+use crate::lookup::channels::{msp_settings, other_memberships};
 use crate::lookup::session::Session;
 use crate::{Failure, ca_chain, output};
 
@@ -197,6 +198,12 @@ impl SetOrgMsp {
         MspFolder::read(&self.org_msp, id).map_err(Failure::new)
     }
 
+    async fn omissions(&self, session: &Session) -> Option<Vec<String>> {
+        let given = self.folder().ok()?.settings;
+        let existing = msp_settings(&session.config().await.ok()?.bundle, &given.name).ok()?;
+        Some(omissions(&existing.revocation_list, &given.revocation_list))
+    }
+
     async fn revoked_admin(&self, session: &Session) -> Option<String> {
         let settings = self.folder().ok()?.settings;
         let config = session.config().await.ok()?.bundle;
@@ -218,6 +225,7 @@ impl Edit for SetOrgMsp {
         others
             .into_iter()
             .chain(self.revoked_admin(session).await)
+            .chain(self.omissions(session).await.unwrap_or_default())
             .collect()
     }
 

@@ -150,6 +150,9 @@ impl Replacement {
         if self.how.submits() {
             self.staging.install(Trust::New)?;
             self.staging.close()?;
+            output::step(
+                "next: copy the msp and tls directories to their machines again, so that these stop trusting the old CAs",
+            )?;
         }
         Ok(summary.json())
     }

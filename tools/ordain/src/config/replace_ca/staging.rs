@@ -7,12 +7,13 @@ use std::time::SystemTime;
 
 use configtx::Bundle;
 use configtx::identity::Certificate;
+use devnet::settings::ADMINISTRATORS;
 use protos::wire::msp::FabricMspConfig;
 
 use super::ca::{self, Ca, OLD_CA};
 use super::install::{self, Trust};
 use crate::ca_chain::{self, certificate_files};
-use crate::{Failure, files, output};
+use crate::{Failure, files, organisation, output};
 
 const STAGING: &str = "new-ca";
 /// Certificates in other directories are for TLS. The issuer does not decide this, because one CA can serve both purposes.
@@ -60,7 +61,9 @@ impl Staging {
             outdated_files: Vec::new(),
         };
         for file in certificate_files(vec![root.to_owned()])? {
-            if !file.ancestors().any(|parent| parent.join(OLD_CA).exists()) {
+            // A node admits the reissued certificate of a listed administrator, and its list must not get a CA.
+            if !file.ends_with(ADMINISTRATORS) && !file.ancestors().any(|parent| parent.join(OLD_CA).exists())
+            {
                 staging.add(file, configs)?;
             }
         }
@@ -107,8 +110,9 @@ impl Staging {
         for (file, new) in self.outdated_files.iter().filter(|(file, _)| is_signing(file)) {
             ca_chain::validate(config, &self.msp_id, new).map_err(|cause| {
                 Failure::new(format!(
-                    "the replacement for {} would be invalid: {cause}",
-                    file.display()
+                    "the replacement for {} would be invalid: {}",
+                    file.display(),
+                    ca_chain::explain(&cause)
                 ))
                 .hint("delete it from new-ca/ca/issued, and have it issued again")
             })?;
@@ -143,6 +147,7 @@ impl Staging {
                 install::leaf(&self.tls, file, &[new, self.tls.split_new().0].concat())?;
             }
         }
+        organisation::refresh(self.directory.parent().unwrap_or(&self.directory));
         Ok(())
     }
 
@@ -165,7 +170,7 @@ fn is_signing(file: &Path) -> bool {
         .is_some_and(|parent| SIGNING_DIRECTORIES.iter().any(|name| parent.ends_with(name)))
 }
 
-/// Admin listeners ignore revocations, so a revoked user must not get a certificate of the new TLS CA.
+/// An admin listener that trusts the TLS CA ignores revocations, so a revoked user must not get a certificate of the new TLS CA.
 fn is_of_revoked_user(file: &Path, msp_id: &str, configs: &[Bundle]) -> Result<bool, Failure> {
     let folder = match file.ancestors().nth(2) {
         Some(user) if file.ends_with("tls/client.crt") => user.join("msp/signcerts"),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use client::config_change::facts::plain;
 use client::config_edit::msp;
-use client::crypto::revocation::RevocationList;
+use client::crypto::revocation::{RevocationList, merge};
 use configtx::Bundle;
 use configtx::identity::{Certificate, ListFault, Msp, MspLevel};
 use configtx::policy::Policy;
@@ -13,6 +13,7 @@ use protos::wire::msp::{FabricMspConfig, MspConfig};
 
 use crate::config::preflight::new_config;
 use crate::lookup::channels::{group_name, msp_settings};
+use crate::organisation::revoked::encode;
 use crate::{Failure, ca_chain};
 
 pub(super) struct Revocation {
@@ -71,7 +72,9 @@ impl Revocation {
                     if self.revokes_any(&settings, msp.level()) => {}
                 Some(fault) => return Err(refusal(&format!("nodes ignore the list, because {fault}"))),
             }
-            if !settings.revocation_list.contains(&list.into()) {
+            let mut complete = settings.clone();
+            merge(&mut complete, vec![list.into()]);
+            if complete != settings {
                 return Err(refusal("another organisation's group has the same name")
                     .hint("add the list to the config with ordain config fetch and ordain config diff"));
             }
@@ -90,7 +93,7 @@ impl Revocation {
     fn revokes_any(&self, settings: &FabricMspConfig, level: MspLevel) -> bool {
         let with_lists = |lists: &[RevocationList]| {
             let settings = FabricMspConfig {
-                revocation_list: lists.iter().map(|list| list.to_pem().into()).collect(),
+                revocation_list: encode(lists),
                 ..settings.clone()
             };
             let config = settings.encode_to_vec().into();

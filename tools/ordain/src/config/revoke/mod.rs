@@ -2,11 +2,12 @@
 
 mod effect;
 mod scope;
+mod succession;
 
 use std::path::PathBuf;
 
-use client::administrators;
-use client::crypto::revocation::RevocationList;
+use client::config_change::printable;
+use client::crypto::revocation::{RevocationList, omissions};
 use configtx::Bundle;
 use protos::ChannelId;
 use protos::wire::common::Config;
@@ -18,13 +19,14 @@ use super::preflight::new_config;
 use super::report::Report;
 use super::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
-use crate::lookup::channels;
 use crate::lookup::session::{Login, Session};
+use crate::lookup::{administrators, channels};
 use crate::organisation::Directory;
-use crate::organisation::revoked::read_lists;
+use crate::organisation::revoked::{encode, read_lists};
 use crate::{Failure, output, warnings};
 use effect::Revocation;
 use scope::{Channels, Flags, Scope};
+use succession::Succession;
 
 /// Revoke a user or administrator in all channels.
 ///
@@ -32,6 +34,9 @@ use scope::{Channels, Flags, Scope};
 /// with --user in the organisation's directory; it needs the CA's key. With your own CA, pass its revocation list.
 /// --channel and --output limit the command to one channel. If a node or channel is unavailable, the command updates
 /// the other channels; run it again later.
+///
+/// To replace the administrator that commands sign as, first create a successor with ordain network add-user --admin. The
+/// successor (with several, the one in --sign-as) signs the revocation, and takes over the directory's connection files.
 ///
 /// To remove a whole organisation, use ordain config remove-member.
 #[derive(Debug, clap::Args)]
@@ -63,7 +68,7 @@ pub(super) struct Args {
 }
 
 impl Args {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
         self.how.require_confirmation()?;
         let mut revocation = self.revocation()?;
         let flags = Flags {
@@ -74,8 +79,9 @@ impl Args {
             user: self.user.is_some(),
         };
         let mut login = Login::resolve(self.connection)?;
+        let succession = Succession::begin(&self.name, &revocation.lists, &mut login, &mut self.how)?;
         if self.how.submits() {
-            revocation.avoid_revoked_identity(&mut login)?;
+            revocation.avoid_revoked_identity(&mut login, succession.as_ref())?;
         }
         let mut first = login.clone();
         if let Some(channel) = self.channels.first() {
@@ -90,13 +96,21 @@ impl Args {
         let scope = Scope::new(flags, current.msps().contains(&msp_id));
         let mut gaps = Vec::new();
         let mut accepting = Vec::new();
+        // The lists are saved only after a channel's checks have passed.
+        let record = || {
+            if self.how.dry_run {
+                return Vec::new();
+            }
+            revocation.record(&msp_id, succession.as_ref())
+        };
         if scope.channels != Channels::Others {
             // The config may have changed since it was read above.
             let edit = |config| revocation.edit(&new_config(&current, config)?, &msp_id, &mut accepting);
             self.how.change(&session, edit).await?;
+            gaps.extend(record());
         }
-        if !self.how.dry_run {
-            gaps.extend(revocation.record(&msp_id));
+        if let Some(succession) = succession.as_ref().filter(|_| self.how.submits()) {
+            administrators::await_admission(&login.file, &succession.name, self.how.send.wait_max).await;
         }
         match scope.channels {
             Channels::Named => {}
@@ -114,7 +128,10 @@ impl Args {
                     .propose_each(found.configs, &msp_id, &login, &self.how, &mut accepting)
                     .await;
                 let reported = match scope.channels {
-                    Channels::Others => others.and_then(|steps| summarize(&steps, &msp_id)),
+                    Channels::Others => others.and_then(|steps| {
+                        gaps.extend(record());
+                        summarize(&steps, &msp_id)
+                    }),
                     _ => others.map(drop),
                 };
                 reported.inspect_err(|_| output::warn(&gaps))?;
@@ -134,10 +151,11 @@ impl Args {
 
     fn revocation(&self) -> Result<Revocation, Failure> {
         if let Some(file) = &self.crl {
-            return Ok(Revocation {
-                lists: read_lists(file)?,
-                user: None,
-            });
+            let lists = read_lists(file)?;
+            if let Some(cause) = lists.iter().find_map(RevocationList::inversion) {
+                return Err(Failure::new(printable(&cause)));
+            }
+            return Ok(Revocation { lists, user: None });
         }
         let directory = Directory::for_organisation(Some(&self.name))?;
         let certificate = directory.user_certificate(self.user.as_deref().unwrap_or_default())?;
@@ -179,12 +197,17 @@ fn msp_id(config: &Bundle, name: &str) -> String {
 
 impl Revocation {
     /// A revoked identity could not read the block that confirms the update.
-    fn avoid_revoked_identity(&self, login: &mut Login) -> Result<(), Failure> {
+    fn avoid_revoked_identity(
+        &self,
+        login: &mut Login,
+        succession: Option<&Succession>,
+    ) -> Result<(), Failure> {
         let own = login.file.signing_identity()?;
+        let successor = succession.map(|one| one.identity.clone());
         let admin = login
             .origin
             .as_ref()
-            .and_then(administrators::of_own_organisation);
+            .and_then(|file| successor.or_else(|| administrators::of_own_organisation(file)));
         if let Some(admin) = admin
             && self.lists.iter().any(|list| list.contains(own.certificate()))
         {
@@ -208,14 +231,19 @@ impl Revocation {
     }
 
     /// Returns the reasons why a revoked user may keep access.
-    fn record(&self, msp_id: &str) -> Vec<String> {
+    fn record(&self, msp_id: &str, succession: Option<&Succession>) -> Vec<String> {
         // The command also runs outside an organisation's directory.
         let Ok(directory) = Directory::for_organisation(Some(msp_id)) else {
             return Vec::new();
         };
-        directory
-            .record(&self.lists)
-            .unwrap_or_else(|cause| vec![format!("the list is not saved for later channels: {cause}")])
+        succession
+            .map_or(Ok(()), Succession::save)
+            .and_then(|()| directory.record(&self.lists))
+            .unwrap_or_else(|cause| {
+                vec![format!(
+                    "the list is not saved for later channels and admin listeners: {cause}"
+                )]
+            })
     }
 
     /// Continues after a failure, so that one stalled channel does not keep the user in the others. Returns the steps
@@ -262,6 +290,11 @@ impl Revocation {
     /// Returns the new config, and adds the organisations that still accept a revoked certificate to `accepting`.
     fn edit(&self, current: &Bundle, msp_id: &str, accepting: &mut Vec<String>) -> Result<Config, Failure> {
         let new = self.apply(current, msp_id)?;
+        // A generated CA issues one list for each user.
+        if self.user.is_none() {
+            let existing = channels::msp_settings(current, msp_id)?.revocation_list;
+            warnings::warn_once(new.channel_id(), &omissions(&existing, &encode(&self.lists)));
+        }
         for policy in effect::open_policies(&new, msp_id) {
             warnings::warn(&[format!(
                 "{policy} in {} accepts any certificate, even a revoked one; restrict it with ordain config set-policy",

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::{FLAGS_TREE, Failure};
 use crate::files::{self, save_backup};
 use crate::organisation::slots::request_renewal;
-use crate::output;
+use crate::{organisation, output};
 
 /// Mode of a new file; an existing file keeps its mode.
 const FILE_MODE: u32 = 0o644;
@@ -79,22 +79,25 @@ impl Args {
         if self.csr {
             return request_renewal(&self.paths, self.new_key);
         }
+        let renewals = self.renew();
+        // Some certificates may be renewed despite a failure.
+        organisation::refresh(self.crypto.parent().unwrap_or(&self.crypto));
+        output::summary(&serde_json::json!({"certificates": renewals?}))
+    }
+
+    fn renew(&self) -> Result<Vec<Renewal>, Failure> {
         if self.ca {
-            let renewals = ca::renew(&self.crypto, &self.paths)?;
-            return output::summary(&serde_json::json!({"certificates": renewals}));
+            return ca::renew(&self.crypto, &self.paths);
         }
         let mut files = Vec::new();
         for path in &self.paths {
             files.extend(certificates(path)?);
         }
-        let renewals = if self.new_key {
+        if self.new_key {
             files.retain(|file| self.paths.contains(file) || !is_enrolment(file));
-            renew_keys(&self.crypto, &files)?
-        } else {
-            let renewals = files.iter().map(|file| renew(&self.crypto, file));
-            renewals.collect::<Result<_, _>>()?
-        };
-        output::summary(&serde_json::json!({"certificates": renewals}))
+            return renew_keys(&self.crypto, &files);
+        }
+        files.iter().map(|file| renew(&self.crypto, file)).collect()
     }
 }
 
