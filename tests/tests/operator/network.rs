@@ -21,6 +21,8 @@ use crate::shell::Shell;
 
 pub(crate) const FIRST_CHANNEL: &str = "mychannel";
 pub(crate) const SYSTEM_CHANNEL: &str = "system-channel";
+/// The file in an organisation's directory that names its administrator after a succession.
+pub(crate) const SUCCESSOR: &str = "administrator";
 const STOP_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Between procedures, every node runs and is a consenter of every channel.
@@ -362,9 +364,22 @@ impl Organisation {
         self.directory.join(format!("users/{name}@{domain}/msp"))
     }
 
+    /// Returns the name of the first administrator, or of its successor.
+    pub(crate) fn administrator(&self) -> String {
+        let successor = fs::read_to_string(self.directory.join(SUCCESSOR)).unwrap_or_default();
+        successor
+            .split_once('@')
+            .map_or("Admin", |(name, _)| name)
+            .to_owned()
+    }
+
     /// Returns the flag that makes the administrator sign.
     pub(crate) fn sign_as(&self) -> String {
-        format!("--sign-as {}={}", self.id, self.user_msp("Admin").display())
+        format!(
+            "--sign-as {}={}",
+            self.id,
+            self.user_msp(&self.administrator()).display()
+        )
     }
 
     pub(crate) fn user(&self, name: &str, site: usize, directory: &Path) -> User {

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use configtx::identity::Certificate;
 use rand::RngExt as _;
 
 use super::Procedure;
-use crate::network::{FIRST_CHANNEL, Network, Organisation, Role, SYSTEM_CHANNEL};
+use crate::network::{FIRST_CHANNEL, Network, Node, Organisation, Role, SYSTEM_CHANNEL};
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new("replace-ca", &["ordain config replace-ca"], replace_ca),
@@ -79,11 +80,24 @@ fn renew_own(network: &mut Network) {
     } else {
         ""
     };
+    let before = names_of_nodes(network);
     network.run(0, &format!("ordain crypto renew --csr {flag}"));
     network.sign_and_install(0);
+    assert_eq!(names_of_nodes(network), before);
     for node in network.nodes_of(0) {
         network.restart(node);
     }
+}
+
+/// Returns the subject and the hosts of each node's TLS certificate.
+fn names_of_nodes(network: &Network) -> Vec<(String, Vec<String>)> {
+    let names = |node: &Node| {
+        let pem = std::fs::read(node.directory.join("tls/server.crt")).expect("a file");
+        let certificate = Certificate::from_pem(&pem).expect("a certificate");
+        let hosts = client::tls::names::hosts(&certificate.der().to_vec().into());
+        (certificate.subject().to_owned(), hosts)
+    };
+    network.nodes.iter().map(names).collect()
 }
 
 fn renew_ca(network: &mut Network) {

@@ -13,7 +13,7 @@ use rand::RngExt as _;
 use super::Procedure;
 use super::organisations::admit_partner;
 use super::users::ordinary_user;
-use crate::network::{Network, Organisation, certificate_in};
+use crate::network::{Network, Organisation, SUCCESSOR, certificate_in};
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new("list-administrator", &[], list_administrator).rarely(),
@@ -47,11 +47,28 @@ fn share_cas(network: &mut Network) {
         directory: copy.join(original.file_name().expect("a domain")),
     };
     fs::create_dir_all(&partner.directory).expect("a directory");
-    network.run_in(
-        &original,
-        &format!("cp -rL msp users {}", partner.directory.display()),
-    );
+    copy_identities(network, &original, &partner);
     admit_partner(network, partner);
+}
+
+fn copy_identities(network: &mut Network, original: &Path, partner: &Organisation) {
+    let successor = if original.join(SUCCESSOR).exists() {
+        SUCCESSOR
+    } else {
+        ""
+    };
+    // The directory of a user that was handed over has only broken links.
+    let users = fs::read_dir(original.join("users")).expect("the users").flatten();
+    let users = users.filter(|user| user.path().join("msp").exists());
+    let users: Vec<_> = users
+        .map(|user| format!("users/{}", user.file_name().display()))
+        .collect();
+    let line = format!(
+        "cp -rL --parents msp {} {successor} {}",
+        users.join(" "),
+        partner.directory.display()
+    );
+    network.run_in(original, &line);
 }
 
 impl Network {
@@ -77,16 +94,33 @@ impl Network {
         }
     }
 
-    /// Passes `list` to the organisations that share the user's CA. Each must learn that the user still has access.
-    pub(super) fn revoke_in_partners(&mut self, user: usize, list: &str) {
+    fn partners_with_ca_of(&self, user: usize) -> Vec<Organisation> {
         let certificate = Certificate::from_pem(&self.certificate_of(user)).expect("a certificate");
-        for partner in self.partners.clone() {
+        let mut partners = self.partners.clone();
+        partners.retain(|partner| {
             let folder = client::msp_folder::MspFolder::read(Path::new(&partner.msp()), &partner.id);
             let settings = folder.expect("an MSP directory").settings;
             let mut cas = settings.root_certs.iter().chain(&settings.intermediate_certs);
-            if !cas.any(|ca| certificate.is_signed_by(&Certificate::from_pem(ca).expect("a CA"))) {
-                continue;
-            }
+            cas.any(|ca| certificate.is_signed_by(&Certificate::from_pem(ca).expect("a CA")))
+        });
+        partners
+    }
+
+    /// The organisations that share the CA of `leaver` also share that administrator, and need its `successor`.
+    pub(super) fn appoint_in_partners(&mut self, leaver: usize, successor: &Path) {
+        for partner in self.partners_with_ca_of(leaver) {
+            self.run_in(
+                &partner.directory,
+                &format!("cp -rL {} users", successor.display()),
+            );
+            let name = successor.file_name().expect("a name").as_encoded_bytes();
+            fs::write(partner.directory.join(SUCCESSOR), name).expect("a file");
+        }
+    }
+
+    /// Passes `list` to the organisations that share the user's CA. Each must learn that the user still has access.
+    pub(super) fn revoke_in_partners(&mut self, user: usize, list: &str) {
+        for partner in self.partners_with_ca_of(user) {
             let edit = format!("revoke {} --crl {list} {}", partner.id, partner.sign_as());
             for channel in self.all_channels() {
                 let line = format!("ordain config {edit} --channel {channel} --yes");
