@@ -13,8 +13,12 @@ fn bft_runbooks_survive_a_leader_crash_and_change_members() {
     book.verify("The leader fails", 2);
 
     book.run("NODE4=$(address address 4)");
-    book.follow("Change the members", 2);
-    book.follow("Change the members", 3);
+    book.run(
+        "ordain config remove-consenter $NODE4 --yes
+         ordain config add-consenter $NODE4 --tls-cert orderer4/tls/server.crt --yes \\
+             --identity OrdererMSP:orderer4/msp/signcerts/orderer4.example.com-cert.pem
+         echo hello | ordain broadcast --acknowledge committed",
+    );
     book.follow("Tuning the options", 0);
     book.finish();
 }

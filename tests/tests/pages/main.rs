@@ -15,6 +15,7 @@ mod lockouts;
 mod members;
 mod migrate;
 mod monitor;
+mod nodes;
 mod operations;
 mod relay;
 mod replacement;

@@ -107,7 +107,7 @@ fn admit_to_second_channel(book: &mut Runbook) {
     book.run("as_member 1; ordain config add-member ../org3/Org3MSP.json --channel second --output $PLAN");
     follow_as(book, &[2, 4], SIGN, 0);
     book.run("ordain config submit $PLAN --yes");
-    book.run("as_member 3; cp ../org1/second.block .; ordain channel join --block second.block");
+    book.run("as_member 3; cp ../org1/second.block .");
     book.run("ordain config submit $PLAN --yes; order --channel second");
 }
 

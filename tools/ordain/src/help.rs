@@ -20,7 +20,8 @@ pub(crate) const ORDAIN: &[Group] = &[
 pub(crate) const CONFIG: &[Group] = &[
     (
         "Tasks (each makes all the updates that it needs)",
-        "add-member remove-member replace-consenter rotate replace-ca revoke migrate-to-raft migrate-to-bft",
+        "add-member update-member remove-member replace-consenter rotate replace-ca revoke migrate-to-raft \
+         migrate-to-bft",
     ),
     (
         "Single edits (one update of one channel)",

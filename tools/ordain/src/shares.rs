@@ -11,7 +11,7 @@ use protos::wire::common::Consenter;
 
 /// Returns the MSP ids of the organisations that claim a consenter. A Raft entry names no organisation, and an
 /// organisation can list any TLS CA as its own.
-fn owners(config: &Bundle, entry: &Consenter) -> BTreeSet<String> {
+pub(crate) fn owners(config: &Bundle, entry: &Consenter) -> BTreeSet<String> {
     if config.orderer().is_bft() {
         return BTreeSet::from([entry.msp_id.clone()]);
     }

@@ -4,6 +4,7 @@
 mod certificates;
 mod channels;
 mod config;
+mod members;
 mod mistakes;
 mod msps;
 mod nodes;
@@ -57,6 +58,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Procedure> {
         config::PROCEDURES,
         msps::PROCEDURES,
         mistakes::PROCEDURES,
+        members::PROCEDURES,
     ];
     tables.into_iter().flatten()
 }

@@ -28,7 +28,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
 ];
 
 /// Whether the channels tolerate a failure, and an organisation has two nodes.
-fn has_spare_node(shape: &Shape) -> bool {
+pub(super) fn has_spare_node(shape: &Shape) -> bool {
     shape.tolerates_failure() && shape.origin != Origin::Members(shape.nodes)
 }
 
@@ -112,7 +112,7 @@ fn restart(network: &mut Network) {
 
 impl Network {
     /// Creates and starts a node that is not a consenter yet.
-    fn create_node(&mut self, site: usize) -> usize {
+    pub(super) fn create_node(&mut self, site: usize) -> usize {
         let address = self.new_address();
         let csr = self.csr_flag(site);
         let created = self.run(

@@ -41,7 +41,7 @@ use files::CRYPTO;
 pub use files::{connection_file, genesis_file, is_local};
 pub use member::{Issuer, make_member};
 use node_files::NodeMaker;
-pub use node_files::add_node;
+pub use node_files::{add_node, addresses, moved_settings};
 
 /// Raft tick interval. It is shorter than the default because there is no network latency, so a leader failure is
 /// detected within one to two seconds.

@@ -14,7 +14,7 @@ use protos::wire::common::Block;
 
 use super::files::{CRYPTO, KEYS, SETTINGS, connection_file, is_local};
 use super::{Issuer, NetworkError, NodeSpec, names_of, remove, write_error};
-use crate::settings::{NodeIdentity, NodeSettings};
+use crate::settings::{NodeIdentity, NodeSettings, scalar};
 
 /// Path from a node's keys in [`CRYPTO`] to the network's folder.
 const UP: &str = "../../../../..";
@@ -67,13 +67,7 @@ impl NodeMaker<'_> {
     }
 
     fn settings(&self, node: &NodeSpec) -> NodeSettings {
-        let host = match node.address.host() {
-            "localhost" => "127.0.0.1",
-            host if is_local(&node.address) => host,
-            // The host name may not belong to a local network interface.
-            host if host.contains(':') => "::",
-            _ => "0.0.0.0",
-        };
+        let host = listen_host(node);
         let [msp, tls] = KEYS.map(PathBuf::from);
         NodeSettings {
             head: self.head,
@@ -177,13 +171,43 @@ fn list(
 }
 
 /// Returns the node's entry for a connection file.
-pub(super) fn addresses(node: &NodeSpec) -> OrdererAddresses {
+pub fn addresses(node: &NodeSpec) -> OrdererAddresses {
     let on = |port| Some(HostPort(node.address.host(), port).to_string());
     OrdererAddresses {
         address: node.address.to_string(),
         admin: on(node.admin_port),
         operations: on(node.operations_port),
     }
+}
+
+fn listen_host(node: &NodeSpec) -> &str {
+    match node.address.host() {
+        "localhost" => "127.0.0.1",
+        host if is_local(&node.address) => host,
+        // The host name may not belong to a local network interface.
+        host if host.contains(':') => "::",
+        _ => "0.0.0.0",
+    }
+}
+
+/// Returns the settings `text` with the listeners of `new`. A line that the operator has edited stays as it is.
+pub fn moved_settings(text: &str, old: &NodeSpec, new: &NodeSpec) -> String {
+    let lines = |node: &NodeSpec| {
+        let host = listen_host(node);
+        let listener = |address: &str| format!("  ListenAddress: {}", scalar(address));
+        [
+            listener(host),
+            format!("  ListenPort: {}", node.address.port()),
+            listener(&HostPort(host, node.admin_port).to_string()),
+            listener(&HostPort(host, node.operations_port).to_string()),
+        ]
+    };
+    let (old, new) = (lines(old), lines(new));
+    let moved = text.split('\n').map(|line| {
+        let index = old.iter().position(|one| one == line);
+        index.map_or(line, |index| new[index].as_str())
+    });
+    moved.collect::<Vec<_>>().join("\n")
 }
 
 /// Moves the key folder `made` into `node`, which is relative to `folder`, and replaces it with a symlink.

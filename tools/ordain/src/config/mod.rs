@@ -126,6 +126,7 @@ enum Action {
     ordain config set-options election_tick=20 -c connection.json --sign-as admin/msp")]
     SetOptions(Task<edits::SetOptions>),
     AddMember(plan::members::Add),
+    UpdateMember(plan::update_member::Args),
     RemoveMember(plan::members::Remove),
     ReplaceCa(replace_ca::Args),
     /// Add an organisation only (with nodes: add-member).
@@ -199,7 +200,8 @@ enum Action {
     /// updates: the new node is added first if the old one still votes, and otherwise last. --output then writes a plan,
     /// and --no-wait skips only the last wait. With the same address or key, the node must keep its data directory.
     ///
-    /// If only the keys of a node change, use ordain config rotate, which updates all its channels.
+    /// If only the keys of a node change, use ordain config rotate. With a directory from ordain network, prefer ordain
+    /// config update-member. Both update all channels.
     #[command(after_long_help = "Example:
   ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
@@ -259,6 +261,7 @@ impl Args {
             Action::SetBatch(task) => task.run().await,
             Action::SetOptions(task) => task.run().await,
             Action::AddMember(args) => Box::pin(args.run()).await,
+            Action::UpdateMember(args) => Box::pin(args.run()).await,
             Action::RemoveMember(args) => Box::pin(args.run()).await,
             Action::ReplaceCa(args) => Box::pin(args.run()).await,
             Action::AddOrg(task) => task.run().await,

@@ -8,17 +8,17 @@ use client::config_edit::bft_consenter;
 use client::config_edit::consenter::{TlsCertificates, add_node};
 use client::connection::Address;
 use client::crypto::{ManifestOrg, OrgPaths};
-use client::participation::{AdminClient, AdminError};
+use client::participation::AdminClient;
 
 use super::file;
 use super::preflight::Preflight;
 use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
-use crate::Failure;
 use crate::connect::{ConnectionArgs, wait_for};
 use crate::lookup::session::Session;
 use crate::send::SendArgs;
+use crate::{Failure, joining};
 
 const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -47,7 +47,7 @@ impl NewNode {
     /// Joins the node to the channel, waits until it has caught up, and adds it to the consenters.
     pub(crate) async fn add(&self, how: AddOptions) -> Result<(), Failure> {
         let session = Session::open(ConnectionArgs::from_file(how.connection)).await?;
-        self.join(&session).await?;
+        joining::follow(&self.admin, &session).await?;
         let (address, channel) = (&self.address, session.signer.channel());
         let what = format!("the blocks of {channel} on {address}");
         wait_for(&what, how.timeout, async || {
@@ -69,17 +69,6 @@ impl NewNode {
                 Ok(add_node(config, address, &certificates, &enrolment)?)
             })
             .await
-    }
-
-    async fn join(&self, session: &Session) -> Result<(), Failure> {
-        match self.admin.info(session.signer.channel()).await {
-            Err(AdminError::Refused { status: 404, .. }) => {
-                let config = session.config().await?.block;
-                self.admin.join(config.bytes().clone()).await?;
-                Ok(())
-            }
-            joined => Ok(joined.map(drop)?),
-        }
     }
 
     /// Finds the node's certificates by the TLS certificate that it presents, because several nodes can share a host.

@@ -24,8 +24,8 @@ use crate::{Failure, admin_tls, consenters};
 
 /// A node that does not respond within this time counts as stopped.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many config blocks a repeated command searches for the start of a replacement.
-const CONFIGS_MAX: usize = 16;
+/// How many config blocks a repeated command searches for the start of a plan, or for an earlier change of a node.
+const CONFIGS_MAX: usize = 64;
 
 /// A node's part in a channel.
 enum Role {
@@ -169,6 +169,50 @@ impl Replacement {
         })
     }
 
+    /// Waits until the node responds. A node that was the consenter `moved` must have taken that consenter's data along.
+    pub(super) async fn wait_until_running(
+        &self,
+        moved: Option<&Consenter>,
+        time_limit: Duration,
+    ) -> Result<(), Failure> {
+        let new = &self.target.address;
+        let responds = async || match self.role(&self.reports().await).await {
+            Role::Unreachable(reason) => Err(reason),
+            role => Ok(role),
+        };
+        let role = wait_for(&format!("the node at {new} to run"), time_limit, responds).await;
+        let role = role.map_err(|failure| failure.hint("start the node, and repeat the command"))?;
+        let Some(old) = moved.map(address) else {
+            return Ok(());
+        };
+        let cause = match role {
+            Role::Voter => return Ok(()),
+            Role::Stalled(_) if !self.is_served_at(&old).await => return Ok(()),
+            Role::Stalled(_) => "that consenter still runs",
+            _ => "it does not have that consenter's data",
+        };
+        Err(Failure::new(format!(
+            "the node at {new} would get the ID of consenter {old} in {}, but {cause}",
+            self.signer.channel()
+        ))
+        .hint("stop the old node, and move its data directory; create a node for another machine with ordain network add-node"))
+    }
+
+    async fn is_served_at(&self, other: &str) -> bool {
+        let Ok(address) = other.parse() else {
+            return false;
+        };
+        let node = Self {
+            target: Target {
+                address,
+                ..self.target.clone()
+            },
+            signer: self.signer.clone(),
+            admins: Vec::new(),
+        };
+        matches!(node.role(&[]).await, Role::Voter)
+    }
+
     pub(super) async fn wait_for_vote(&self, time_limit: Duration) -> Result<(), Failure> {
         let (address, channel) = (&self.target.address, self.signer.channel());
         let what = format!("consenter {address} to vote in {channel}");
@@ -271,7 +315,7 @@ impl Replacement {
     }
 }
 
-async fn votes(session: &Session, config: &Bundle, entry: &Consenter) -> Result<bool, Failure> {
+pub(super) async fn votes(session: &Session, config: &Bundle, entry: &Consenter) -> Result<bool, Failure> {
     // An invalid address is a reason for a replacement.
     let Ok(address) = address(entry).parse() else {
         return Ok(false);
@@ -320,6 +364,15 @@ pub(super) async fn find_config(
     session: &Session,
     is_match: impl Fn(&Bundle) -> bool,
 ) -> Result<Option<Bundle>, Failure> {
+    Ok(recent_configs(session, &is_match).await?.pop().filter(is_match))
+}
+
+/// Returns the channel's configs, from the current one back to the first that matches. They are not verified.
+pub(super) async fn recent_configs(
+    session: &Session,
+    is_match: impl Fn(&Bundle) -> bool,
+) -> Result<Vec<Bundle>, Failure> {
+    let mut configs = Vec::new();
     let read = |number| {
         fetch(
             &session.connection,
@@ -330,9 +383,9 @@ pub(super) async fn find_config(
     };
     let mut found = session.config().await?.block.decode()?;
     for _ in 0..CONFIGS_MAX {
-        let config = Bundle::from_block(&found)?;
-        if is_match(&config) {
-            return Ok(Some(config));
+        configs.push(Bundle::from_block(&found)?);
+        if configs.last().is_some_and(&is_match) {
+            break;
         }
         let Some(previous) = found.header.and_then(|header| header.number.checked_sub(1)) else {
             break;
@@ -346,7 +399,7 @@ pub(super) async fn find_config(
             earlier => earlier?.decode()?,
         };
     }
-    Ok(None)
+    Ok(configs)
 }
 
 async fn fetch(

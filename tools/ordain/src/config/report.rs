@@ -60,6 +60,12 @@ impl Report {
         Some(needs::excerpt(&self.update.missing().join(", ")))
     }
 
+    /// Whether the update has a valid signature of this organisation.
+    pub(super) fn is_signed_by(&self, msp_id: &str) -> bool {
+        let mut signers = self.update.explanation.counted.iter();
+        signers.any(|signer| signer.msp_id == msp_id)
+    }
+
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.
     pub(super) fn refuse_incomplete(&self) -> Result<(), Failure> {
         self.require_signatures(
@@ -75,7 +81,7 @@ impl Report {
         let missing = self.update.missing();
         let failure = Failure::new("signatures are missing, so nothing was submitted");
         if missing.is_empty() {
-            return Err(failure.hint("no signature can satisfy the policies above"));
+            return Err(failure.hint("no signature can satisfy the policies that the review shows"));
         }
         Err(failure.hint(format!(
             "add signatures from {} with {method}",

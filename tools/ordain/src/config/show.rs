@@ -16,6 +16,9 @@ pub(super) struct ShowArgs {
     /// Show the versions of changed elements.
     #[arg(long)]
     versions: bool,
+    /// Show every change of a plan that you write or have signed, instead of one line for each step.
+    #[arg(long)]
+    verbose: bool,
 }
 
 impl ShowArgs {
@@ -24,6 +27,7 @@ impl ShowArgs {
         Self {
             json: output::is_json(),
             versions: false,
+            verbose: false,
         }
     }
 
@@ -32,6 +36,7 @@ impl ShowArgs {
         Self {
             json: false,
             versions: false,
+            verbose: false,
         }
     }
 
@@ -39,8 +44,12 @@ impl ShowArgs {
     pub(super) fn before_prompt(&self, yes: bool) -> Self {
         Self {
             json: self.json && yes,
-            versions: self.versions,
+            ..*self
         }
+    }
+
+    pub(super) fn is_verbose(&self) -> bool {
+        self.verbose || self.versions
     }
 
     /// Prints the update, unless the result will be printed as JSON at the end.

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use client::config_update::UpdateEnvelope;
 
-use super::plan::Plan;
+use super::plan::{Plan, Signers};
 use super::preflight::{Access, Preflight};
+use super::review::Source;
 use super::show::ShowArgs;
 use super::task::Submission;
 use super::{creation, file, review, terminal};
@@ -20,8 +21,9 @@ use crate::{Failure, consenters, output};
 /// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
 /// another update was ordered first, the command reports the conflict.
 ///
-/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. Submitting the plan for
-/// a new channel joins your own nodes to it.
+/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. A step that your
+/// organisation has signed is shown in one line. The command joins your own nodes to the channels that add them, and
+/// updates your connection files if your nodes change.
 ///
 /// Prefer this command to ordain channel update, which is for scripts written for osnadmin and does not wait.
 #[derive(Debug, clap::Args)]
@@ -30,6 +32,9 @@ use crate::{Failure, consenters, output};
 pub(super) struct Args {
     /// The update or plan.
     file: PathBuf,
+    /// Review and sign the plan first, as ordain config sign does.
+    #[arg(long)]
+    sign: bool,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -53,8 +58,20 @@ impl Args {
             show: &self.show,
             send: &self.send,
         };
-        if let Some(plan) = Plan::parse(&self.file, &content)? {
-            return Box::pin(plan.submit(&Login::resolve(self.connection)?, &how)).await;
+        if let Some(mut plan) = Plan::parse(&self.file, &content)? {
+            let path = self.connection.path().ok();
+            let login = Login::resolve(self.connection)?;
+            if self.sign {
+                let (source, signers) = (Source::Nodes(&login), Signers::Default(&login));
+                Box::pin(plan.add_signatures(&self.file, &source, &signers, self.preflight, self.yes))
+                    .await?;
+            }
+            return Box::pin(plan.submit(&login, path.as_deref(), &how)).await;
+        }
+        if self.sign {
+            return Err(
+                Failure::usage("--sign applies only to a plan").hint("sign the file with ordain config sign")
+            );
         }
         let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {

@@ -1,4 +1,4 @@
-//! Joins the operator's nodes to a new channel.
+//! Joins the operator's nodes to a channel.
 
 pub(crate) mod checks;
 
@@ -12,6 +12,7 @@ use protos::{ChannelId, SealedBlock};
 use crate::config_block::read_block;
 use crate::connect::await_response;
 use crate::lookup::channels::SystemChannel;
+use crate::lookup::session::Session;
 use crate::{Failure, admin_tls, output};
 
 /// A node listed in the connection file.
@@ -128,6 +129,21 @@ pub(crate) async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failu
             .with_message(message)
             .append("; run the command again to continue")
     })
+}
+
+/// Joins a node to the session's running channel, unless it has that channel.
+pub(crate) async fn follow(admin: &AdminClient, session: &Session) -> Result<(), Failure> {
+    match admin.info(session.signer.channel()).await {
+        Err(AdminError::Refused { status: 404, .. }) => {
+            // The node trusts this block, so an unconfirmed config is refused.
+            session.config_to_edit().await?;
+            let block = session.config().await?.block;
+            await_response(admin, admin.join(block.bytes().clone()))
+                .await
+                .map(drop)
+        }
+        joined => Ok(joined.map(drop)?),
+    }
 }
 
 /// Nodes with a system channel join no channel through their admin listeners.

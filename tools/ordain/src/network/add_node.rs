@@ -1,26 +1,27 @@
 //! `ordain network add-node`
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use client::ConnectionFile;
 use client::connection::Address;
-use client::connection_file::OrdererAddresses;
-use client::crypto::ManifestOrg;
+use client::connection_file::{OrdererAddresses, TlsFiles};
+use client::crypto::{Manifest, ManifestOrg};
 use devnet::network::{self, Issuer, NodeSpec, connection_file, is_local};
 use devnet::shell;
 use tokio::net::TcpStream;
 
 use super::nodes::{Ports, another};
-use super::{HEAD, TWO_NODES};
+use super::{HEAD, TWO_NODES, move_node};
 use crate::arguments::duration;
 use crate::channel::wait_for_listeners;
 use crate::config::{AddOptions, NewNode, SignAs};
+use crate::lookup::administrators::associated;
 use crate::lookup::channels::SystemChannel;
 use crate::organisation::slots::{signing_steps, write};
 use crate::organisation::{CRYPTO, Directory, PUBLIC_MODE, orderers, without_certificates};
-use crate::{Failure, output};
+use crate::{Failure, files, output};
 
 const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
 
@@ -32,6 +33,9 @@ const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-
 ///
 /// To resume an interrupted run, repeat the command with --address.
 ///
+/// This changes one channel. For all channels, or to replace or move a node, pass --only-files, --replace or --move, and
+/// continue with ordain config update-member.
+///
 /// For a node that has its files and has already joined the channel, use ordain config add-consenter. To admit another
 /// organisation with its nodes, use ordain config add-member.
 #[derive(Debug, clap::Args)]
@@ -42,7 +46,7 @@ const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-
 In two steps, as in a script:
   ordain network add-node --address 127.0.0.1:7080 --only-files
   (cd orderer4 && exec orderer 2> orderer.log) &
-  ordain network add-node --address 127.0.0.1:7080")]
+  ordain config update-member --yes")]
 pub(super) struct Args {
     /// Directory created by ordain network init or init-member.
     #[arg(value_name = "DIR", default_value = ".")]
@@ -53,6 +57,13 @@ pub(super) struct Args {
     /// Create the node's files and exit.
     #[arg(long)]
     only_files: bool,
+    /// Give your node at this address the new --address, and exit. It keeps its keys and its data.
+    #[arg(long = "move", value_name = "OLD-HOST:PORT", requires = "address")]
+    #[arg(conflicts_with_all = ["replace", "sign_as", "output"])]
+    moved: Option<Address>,
+    /// Create the files for another machine at the --address of one of your nodes, and exit.
+    #[arg(long, requires = "address", conflicts_with_all = ["sign_as", "output"])]
+    replace: bool,
     /// Use your own CAs: create the node's files with signing requests instead of certificates, and exit.
     #[arg(long)]
     csr: bool,
@@ -74,8 +85,11 @@ impl Args {
         let file = ConnectionFile::read(&connection_file(&self.folder)).map_err(|error| {
             Failure::new(error).hint("specify a directory created by ordain network init")
         })?;
+        if let Some((old, new)) = self.moved.as_ref().zip(self.address.clone()) {
+            return move_node::run(Directory::open(&self.folder)?, old, new, self.csr);
+        }
         let has_system = matches!(SystemChannel::find(&file).await, SystemChannel::Named(_));
-        let only_files = self.only_files || self.csr;
+        let only_files = self.is_only_files();
         if has_system && !only_files {
             return Err(Failure::new(
                 "cannot add the node: the network has a system channel, which the node also needs",
@@ -86,14 +100,21 @@ impl Args {
         }
         let listed = self.address.as_ref().and_then(|address| find(&file, address));
         let addresses = match listed {
+            Some(old) if self.replace && old.admin.is_some() => {
+                self.make(Directory::open(&self.folder)?, has_system)?
+            }
             Some(addresses) if only_files => {
-                return Err(Failure::new(format!(
-                    "{} is already in the network",
-                    addresses.address
-                )));
+                return Err(
+                    Failure::new(format!("{} is already in the network", addresses.address))
+                        .hint("to create another machine for the address of your node, pass --replace"),
+                );
             }
             Some(addresses) => addresses,
-            None => self.make(&Directory::open(&self.folder)?, has_system)?,
+            None if self.replace => {
+                return Err(Failure::new("--replace needs the address of one of your nodes")
+                    .hint("for another address, pass --only-files instead"));
+            }
+            None => self.make(Directory::open(&self.folder)?, has_system)?,
         };
         if only_files {
             return Ok(());
@@ -129,15 +150,18 @@ impl Args {
         Ok(())
     }
 
+    fn is_only_files(&self) -> bool {
+        self.only_files || self.csr || self.replace
+    }
+
     /// Creates the node's files and prints the next steps.
-    fn make(&self, directory: &Directory, has_system: bool) -> Result<OrdererAddresses, Failure> {
-        let organisation = &directory.org;
+    fn make(&self, mut directory: Directory, has_system: bool) -> Result<OrdererAddresses, Failure> {
+        let only_files = self.is_only_files();
         // A member that has lost all its nodes still has the settings to administer new ones.
-        if organisation.nodes.is_empty() && directory.connection.admin_tls.is_none() {
+        if directory.org.nodes.is_empty() && directory.connection.admin_tls.is_none() && !only_files {
             return Err(
-                Failure::new(format!("{} is a member without nodes", organisation.msp_id)).hint(
-                    "create an organisation with nodes by ordain network init-member, and have it admitted",
-                ),
+                Failure::new(format!("{} is a member without nodes", directory.org.msp_id))
+                    .hint("pass --only-files, start the node, and run ordain config update-member"),
             );
         }
         let issuer = if self.csr {
@@ -146,25 +170,65 @@ impl Args {
             directory.require_generated_cas()?;
             Issuer::Generated
         };
+        let name = self.free_name(&directory.org);
+        if self.replace {
+            directory.omit_nodes(&Vec::from_iter(self.address.as_ref().map(ToString::to_string)));
+        }
         let mut ports = Ports::default();
         ports.add(&directory.connection);
-        let node = another(self.free_name(organisation), self.address.clone(), ports)?;
+        let node = another(name, self.address.clone(), ports)?;
+        let organisation = &directory.org;
         network::add_node(&self.folder, organisation, &node, HEAD, issuer, SystemTime::now())?;
+        list_as_last(&directory, &node)?;
         if self.csr {
             let name = format!("{}.{}", node.name, organisation.domain);
             for slot in directory.node_slots(&name, vec![node.address.host().to_owned()]) {
                 write(&slot.request, &slot.request_for(&slot.key)?.to_pem(), PUBLIC_MODE)?;
             }
             output::step(format_args!("{}\n", signing_steps(&self.folder)))?;
+        } else {
+            Directory::open(&self.folder)?.refresh_member_file();
         }
-        let only_files = self.only_files || self.csr;
-        output::step(next_steps(&self.folder, &node, only_files, has_system).trim_end())?;
+        output::step(self.next_steps(&node, has_system).trim_end())?;
         if only_files {
             output::summary(&super::node_json(&self.folder, &node))?;
         }
         let file = ConnectionFile::read(&connection_file(&self.folder))?;
         let listed = find(&file, &node.address);
         listed.ok_or_else(|| Failure::new(format!("{} is not in the connection file", node.address)))
+    }
+
+    fn next_steps(&self, node: &NodeSpec, has_system: bool) -> String {
+        let folder = &self.folder;
+        let own = shell::word(&folder.join(&node.folder));
+        if has_system {
+            return format!(
+                "{own}: created for {}\n\nThe network has a system channel. Before you start the node, {SYSTEM_CHANNEL_STEPS}",
+                node.address
+            );
+        }
+        let start = if is_local(&node.address) {
+            format!("Start the node in another terminal:\n  cd {own} && orderer\n")
+        } else {
+            format!(
+                "Copy {own} to the host for {}, and start the node in that directory with: orderer\n",
+                node.address
+            )
+        };
+        let (address, directory) = (&node.address, shell::word(folder));
+        let then = if self.replace {
+            format!(
+                "Stop the old machine first. Then, in {directory}, replace it in its channels:\n  ordain config update-member --add {address}"
+            )
+        } else if self.is_only_files() {
+            format!("Then, in {directory}, add it to your channels:\n  ordain config update-member")
+        } else {
+            format!(
+                "The node will be added to the channel once it has caught up. If you stop this command earlier, resume \
+             with:\n  ordain network add-node {directory} --address {address}"
+            )
+        };
+        format!("{own}: created for {address}\n\n{start}\n{then}\n")
     }
 
     /// Returns the first name of the form `ordererN` that no directory or identity uses.
@@ -189,6 +253,53 @@ impl Args {
             folder: paths.user_msp(&paths.admin_name()),
         }]
     }
+}
+
+/// Makes the manifest and the connection file list the nodes of `directory`, followed by `node`. A member's first node
+/// also needs the settings to reach it.
+fn list_as_last(directory: &Directory, node: &NodeSpec) -> Result<(), Failure> {
+    let (crypto, path) = (directory.root.join(CRYPTO), connection_file(&directory.root));
+    let mut manifest = Manifest::read(&crypto)?;
+    for org in manifest
+        .organisations
+        .iter_mut()
+        .filter(|org| org.msp_id == directory.org.msp_id)
+    {
+        org.nodes.clone_from(&directory.org.nodes);
+        org.nodes.push(format!("{}.{}", node.name, org.domain));
+    }
+    let mut file = directory.connection.clone();
+    file.orderers.push(network::addresses(node));
+    let own_ca = directory.paths.tls_ca();
+    if let Some(tls) = file
+        .tls
+        .as_ref()
+        .filter(|_| directory.org.nodes.is_empty() && own_ca.exists())
+    {
+        let (trusted, own) = (files::read_text(&tls.ca)?, files::read_text(&own_ca)?);
+        if !trusted.contains(own.trim()) {
+            files::replace(
+                &tls.ca,
+                format!("{}\n{own}", trusted.trim_end()).as_bytes(),
+                PUBLIC_MODE,
+            )?;
+        }
+    }
+    if file.admin_tls.is_none() && directory.org.nodes.is_empty() {
+        let admin = associated(&file, None)
+            .pop()
+            .unwrap_or_else(|| file.identity.clone());
+        let tls = admin.msp.with_file_name("tls");
+        file.admin_tls = Some(TlsFiles {
+            ca: own_ca,
+            certificate: Some(tls.join("client.crt")),
+            key: Some(tls.join("client.key")),
+            server_name: None,
+        });
+        file.operations_tls.clone_from(&file.admin_tls);
+    }
+    manifest.write(&crypto)?;
+    files::replace(&path, file.to_json(&path)?.as_bytes(), PUBLIC_MODE)
 }
 
 /// Fails for a node whose signing requests are still pending.
@@ -216,34 +327,4 @@ pub(super) async fn require_running(admin: &Address) -> Result<(), Failure> {
 fn find(file: &ConnectionFile, address: &Address) -> Option<OrdererAddresses> {
     let mut nodes = file.orderers.iter();
     nodes.find(|node| node.address == address.to_string()).cloned()
-}
-
-fn next_steps(folder: &Path, node: &NodeSpec, only_files: bool, has_system: bool) -> String {
-    let own = shell::word(&folder.join(&node.folder));
-    if has_system {
-        return format!(
-            "{own}: created for {}\n\nThe network has a system channel. Before you start the node, {SYSTEM_CHANNEL_STEPS}",
-            node.address
-        );
-    }
-    let start = if is_local(&node.address) {
-        format!("Start the node in another terminal:\n  cd {own} && orderer\n")
-    } else {
-        format!(
-            "Copy {own} to the host for {}, and start the node in that directory with: orderer\n",
-            node.address
-        )
-    };
-    let then = if only_files {
-        "Then add it to the channel"
-    } else {
-        "The node will be added to the channel once it has caught up. If you stop this command earlier, resume with"
-    };
-    format!(
-        "{}: created for {}\n\n{start}\n{then}:\n  ordain network add-node {} --address {}\n",
-        own,
-        node.address,
-        shell::word(folder),
-        node.address
-    )
 }

@@ -1,17 +1,14 @@
 //! `ordain network assemble` and `join`
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use client::config_change::changes;
 use client::config_change::tree::Tree;
 use client::connection::Address;
-use client::connection_file::OrdererAddresses;
 use client::genesis::{BatchSpec, Member, assemble};
 use client::participation::{AdminError, BlockChoice};
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{entries, quorum};
 use devnet::arguments::ClusterConsensus;
 use devnet::network::{BATCH_TIMEOUT, connection_file, genesis_file, is_local};
@@ -26,6 +23,7 @@ use crate::channel::{join_listed, wait_for_listeners};
 use crate::config_block::{check_replaceable, config_in_block, new_genesis, read_block};
 use crate::lookup::channels::in_time;
 use crate::lookup::session::{Login, open_to_edit};
+use crate::organisation::nodes::use_endpoints;
 use crate::organisation::{Directory, PUBLIC_MODE, read_member};
 use crate::warnings::warn;
 use crate::{Failure, files, output, shares};
@@ -126,7 +124,7 @@ impl Join {
         let needs_join =
             !directory.org.nodes.is_empty() && self.needs_join(&directory, &block, &config).await?;
         if directory.connection.orderers.is_empty() {
-            use_endpoints(&mut directory, &config)?;
+            use_endpoints(&mut directory.connection, &directory.root, &config)?;
         }
         files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
         directory.connection.channel = config.channel_id().to_string();
@@ -211,28 +209,6 @@ async fn can_read(directory: Directory, channel: &ChannelId) -> bool {
          CAs or addresses, run ordain config fetch --refresh -c connection.json --orderer NODE --ca CA_FILE with a current node"
     );
     false
-}
-
-/// Points the connection file of a member without nodes at the nodes of the other members.
-fn use_endpoints(directory: &mut Directory, config: &Bundle) -> Result<(), Failure> {
-    let mut cas = BTreeSet::new();
-    for endpoint in config.roster().sources() {
-        cas.extend(endpoint.tls_authorities(config));
-        directory.connection.orderers.push(OrdererAddresses {
-            address: endpoint.address.to_string(),
-            ..OrdererAddresses::default()
-        });
-    }
-    let pems = cas
-        .iter()
-        .map(|der| Certificate::from_der(der).map(|ca| ca.to_pem()));
-    let file = directory.root.join("orderers.crt");
-    let text = pems.collect::<Result<String, _>>()?;
-    files::replace(&file, text.as_bytes(), PUBLIC_MODE)?;
-    if let Some(tls) = &mut directory.connection.tls {
-        tls.ca = file;
-    }
-    Ok(())
 }
 
 impl Terms {

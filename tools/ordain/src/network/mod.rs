@@ -5,6 +5,7 @@ mod add_user;
 mod agents;
 mod founding;
 mod member;
+mod move_node;
 mod nodes;
 
 use std::collections::BTreeSet;

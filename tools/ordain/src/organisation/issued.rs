@@ -345,7 +345,7 @@ fn next_steps(all: &[Issued<'_>], has_renewed_ca: bool) -> Result<Vec<&'static s
         ),
         (
             has_new_node,
-            "start the new node, and run ordain network add-node --address HOST:PORT",
+            "start the new node, and run ordain config update-member",
         ),
         (
             has_new_key,

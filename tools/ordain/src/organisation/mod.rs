@@ -1,6 +1,7 @@
 //! The private directory of the operator's organisation, and the public member files.
 
 pub(crate) mod issued;
+pub(crate) mod nodes;
 pub(crate) mod revoked;
 pub(crate) mod slots;
 

@@ -7,15 +7,17 @@ use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 
+use super::arrivals::Arrivals;
+use super::nodes::is_same_node;
 use super::sequence::{Sequence, Step};
 use crate::activity::{Activity, activity};
 use crate::config::bft_nodes;
 use crate::config::preflight::Access;
-use crate::config::replacement::Replacement;
 use crate::config::task::Submission;
 use crate::connect::{is_same_address, wait_for};
+use crate::lookup::channels::listeners;
 use crate::lookup::session::{Login, Session, open};
-use crate::{Failure, admin_tls};
+use crate::{Failure, admin_tls, joining};
 
 pub(super) enum Outcome {
     Applied(Option<OrderedUpdate>),
@@ -26,7 +28,7 @@ pub(super) enum Outcome {
 pub(super) async fn apply(
     sequence: &Sequence,
     step: &Step,
-    replacement: Option<&Replacement>,
+    arrivals: &Arrivals,
     login: &Login,
     how: &Submission<'_>,
 ) -> Result<Outcome, Failure> {
@@ -47,12 +49,15 @@ pub(super) async fn apply(
         return Ok(Outcome::Applied(None));
     }
     let is_same_type = current.orderer().consensus_type.kind == step.after.orderer().consensus_type.kind;
-    if let Some(node) = replacement {
+    if let Some(node) = arrivals.replacement() {
         node.wait_before_step(&session, &current, timeout).await?;
-    } else if is_same_type
-        && let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await?
-    {
-        return Ok(Outcome::LeftToOperator(node));
+    } else if is_same_type {
+        if let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await? {
+            return Ok(Outcome::LeftToOperator(node));
+        }
+        arrivals
+            .wait_before_removal(&current, &step.after, timeout)
+            .await?;
     }
     // The config and the nodes may have changed since the plan was checked.
     Box::pin(how.preflight.check(&current, update, Access::Session(&session))).await?;
@@ -66,7 +71,7 @@ pub(super) async fn apply(
     Ok(Outcome::Applied(ordered))
 }
 
-/// Waits until the consenters of `new` can order. Returns a new consenter that only its own operator can check.
+/// Joins the operator's new nodes, and waits until the consenters of `new` can order. Returns a new consenter that only its own operator can check.
 async fn await_consenters(
     session: &Session,
     login: &Login,
@@ -74,13 +79,21 @@ async fn await_consenters(
     timeout: Duration,
 ) -> Result<Option<String>, Failure> {
     let (before, after) = (addresses(current), addresses(new));
-    for added in after.iter().filter(|one| !before.contains(one)) {
-        let mut listed = login.file.orderers.iter();
-        let Some(own) = listed.find(|node| node.admin.is_some() && is_same_address(&node.address, added))
-        else {
-            return Ok(Some(added.clone()));
+    for entry in entries(new) {
+        let added = address(&entry);
+        if before.contains(&added) {
+            continue;
+        }
+        let mut listed = listeners(&login.file).await?.into_iter();
+        let Some((own, admin)) = listed.find(|(node, _)| is_same_address(node, &added)) else {
+            return Ok(Some(added));
         };
-        let own: Address = own.address.parse()?;
+        // The others send a moved node no blocks until they know its address.
+        if entries(current).iter().any(|old| is_same_node(old, &entry)) {
+            continue;
+        }
+        joining::follow(&admin, session).await?;
+        let own: Address = own.parse()?;
         wait_for(&format!("{added} to catch up"), timeout, async || {
             session.progress(&own, None).await.refuse_lag()
         })

@@ -9,6 +9,8 @@ use configtx::identity::SigningIdentity;
 use configtx::maintenance::{is_on, readers_path, writers_path};
 
 use super::apply::check_future_quorum;
+use super::describe;
+use super::nodes::is_read_only;
 use super::sequence::{Sequence, Step};
 use crate::config::maintenance::how_to_leave;
 use crate::config::preflight::{Access, Preflight};
@@ -19,10 +21,20 @@ use crate::config::{bft_nodes, review};
 use crate::connect::wait_for;
 use crate::failure::within;
 use crate::lookup::session::{Login, Session};
-use crate::warnings::warn;
+use crate::organisation::Directory;
+use crate::warnings::{warn, warn_once};
 use crate::{Failure, output, shares};
 
+/// The reader of a review.
+pub(super) enum Reader {
+    Author,
+    /// Submits the plan for these organisations, which have reviewed the steps that they have signed.
+    Sender(Vec<String>),
+    Reviewer,
+}
+
 pub(super) struct Checks<'a> {
+    pub(super) reader: Reader,
     pub(super) preflight: Preflight,
     pub(super) show: &'a ShowArgs,
     /// How long to wait for inactive consenters. With `None`, nodes that are not ready only cause a warning, because a
@@ -47,9 +59,13 @@ impl Checks<'_> {
         let mut reports = Vec::new();
         for step in steps {
             let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
-            output::step(format_args!("== {name}"))?;
-            let report = review::compare(&step.before, is_verified, update, self.show)?;
-            output::step("")?;
+            let mut report = Report::new(&step.before, update)?;
+            if !self.is_brief(&report, is_verified) {
+                output::step(format_args!("== {name}"))?;
+                report = review::compare(&step.before, is_verified, update, self.show)?;
+                output::step("")?;
+            }
+            warn_once(&sequence.channel, &describe::warnings(&step.before, &step.after));
             let is_single = sequence.updates.len() == 1 && report.missing_signers().is_none();
             let usage = if is_single { Usage::Single } else { Usage::PlanStep };
             let checked = Box::pin(self.step(step, update, usage, session)).await;
@@ -62,15 +78,22 @@ impl Checks<'_> {
                 .missing_signers()
                 .map(|signers| format!("lacks signatures ({signers} can sign)"));
             let signatures = missing.as_deref().unwrap_or("signed");
-            overview.push(format!(
-                "{name}: leaves {}; {signatures}",
-                printable(&shares::summary(&step.after))
-            ));
+            let description = printable(&describe::step(&step.before, &step.after));
+            overview.push(format!("{name}: {description}; {signatures}"));
             reports.push(report);
         }
         output::step(overview.join("\n"))?;
         warn_about_result(steps);
         Ok(reports)
+    }
+
+    fn is_brief(&self, report: &Report, is_verified: bool) -> bool {
+        let is_known = match &self.reader {
+            Reader::Author => true,
+            Reader::Sender(own) => is_verified && own.iter().any(|msp_id| report.is_signed_by(msp_id)),
+            Reader::Reviewer => false,
+        };
+        is_known && !self.show.is_verbose()
     }
 
     async fn step(
@@ -130,7 +153,12 @@ pub(super) fn uses_maintenance(steps: &[Step]) -> bool {
 /// Returns the login that submits `steps`. Fails if it would lose its access to the channel halfway.
 pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Result<Login, Failure> {
     let orderer = login.clone().into_orderer();
-    let login = if uses_maintenance(steps) { &orderer } else { login };
+    let node = steps.first().and_then(|first| as_node(login, &first.before));
+    let login = if uses_maintenance(steps) {
+        &orderer
+    } else {
+        node.as_ref().unwrap_or(login)
+    };
     let own = login.file.signing_identity()?;
     for step in steps {
         let config = &step.before;
@@ -146,6 +174,20 @@ pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Resu
         }
     }
     Ok(login.clone())
+}
+
+/// Returns a login with the identity of an own node, the only one with which a read-only member can write.
+fn as_node(login: &Login, config: &Bundle) -> Option<Login> {
+    if !is_read_only(config, &login.file.identity.msp_id) {
+        return None;
+    }
+    let directory = Directory::current().ok()?;
+    directory.org.nodes.iter().find_map(|name| {
+        let mut login = login.clone();
+        login.file.identity.msp = directory.paths.node_msp(name);
+        let identity = login.file.signing_identity().ok()?;
+        satisfies(config, &identity, writers_path(config.orderer())).then_some(login)
+    })
 }
 
 fn satisfies(config: &Bundle, identity: &SigningIdentity, path: &str) -> bool {

@@ -1,25 +1,24 @@
 //! `ordain config add-member` and `remove-member`
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use client::config_edit::bft_consenter::Enrolment;
-use client::config_edit::consenter::{TlsCertificates, add_node};
-use client::config_edit::organisation::{Part, add_organisation};
+use client::config_edit::organisation::Part;
 use client::genesis::Member;
-use client::removal::{self, RemovalError};
-use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
 use protos::ChannelId;
-use protos::wire::common::ConfigGroup;
 
-use super::sequence::{Draft, root};
+use super::nodes::{application_name, is_read_only};
+use super::planner::{self, Context};
+use super::sequence::Draft;
 use super::updates;
 use crate::config::task::ChangeArgs;
-use crate::config_block::{config_in_block, read_block};
+use crate::config_block::{config_in_block, msp_value, read_block};
 use crate::connect::ConnectionArgs;
 use crate::lookup::channels::{SystemChannel, other_memberships};
 use crate::lookup::session::{Login, open_to_edit};
 use crate::organisation::read_member;
+use crate::warnings::warn;
 use crate::{Failure, output};
 
 /// Admit an organisation together with its nodes.
@@ -28,7 +27,7 @@ use crate::{Failure, output};
 /// member then joins its nodes and submits the same file, which adds each node once it has caught up.
 ///
 /// The command reads the member file from ordain network init-member, and changes one channel. If you have only an MSP
-/// directory, use ordain config add-org. To add a node to your own organisation, use ordain network add-node.
+/// directory, use ordain config add-org. To change the nodes of a member, use ordain config update-member.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config add-member Org4MSP.json --output admit.plan
@@ -85,7 +84,7 @@ fn check_beside_system_channel(member: &Member, system: &ChannelId) -> Result<()
 /// another step. With the default policies the plan needs a majority of the current members, which need not include the
 /// organisation itself.
 ///
-/// To remove only a node, use ordain config remove-consenter. To withdraw only one user's access, use ordain config
+/// To remove only a node, use ordain config update-member. To withdraw only one user's access, use ordain config
 /// revoke.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
@@ -106,10 +105,14 @@ impl Remove {
     pub(in crate::config) async fn run(self) -> Result<(), Failure> {
         self.how.require_confirmation()?;
         let login = Login::resolve(self.connection)?;
-        let read_config = |path| config_in_block(&read_block(path).ok()?).ok();
+        let read_config = |path| config_in_block(&read_block(path).ok()?).ok().map(Arc::new);
         let genesis = login.file.genesis.as_deref().and_then(read_config);
         let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
-        remove(&mut draft, &self.organisation, genesis.as_ref())?;
+        let context = Context {
+            history: genesis.as_slice(),
+            ..Context::default()
+        };
+        planner::plan(&mut draft, &self.organisation, None, &context)?;
         let warning = other_memberships(&login.file, &self.organisation).await;
         output::warn(warning.as_slice());
         output::summary(&updates::propose(vec![draft], &login, &self.how).await?.json())
@@ -119,54 +122,36 @@ impl Remove {
 /// Omits the steps that an earlier plan has applied.
 fn add(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failure> {
     let name = &member.msp_id;
-    let mut application = member.group(Part::Application)?;
-    if read_only {
-        if !member.nodes.is_empty() {
-            return Err(
-                Failure::new(format!("{name} has nodes, which must be able to write"))
-                    .hint("omit --read-only, or have it run ordain network init-member with --nodes 0"),
-            );
-        }
-        application.policies.remove(keys::WRITERS);
-        // The organisation's own administrator could otherwise add the policy.
-        application.mod_policy = format!("/Channel/{}/{}", keys::APPLICATION, keys::ADMINS);
+    if read_only && !member.nodes.is_empty() {
+        return Err(
+            Failure::new(format!("{name} has nodes, which must be able to write"))
+                .hint("omit --read-only, or have it run ordain network init-member with --nodes 0"),
+        );
     }
-    if !is_admitted(draft.latest(), name, &application) {
-        member.check_distinct(draft.latest())?;
-        draft.step(|mut config| -> Result<_, Failure> {
-            if !member.nodes.is_empty() {
-                config = add_organisation(config, Part::Orderer, name, member.group(Part::Orderer)?)?;
-            }
-            Ok(add_organisation(config, Part::Application, name, application)?)
+    if draft.latest().msps().contains(name) && !is_admitted(draft.latest(), member, read_only)? {
+        let conflict = member.check_distinct(draft.latest());
+        conflict.map_err(|error| {
+            Failure::new(error).hint("to change a member's nodes, use ordain config update-member")
         })?;
     }
+    let context = Context {
+        read_only,
+        ..Context::default()
+    };
+    warn(&planner::plan(draft, name, Some(member), &context)?);
     if read_only {
         output::warn(veto_warning(draft.latest()).as_slice());
-    }
-    let present: Vec<_> = entries(draft.latest()).iter().map(address).collect();
-    for node in member
-        .nodes
-        .iter()
-        .filter(|node| !present.contains(&node.address.to_string()))
-    {
-        let tls = TlsCertificates {
-            client: node.tls_certificate.clone().into(),
-            server: node.tls_certificate.clone().into(),
-        };
-        let enrolment = Enrolment {
-            msp_id: name.clone(),
-            certificate: node.enrolment_certificate.clone().into(),
-        };
-        draft.step(|config| add_node(config, &node.address, &tls, &enrolment))?;
     }
     Ok(())
 }
 
 /// A `MAJORITY` policy counts every organisation, even one that has no policies.
 fn veto_warning(config: &Bundle) -> Option<String> {
-    let root = root(config);
-    let members = &root.groups.get(keys::APPLICATION)?.groups;
-    let readers = members.values().filter(|group| !may_write(group)).count();
+    let members = &config.application()?.organizations;
+    let readers = members
+        .values()
+        .filter(|org| is_read_only(config, &org.msp_id))
+        .count();
     let others_have_majority = 2 * readers < members.len();
     if others_have_majority {
         return None;
@@ -179,30 +164,9 @@ fn veto_warning(config: &Bundle) -> Option<String> {
     ))
 }
 
-fn may_write(group: &ConfigGroup) -> bool {
-    group.policies.contains_key(keys::WRITERS)
-}
-
-fn is_admitted(config: &Bundle, name: &str, group: &ConfigGroup) -> bool {
-    let msp = |group: &ConfigGroup| group.values.get(keys::MSP).map(|msp| msp.value.clone());
-    let root = root(config);
-    let existing = root
-        .groups
-        .get(keys::APPLICATION)
-        .and_then(|parent| parent.groups.get(name));
-    existing.is_some_and(|existing| msp(existing) == msp(group) && may_write(existing) == may_write(group))
-}
-
-pub(super) fn remove(draft: &mut Draft, msp_id: &str, genesis: Option<&Bundle>) -> Result<(), Failure> {
-    let steps = removal::steps(draft.latest(), msp_id, genesis).map_err(|error| match error {
-        RemovalError::NoMember(_) => {
-            let known: Vec<_> = draft.latest().msps().msp_ids().collect();
-            Failure::new(error).hint(format!("its members are {}", known.join(", ")))
-        }
-        RemovalError::Edit(error) => error.into(),
-        _ => Failure::new(error),
-    })?;
-    steps
-        .into_iter()
-        .try_for_each(|config| draft.step(|_| Ok::<_, Failure>(config)))
+fn is_admitted(config: &Bundle, member: &Member, read_only: bool) -> Result<bool, Failure> {
+    let (name, group) = (&member.msp_id, member.group(Part::Application)?);
+    Ok(application_name(config, name).is_some()
+        && msp_value(config, name) == group.values.get(keys::MSP).map(|msp| &msp.value)
+        && is_read_only(config, name) == read_only)
 }

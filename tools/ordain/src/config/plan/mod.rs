@@ -10,15 +10,28 @@
 //! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
 //! | `apply` | submitting one step, and waiting for it |
-//! | `members` | `add-member` and `remove-member` |
+//! | `arrivals` | the nodes that a plan adds or moves: joining them, and waiting for their votes |
+//! | `connections` | updating the operator's files after its nodes have changed |
+//! | `describe` | a step in one line |
+//! | `nodes` | the identity and the organisation of a node |
+//! | `planner` | the steps that make a channel agree with a member file |
+//! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
+//! | `member_channels` | the channels of a member, some of whose nodes may be down |
 //! | `new_channel` | the genesis block of another channel |
 
 mod apply;
+mod arrivals;
 mod checks;
+mod connections;
+mod describe;
 mod format;
+mod member_channels;
 pub(super) mod members;
 pub(super) mod new_channel;
+mod nodes;
+mod planner;
 pub(super) mod sequence;
+pub(super) mod update_member;
 pub(super) mod updates;
 
 use std::path::Path;
@@ -57,12 +70,24 @@ impl Plan {
         preflight: Preflight,
         yes: bool,
     ) -> Result<(), Failure> {
+        output::summary(&self.add_signatures(path, source, signers, preflight, yes).await?)
+    }
+
+    /// Like [`sign`](Self::sign), but returns the JSON result.
+    pub(super) async fn add_signatures(
+        &mut self,
+        path: &Path,
+        source: &Source<'_>,
+        signers: &Signers<'_>,
+        preflight: Preflight,
+        yes: bool,
+    ) -> Result<Value, Failure> {
         let summary = self
             .review(source, Some(signers), preflight, &ShowArgs::text())
             .await?;
         review::confirm_signing(path, yes)?;
         self.write(path)?;
-        output::summary(&summary)
+        Ok(summary)
     }
 
     async fn review(
@@ -80,9 +105,24 @@ impl Plan {
         }
     }
 
-    pub(super) async fn submit(self, login: &Login, how: &Submission<'_>) -> Result<(), Failure> {
+    /// `path` is the connection file of `login`, if it has one.
+    pub(super) async fn submit(
+        self,
+        login: &Login,
+        path: Option<&Path>,
+        how: &Submission<'_>,
+    ) -> Result<(), Failure> {
         output::summary(&match self {
-            Self::Updates(sequences) => updates::submit(&sequences, login, how).await?.json(),
+            Self::Updates(sequences) => {
+                let mut summary = updates::submit(&sequences, login, how).await?;
+                Box::pin(connections::refresh(
+                    path,
+                    login,
+                    std::mem::take(&mut summary.effect),
+                ))
+                .await?;
+                summary.json()
+            }
             Self::NewChannel(channel) => channel.submit(login, how.yes).await?,
         })
     }

@@ -20,8 +20,9 @@ use protos::envelope::Opened;
 use protos::{ChannelId, SealedBlock};
 use serde_json::{Value, json};
 
+use super::planner::{self, Context};
 use super::sequence::{Draft, root};
-use super::{Plan, Signers, members};
+use super::{Plan, Signers};
 use crate::config::creation::msps::lacks_revocations;
 use crate::config::review::{self, Current, Source};
 use crate::config::{Preflight, SignAs, report, terminal};
@@ -73,7 +74,7 @@ pub(crate) async fn plan_channel(
 fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<Draft, Failure> {
     let mut draft = Draft::new(Bundle::new(channel.clone(), existing.config().clone())?);
     for msp_id in without {
-        members::remove(&mut draft, msp_id, None)?;
+        planner::plan(&mut draft, msp_id, None, &Context::default())?;
     }
     Ok(draft)
 }

@@ -14,8 +14,7 @@ use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
-use crate::config::replacement::{self, Replacement};
-use crate::config::{maintenance, preflight, task};
+use crate::config::{maintenance, preflight, replacement, task};
 use crate::failure::within;
 use crate::lookup::session::Session;
 use crate::{Failure, consenters};
@@ -65,32 +64,39 @@ impl Sequence {
             .map_or(0, |index| index + 1)
     }
 
-    /// Returns the new node if the updates replace a consenter, even if they are already applied.
-    pub(super) async fn replacement(&self, session: &Session) -> Result<Option<Replacement>, Failure> {
-        let [first, second] = &self.updates[..] else {
+    /// Returns the configs before the first step and after the last one, even if steps are already applied. Returns
+    /// `None` if they were applied long ago.
+    pub(super) async fn span(
+        &self,
+        session: &Session,
+        current: &Arc<Bundle>,
+    ) -> Result<Option<[Arc<Bundle>; 2]>, Failure> {
+        let Some((first, later)) = self.updates.split_first() else {
             return Ok(None);
         };
-        let start = replacement::find_config(session, |config| first.applied_to(config).is_ok()).await?;
-        let Some(start) = start else {
-            return Ok(None);
+        let is_start = |config: &Bundle| first.applied_to(config).is_ok();
+        let start = if is_start(current) {
+            Some(current.clone())
+        } else {
+            replacement::find_config(session, is_start).await?.map(Arc::new)
         };
-        let end =
-            consenters::applied(&start, first).and_then(|between| consenters::applied(&between, second));
-        match end.and_then(|end| replacement::new_address(&start, &end)) {
-            Some(address) => Replacement::new(session, &start, address).await.map(Some),
-            None => Ok(None),
-        }
+        Ok(start.and_then(|start| {
+            let next = |config, update| consenters::applied(&config, update);
+            let end = later.iter().try_fold(consenters::applied(&start, first)?, next)?;
+            Some([start, end.into()])
+        }))
     }
 
     /// Returns the remaining steps. Fails if nodes would accept one of them early, because the resulting config would
     /// not have been reviewed.
-    pub(super) fn pending(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
+    pub(super) fn pending(&self, current: impl Into<Arc<Bundle>>) -> Result<Vec<Step>, Failure> {
+        let current = current.into();
         let advice = maintenance::how_to_leave(&current);
         self.steps_from(current)
             .map_err(|failure| failure.append(&advice))
     }
 
-    fn steps_from(&self, current: Bundle) -> Result<Vec<Step>, Failure> {
+    fn steps_from(&self, current: Arc<Bundle>) -> Result<Vec<Step>, Failure> {
         let applied = self.applied(&current);
         let is_hidden = |update: &UpdateEnvelope| update.applied_to(&current).is_ok();
         if let Some(index) = self.updates[..applied].iter().position(is_hidden) {
@@ -102,7 +108,7 @@ impl Sequence {
         }
         let start = root(&current);
         let mut steps = Vec::new();
-        let mut before = Arc::new(current);
+        let mut before = current;
         for (index, update) in self.updates.iter().enumerate().skip(applied) {
             let name = self.name(index);
             let config = update.applied_to(&before).map_err(|error| {
@@ -165,12 +171,13 @@ fn is_in_effect(update: &UpdateEnvelope, current: &Bundle) -> Result<bool, Failu
 /// Builds a [`Sequence`] from successive edits.
 pub(in crate::config) struct Draft {
     start: ConfigGroup,
-    latest: Bundle,
+    latest: Arc<Bundle>,
     updates: Vec<UpdateEnvelope>,
 }
 
 impl Draft {
-    pub(in crate::config) fn new(current: Bundle) -> Self {
+    pub(in crate::config) fn new(current: impl Into<Arc<Bundle>>) -> Self {
+        let current = current.into();
         Self {
             start: root(&current),
             latest: current,
@@ -199,9 +206,13 @@ impl Draft {
             &root(&self.latest),
         );
         let update = UpdateEnvelope::new(computed.channel().clone(), &update);
-        self.latest = preflight::new_config(&self.latest, update.applied_to(&self.latest)?)?;
+        self.latest = preflight::new_config(&self.latest, update.applied_to(&self.latest)?)?.into();
         self.updates.push(update);
         Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.updates.is_empty()
     }
 
     pub(super) fn into_updates(self) -> Vec<UpdateEnvelope> {
@@ -271,7 +282,7 @@ mod tests {
         draft
     }
 
-    fn pending(updates: Vec<UpdateEnvelope>, current: Bundle) -> Result<Vec<usize>, String> {
+    fn pending(updates: Vec<UpdateEnvelope>, current: impl Into<Arc<Bundle>>) -> Result<Vec<usize>, String> {
         let steps = Sequence::by_channel(updates).unwrap()[0].pending(current);
         let steps = steps.map_err(|failure| failure.to_string())?;
         Ok(steps.iter().map(|step| step.index).collect())

@@ -1,6 +1,6 @@
 //! Reviews, signs and submits the config updates of a plan.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
@@ -8,7 +8,9 @@ use configtx::identity::SigningIdentity;
 use serde_json::{Value, json};
 
 use super::apply::{Outcome, apply};
-use super::checks::{Checks, advise, sender, uses_maintenance};
+use super::arrivals::Arrivals;
+use super::checks::{Checks, Reader, advise, sender, uses_maintenance};
+use super::connections::Effect;
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
 use crate::config::preflight::Preflight;
@@ -25,11 +27,21 @@ use crate::{Failure, output};
 /// The pending steps of a plan after a command.
 pub(in crate::config) struct Summary {
     pub(in crate::config) reports: Vec<Report>,
+    /// Empty unless the plan is completely applied.
+    pub(super) effect: Effect,
     /// The other fields of the JSON result.
     fields: Value,
 }
 
 impl Summary {
+    fn unsubmitted(reports: Vec<Report>, skipped: &[String]) -> Self {
+        Self {
+            reports,
+            effect: Effect::default(),
+            fields: json!({"skipped": skipped}),
+        }
+    }
+
     pub(in crate::config) fn json(mut self) -> Value {
         self.fields["steps"] = self.reports.iter().map(Report::json).collect();
         self.fields
@@ -47,6 +59,7 @@ pub(in crate::config) async fn propose(
         eprintln!("nothing to change: the config already has these settings");
     }
     let checks = Checks {
+        reader: Reader::Author,
         preflight: how.preflight,
         show: &how.show,
         wait_max: Some(how.send.wait_max),
@@ -65,13 +78,12 @@ pub(in crate::config) async fn propose(
         }
     }
     if how.submits() {
-        return submit(&sequences, login, &how.submission()).await;
+        return submit_as(Reader::Author, &sequences, login, &how.submission()).await;
     }
     if let Some(path) = &how.output {
         Plan::Updates(sequences).write(path)?;
     }
-    let fields = json!({"skipped": []});
-    Ok(Summary { reports, fields })
+    Ok(Summary::unsubmitted(reports, &[]))
 }
 
 /// Shows and checks the pending steps, and signs only those. A signer need not be a member of every channel.
@@ -85,6 +97,7 @@ pub(super) async fn review(
     let mut reports = Vec::new();
     let mut skipped = Vec::new();
     let checks = Checks {
+        reader: Reader::Reviewer,
         preflight,
         show,
         wait_max: None,
@@ -113,8 +126,7 @@ pub(super) async fn review(
         warn(&[format!("the steps for {channel} are skipped: {failure}")]);
     }
     let skipped: Vec<_> = skipped.into_iter().map(|(channel, _)| channel).collect();
-    let fields = json!({"skipped": skipped});
-    Ok(Summary { reports, fields })
+    Ok(Summary::unsubmitted(reports, &skipped))
 }
 
 /// Shows all steps without a config, and signs them. Without `signers`, fails with `cause`.
@@ -146,10 +158,7 @@ fn review_unverified(
     output::warn(&[
         "the order of the steps is not checked; sign only if you accept each step on its own".to_owned(),
     ]);
-    Ok(Summary {
-        reports: Vec::new(),
-        fields: json!({"skipped": []}),
-    })
+    Ok(Summary::unsubmitted(Vec::new(), &[]))
 }
 
 fn sign(sequence: &mut Sequence, steps: &[Step], signers: &Signers<'_>) -> Result<(), Failure> {
@@ -190,66 +199,123 @@ pub(in crate::config) async fn submit(
     login: &Login,
     how: &Submission<'_>,
 ) -> Result<Summary, Failure> {
-    let mut channels = Vec::new();
-    let mut reports = Vec::new();
-    let mut replacements = BTreeMap::new();
+    let own = [login.clone(), login.clone().into_orderer()].map(|login| login.file.identity.msp_id);
+    submit_as(Reader::Sender(own.into()), sequences, login, how).await
+}
+
+async fn submit_as(
+    reader: Reader,
+    sequences: &[Sequence],
+    login: &Login,
+    how: &Submission<'_>,
+) -> Result<Summary, Failure> {
     let show = how.show.before_prompt(how.yes);
     let checks = Checks {
+        reader,
         preflight: how.preflight,
         show: &show,
         wait_max: Some(how.send.wait_max),
     };
+    let mut channels = Vec::new();
     for sequence in sequences {
-        let (session, current) = open(login, &sequence.channel).await?;
-        let steps = sequence.pending(current)?;
-        let own_reports = checks.run(sequence, &steps, Some(&session)).await?;
-        channels.push((sequence, steps, own_reports));
-        if let Some(node) = Box::pin(sequence.replacement(&session)).await? {
-            replacements.insert(&sequence.channel, node);
-        }
+        channels.push(Box::pin(Channel::check(sequence, login, &checks)).await?);
     }
-    let mut pending = Vec::new();
-    for (sequence, steps, own_reports) in channels {
-        for report in &own_reports {
-            report
-                .require_signatures("ordain config sign, in the file that --output writes")
-                .map_err(|failure| advise(failure, &steps))?;
-        }
-        reports.extend(own_reports);
-        let login = sender(login, sequence, &steps)?;
-        pending.extend(steps.into_iter().map(|step| (sequence, step, login.clone())));
+    let mut senders = Vec::new();
+    for channel in &channels {
+        senders.push(channel.sender(login)?);
     }
-    if !how.yes && !pending.is_empty() {
+    for channel in &channels {
+        Box::pin(
+            channel
+                .arrivals
+                .wait_until_running(&channel.latest, how.send.wait_max),
+        )
+        .await?;
+    }
+    if !how.yes && channels.iter().any(|channel| !channel.steps.is_empty()) {
         terminal::confirm("submit these steps")?;
     }
     let mut waiting_for = None;
-    for ((sequence, step, login), report) in pending.iter().zip(&mut reports) {
-        let name = sequence.name(step.index);
-        let replacement = replacements.get(&sequence.channel);
-        let outcome = Box::pin(apply(sequence, step, replacement, login, how)).await;
-        let explain = |failure| {
-            let failure = within(&name, failure).append("; repeating the command resumes the plan");
-            maintenance::advise(failure, &step.before, &step.after)
-        };
-        match outcome.map_err(explain)? {
-            Outcome::Applied(ordered) => {
-                (report.submitted, report.ordered) = (true, ordered);
-                output::step(format_args!("{name}: applied"))?;
-            }
-            Outcome::LeftToOperator(node) => {
-                output::step(format_args!(
-                    "{name}: waits for the operator of {node}, who joins that node to the channel and then submits this plan"
-                ))?;
-                waiting_for = Some(node);
-                break;
-            }
-        }
+    for (channel, sender) in channels.iter_mut().zip(&senders) {
+        waiting_for = waiting_for.or(Box::pin(channel.submit(sender, how)).await?);
     }
+    let mut effect = Effect::default();
     if waiting_for.is_none() && !how.send.no_wait {
-        for node in replacements.values() {
-            Box::pin(node.wait_for_vote(how.send.wait_max)).await?;
+        for channel in &channels {
+            Box::pin(
+                channel
+                    .arrivals
+                    .wait_for_votes(&channel.latest, how.send.wait_max),
+            )
+            .await?;
+            effect.changed.extend(channel.arrivals.changed_addresses());
+            effect.configs.push(channel.latest.clone());
         }
     }
-    let fields = json!({"waiting_for": waiting_for});
-    Ok(Summary { reports, fields })
+    Ok(Summary {
+        reports: channels.into_iter().flat_map(|channel| channel.reports).collect(),
+        effect,
+        fields: json!({"waiting_for": waiting_for}),
+    })
+}
+
+/// The checked steps of one channel.
+struct Channel<'a> {
+    sequence: &'a Sequence,
+    steps: Vec<Step>,
+    reports: Vec<Report>,
+    arrivals: Arrivals,
+    /// The config after the steps that are applied so far.
+    latest: Arc<Bundle>,
+}
+
+impl<'a> Channel<'a> {
+    async fn check(sequence: &'a Sequence, login: &Login, checks: &Checks<'_>) -> Result<Self, Failure> {
+        let (session, latest) = open(login, &sequence.channel).await?;
+        let latest = Arc::new(latest);
+        let steps = sequence.pending(latest.clone())?;
+        Ok(Self {
+            reports: checks.run(sequence, &steps, Some(&session)).await?,
+            arrivals: Box::pin(Arrivals::find(sequence, &session, &latest)).await?,
+            sequence,
+            steps,
+            latest,
+        })
+    }
+
+    /// Returns the login that submits the steps. Fails if signatures are missing.
+    fn sender(&self, login: &Login) -> Result<Login, Failure> {
+        for report in &self.reports {
+            report
+                .require_signatures("ordain config sign, in the file that --output writes")
+                .map_err(|failure| advise(failure, &self.steps))?;
+        }
+        sender(login, self.sequence, &self.steps)
+    }
+
+    /// Returns the address of a node whose operator must submit the remaining steps.
+    async fn submit(&mut self, login: &Login, how: &Submission<'_>) -> Result<Option<String>, Failure> {
+        for (step, report) in self.steps.iter().zip(&mut self.reports) {
+            let name = self.sequence.name(step.index);
+            let outcome = Box::pin(apply(self.sequence, step, &self.arrivals, login, how)).await;
+            let explain = |failure| {
+                let failure = within(&name, failure).append("; repeating the command resumes the plan");
+                maintenance::advise(failure, &step.before, &step.after)
+            };
+            match outcome.map_err(explain)? {
+                Outcome::Applied(ordered) => {
+                    (report.submitted, report.ordered) = (true, ordered);
+                    self.latest = step.after.clone();
+                    output::step(format_args!("{name}: applied"))?;
+                }
+                Outcome::LeftToOperator(node) => {
+                    output::step(format_args!(
+                        "{name}: waits for the operator of {node}, who joins that node to the channel and then submits this plan"
+                    ))?;
+                    return Ok(Some(node));
+                }
+            }
+        }
+        Ok(None)
+    }
 }

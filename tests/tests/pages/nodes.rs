@@ -1,0 +1,139 @@
+//! Runs "Change your nodes" of `docs/operating/routine.md`, with two channels.
+
+use crate::runbook::Runbook;
+
+const ADD: &str = "Add a node";
+const REMOVE: &str = "Remove or replace a node";
+const MOVE: &str = "Move or rename a node";
+
+fn open(nodes: usize, commands: &str) -> Runbook {
+    let mut book = Runbook::open("routine.md", nodes);
+    book.run(include_str!("nodes.sh"));
+    book.run(commands);
+    book
+}
+
+/// Creates node `number` of the current member at the spare address `position`, and starts it.
+fn create_node(book: &mut Runbook, number: u32, position: u32) {
+    book.run(&format!("NEW_NODE=$(spare {position})"));
+    book.follow(ADD, 1);
+    book.run(&format!(
+        "if [ -d requests ]; then install_certificates; fi; select_node {number} $NEW_NODE"
+    ));
+    book.follow(ADD, 2);
+}
+
+/// Has shop sign the plan of bank, and returns the review.
+fn sign_and_submit(book: &mut Runbook) -> String {
+    book.run("as_member shop");
+    let review = book.follow(ADD, 4);
+    book.run("as_member bank");
+    let submitted = book.follow(ADD, 5);
+    assert!(!submitted.contains("== "), "{submitted}");
+    review
+}
+
+fn change_nodes(setup: &str) {
+    let mut book = open(8, setup);
+    book.run("cp bank.json ../outdated.json");
+    create_node(&mut book, 2, 5);
+    book.run("NODE=$(spare 1)");
+    let written = book.follow(REMOVE, 1);
+    assert!(
+        written.contains("second, step 1 of ") && !written.contains("== "),
+        "{written}"
+    );
+    book.run(
+        "ordain config update-member --remove $NODE --dry-run --verbose | grep 'server TLS' > /dev/null",
+    );
+    // The auditor is in one channel.
+    book.run("as_member audit");
+    assert!(book.follow(ADD, 4).contains("steps for second are skipped"));
+    assert!(sign_and_submit(&mut book).contains("server TLS"));
+    book.follow(ADD, 5);
+    book.run("select_node 1 $NODE; systemctl stop orderer; check_nodes $(spare 5) $(spare 1)");
+    book.run("refused 'may have been added later' ordain config update-member ../outdated.json --dry-run");
+
+    book.run("select_node 2 $(spare 5); NEW_NODE=127.0.0.2:$(spare 6 | cut -d : -f 2); MOVED=$NEW_NODE");
+    book.follow(MOVE, 1);
+    book.run("install_certificates");
+    book.follow(MOVE, 2);
+    book.follow(ADD, 3);
+    sign_and_submit(&mut book);
+    book.run("check_nodes $MOVED $(spare 5)");
+
+    book.run("NODE=$MOVED");
+    book.follow(REMOVE, 1);
+    sign_and_submit(&mut book);
+    book.run("systemctl stop orderer; order --channel second -c users/alice/connection.json");
+    book.run("ordain config fetch | grep -c '\"bank\": {' | grep -x 1");
+
+    create_node(&mut book, 3, 7);
+    book.follow(ADD, 3);
+    sign_and_submit(&mut book);
+    book.run("for channel in mychannel second; do lists $channel $NEW_NODE; order --channel $channel; done");
+}
+
+/// The plan replaces a dead node, and then the read-only auditor gets a node and gives it up.
+fn replace_dead_node_and_equip_auditor(consensus: &str) {
+    let mut book = open(6, &format!("found {consensus}"));
+    book.run("select_node 1 $(spare 1); systemctl stop orderer; rm -r orderer1");
+    create_node(&mut book, 2, 5);
+    book.run("NODE=$(spare 1)");
+    book.follow(REMOVE, 1);
+    sign_and_submit(&mut book);
+    book.run("check_nodes $(spare 5) $(spare 1); as_member audit");
+
+    create_node(&mut book, 1, 6);
+    book.follow(ADD, 3);
+    book.run("as_member bank");
+    assert!(book.follow(ADD, 4).contains("audit is read-only"));
+    book.run("as_member shop; ordain config submit $PLAN --sign --yes | grep 'waits for the operator'");
+    book.run("as_member audit");
+    book.follow(ADD, 5);
+    book.run("lists mychannel $NODE; await_ready; echo x | refused FORBIDDEN ordain broadcast");
+
+    book.follow(REMOVE, 1);
+    book.run("as_member bank");
+    book.follow(ADD, 4);
+    book.run("as_member audit");
+    book.follow(ADD, 5);
+    book.run("systemctl stop orderer; ordain config fetch | grep -c '\"audit\": {' | grep -x 1");
+}
+
+#[test]
+fn raft_member_replaces_moves_removes_and_adds_nodes() {
+    change_nodes("found etcdraft");
+}
+
+#[test]
+fn bft_member_replaces_moves_removes_and_adds_nodes() {
+    change_nodes("found bft");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn raft_member_with_rsa_cas_changes_nodes() {
+    change_nodes("use_rsa_cas; found etcdraft");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn bft_member_with_rsa_cas_changes_nodes() {
+    change_nodes("use_rsa_cas; found bft");
+}
+
+#[test]
+fn dead_raft_node_is_replaced_and_auditor_gets_one() {
+    replace_dead_node_and_equip_auditor("etcdraft");
+}
+
+#[test]
+fn dead_bft_node_is_replaced_and_auditor_gets_one() {
+    replace_dead_node_and_equip_auditor("bft");
+}
+
+#[test]
+fn one_operator_reuses_an_address_and_moves_a_node() {
+    open(4, "one_operator_changes_nodes");
+}

@@ -1,0 +1,132 @@
+# The members bank, shop and audit. Only bank and shop are in the channel `second`, and bank has the CAs under test.
+ROOT=$PWD
+PLAN=$ROOT/nodes.plan
+GENESIS=$ROOT/mychannel.block
+CSR=
+export ORDERER_GENERAL_CERTRELOADINTERVAL=200ms ORDERER_GENERAL_CLUSTER_REPLICATIONRETRYTIMEOUT=1s
+
+as_member() { cd "$ROOT/$1"; }
+spare() { echo "$NODES" | cut -d , -f "$1"; }
+await_ready() { until ordain status --once > "$ROOT/status.log" 2>&1; do sleep 0.2; done; }
+
+# refused TEXT COMMAND...
+refused() {
+    text=$1
+    shift
+    if "$@" > "$ROOT/refused.log" 2>&1 || ! grep -q -e "$text" "$ROOT/refused.log"; then
+        cat "$ROOT/refused.log"
+        return 1
+    fi
+}
+
+use_rsa_cas() {
+    CSR=--csr
+    for kind in ca tlsca; do
+        openssl req -x509 -newkey rsa:2048 -noenc -subj "/CN=$kind" -days 900 -keyout "$ROOT/$kind.key" -out "$ROOT/$kind.pem" 2> /dev/null
+    done
+}
+
+install_certificates() {
+    [ -n "$CSR" ] || return 0
+    for file in requests/*/*.csr; do
+        ca=$ROOT/$(basename "$(dirname "$file")")
+        openssl x509 -req -in "$file" -CA "$ca.pem" -CAkey "$ca.key" -days 365 -copy_extensions copy -out "$file.pem" 2> /dev/null
+    done
+    ordain network export --certificates requests ../ca.pem ../tlsca.pem
+    rm -r requests
+}
+
+# Adds --csr, as the page's introduction prescribes.
+ordain() {
+    if [ "$1 ${2:-}" = 'network add-node' ] && [ "$PWD" = "$ROOT/bank" ]; then set -- "$@" $CSR; fi
+    command ordain "$@"
+}
+
+# found CONSENSUS
+found() {
+    ordain network init-member bank --org bank:bank.test --nodes "$(spare 1)" $CSR
+    ordain network init-member shop --org shop:shop.test --nodes "$(spare 2-4)"
+    ordain network init-member audit --org audit:audit.test --nodes 0
+    as_member bank
+    install_certificates
+    HASH=$(ordain network assemble ../shop/shop.json --consensus "$1" --output "$GENESIS" | sed -n 's/^genesis hash: //p')
+    for NODE_DIR in "$ROOT"/*/orderer?; do systemctl start orderer; done
+    for member in shop bank; do
+        as_member $member
+        ordain network join "$GENESIS" ../bank/bank.json ../shop/shop.json --consensus "$1" --timeout 2m
+    done
+    order
+    ordain channel create second --plan "$PLAN"
+    (as_member shop && ordain config submit "$PLAN" --sign --yes)
+    ordain config submit "$PLAN" --yes
+    order --channel second
+    ordain config add-member ../audit/audit.json --read-only --output "$PLAN"
+    (as_member shop && ordain config submit "$PLAN" --sign --yes)
+    (as_member audit && ordain network join "$GENESIS" --hash "$HASH")
+    ordain network add-user alice $CSR
+    install_certificates
+}
+
+# lists CHANNEL ADDRESS: as a consenter and as an endpoint.
+lists() {
+    ordain config fetch --channel "$1" > "$ROOT/config.json"
+    grep -q "\"port\": ${2#*:}\b" "$ROOT/config.json" && grep -q "\"$2\"" "$ROOT/config.json"
+}
+
+# check_nodes NEW OLD: the channels and the files of bank have the first node, and not the second.
+check_nodes() {
+    for channel in mychannel second; do
+        lists $channel "$1"
+        if lists $channel "$2" || grep "\"$2\"" "$ROOT/config.json"; then return 1; fi
+        order --channel $channel -c users/alice/connection.json
+    done
+    for file in connection.json connection-second.json users/alice/connection.json bank.json; do
+        grep -q "\"$1\"" $file
+        if grep "\"$2\"" $file; then return 1; fi
+    done
+    ordain config update-member --output ../unchanged 2>&1 | grep 'nothing to change'
+    [ ! -e ../unchanged ]
+}
+
+# select_node NUMBER ADDRESS
+select_node() {
+    NODE_DIR=$PWD/orderer$1
+    NODE=$2
+}
+
+one_operator_changes_nodes() {
+    ordain network init net --nodes "$(spare 1-3)"
+    as_member net
+    for NODE_DIR in "$PWD"/orderer?; do systemctl start orderer; done
+    ordain channel join --timeout 2m
+    order
+    ordain channel create second
+    refused 'has no node at' ordain config update-member --remove 127.0.0.1:1 --yes
+
+    # Another machine takes over the address of node 3.
+    select_node 3 "$(spare 3)"
+    systemctl stop orderer
+    ordain network add-node --address "$NODE" --replace
+    select_node 4 "$NODE"
+    systemctl start orderer
+    refused 'has another key' ordain config update-member --yes
+    ordain config update-member --add "$NODE" --yes
+    on_node 3
+    await_info 'raft member 4'
+
+    # Node 2 moves to another port, at first without its data.
+    select_node 2 "$(spare 2)"
+    ordain network add-node --address "$(spare 4)" --move "$NODE"
+    systemctl stop orderer
+    mv orderer2/data ../data
+    systemctl start orderer
+    refused "does not have that consenter's data" ordain config update-member --yes
+    systemctl stop orderer
+    rm -r orderer2/data
+    mv ../data orderer2/data
+    systemctl start orderer
+    ordain config update-member --yes
+    on_node 2
+    await_info 'raft member 2'
+    await_ready
+}

@@ -1,0 +1,120 @@
+//! The consenters that the steps of one channel add or move, including the steps that are already applied.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries};
+use protos::wire::common::Consenter;
+
+use super::nodes::{endpoints, is_same_consenter, is_same_node, only_in};
+use super::sequence::Sequence;
+use crate::Failure;
+use crate::config::replacement::{Replacement, new_address};
+use crate::connect::is_same_address;
+use crate::lookup::session::Session;
+
+#[derive(Default)]
+pub(super) struct Arrivals {
+    nodes: Vec<Arrival>,
+    /// The consenters that the steps remove, or move to another address.
+    departed: Vec<Consenter>,
+    /// Whether `replace-consenter` has written the steps. Its operator joins the node, and any member can submit them.
+    is_replacement: bool,
+}
+
+struct Arrival {
+    entry: Consenter,
+    node: Replacement,
+    /// Whether the connection file has the node's admin listener.
+    is_own: bool,
+}
+
+impl Arrival {
+    fn is_in(&self, config: &Bundle) -> bool {
+        entries(config)
+            .iter()
+            .any(|entry| is_same_consenter(entry, &self.entry))
+    }
+}
+
+impl Arrivals {
+    pub(super) async fn find(
+        sequence: &Sequence,
+        session: &Session,
+        current: &Arc<Bundle>,
+    ) -> Result<Self, Failure> {
+        let Some([start, end]) = sequence.span(session, current).await? else {
+            return Ok(Self::default());
+        };
+        if start.orderer().consensus_type.kind != end.orderer().consensus_type.kind {
+            return Ok(Self::default());
+        }
+        let mut nodes = Vec::new();
+        for entry in only_in(&end, &start) {
+            let mut own = session.file.orderers.iter().filter(|node| node.admin.is_some());
+            nodes.push(Arrival {
+                is_own: own.any(|node| is_same_address(&node.address, &address(&entry))),
+                node: Replacement::new(session, &end, address(&entry).parse()?).await?,
+                entry,
+            });
+        }
+        Ok(Self {
+            nodes,
+            departed: only_in(&start, &end),
+            is_replacement: sequence.updates.len() == 2
+                && new_address(&start, &end).is_some()
+                && endpoints(&start).eq(endpoints(&end)),
+        })
+    }
+
+    pub(super) fn replacement(&self) -> Option<&Replacement> {
+        Some(&self.nodes.first().filter(|_| self.is_replacement)?.node)
+    }
+
+    pub(super) fn changed_addresses(&self) -> impl Iterator<Item = String> {
+        let arrived = self.nodes.iter().map(|one| &one.entry);
+        arrived.chain(&self.departed).map(address)
+    }
+
+    /// Waits for the operator's nodes that `current` lacks, so that a stopped node does not leave the plan half done.
+    pub(super) async fn wait_until_running(
+        &self,
+        current: &Bundle,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let consenters = entries(current);
+        for one in &self.nodes {
+            if one.is_own && !self.is_replacement && !one.is_in(current) {
+                let moved = consenters.iter().find(|old| is_same_node(old, &one.entry));
+                one.node.wait_until_running(moved, timeout).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A step that takes a consenter away waits until the nodes of the earlier steps vote.
+    pub(super) async fn wait_before_removal(
+        &self,
+        current: &Bundle,
+        next: &Bundle,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        if only_in(current, next).is_empty() {
+            return Ok(());
+        }
+        for one in self.nodes.iter().filter(|one| one.is_in(current)) {
+            one.node.wait_for_vote(timeout).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn wait_for_votes(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
+        for one in &self.nodes {
+            if self.is_replacement || (one.is_own && one.is_in(current)) {
+                one.node.wait_for_vote(timeout).await?;
+            }
+        }
+        Ok(())
+    }
+}

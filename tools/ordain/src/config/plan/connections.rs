@@ -1,0 +1,179 @@
+//! Updates the operator's connection files and member file after a plan has changed its nodes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use client::ConnectionFile;
+use client::connection_file::OrdererAddresses;
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries};
+use devnet::network::connection_file;
+use sdk::connection_profile::ConnectionProfile;
+
+use super::member_channels;
+use super::nodes::{endpoints, includes};
+use crate::connect::{lists, sdk_client};
+use crate::lookup::channels::in_time;
+use crate::lookup::session::Login;
+use crate::organisation::nodes::use_endpoints;
+use crate::organisation::{Directory, PUBLIC_MODE, forget_dropped_nodes, slots};
+use crate::warnings::warn;
+use crate::{Failure, files, output};
+
+/// The result of a completed plan.
+#[derive(Default)]
+pub(super) struct Effect {
+    /// The addresses of the consenters that have come or gone.
+    pub(super) changed: Vec<String>,
+    /// The current configs of the plan's channels.
+    pub(super) configs: Vec<Arc<Bundle>>,
+}
+
+/// `path` is the connection file of `login`. It is written last, so that a repeated command completes the other files.
+pub(super) async fn refresh(path: Option<&Path>, login: &Login, effect: Effect) -> Result<(), Failure> {
+    let Some(path) = path else {
+        return Ok(());
+    };
+    let main = ConnectionFile::read(path)?;
+    let mut own = main.orderers.clone();
+    own.retain(|node| node.admin.is_some());
+    let msp_id = login.clone().into_orderer().file.identity.msp_id;
+    let is_changed = |node: &OrdererAddresses| includes(&effect.changed, &node.address);
+    if !own.iter().any(is_changed)
+        || !effect
+            .configs
+            .iter()
+            .all(|config| config.msps().contains(&msp_id))
+    {
+        return Ok(());
+    }
+    let update = async {
+        let mut update = Update {
+            own,
+            gone: effect.changed,
+            configs: effect.configs,
+        };
+        update.forget_used_addresses();
+        if !update.gone.is_empty() {
+            update.configs = member_channels::find(login, &msp_id, update.configs).await?;
+            update.forget_used_addresses();
+        }
+        Box::pin(update.apply(path)).await
+    };
+    update.await.map_err(|failure| {
+        let message = format!("the channels are up to date, but the connection files are not: {failure}");
+        failure.with_message(message).append("; repeat the command")
+    })
+}
+
+struct Update {
+    /// The operator's nodes, with their admin listeners.
+    own: Vec<OrdererAddresses>,
+    /// The addresses to drop.
+    gone: Vec<String>,
+    configs: Vec<Arc<Bundle>>,
+}
+
+impl Update {
+    fn forget_used_addresses(&mut self) {
+        for config in &self.configs {
+            let mut used: Vec<_> = entries(config).iter().map(address).collect();
+            used.extend(endpoints(config).cloned());
+            self.gone.retain(|node| !includes(&used, node));
+        }
+    }
+
+    async fn apply(&self, main: &Path) -> Result<(), Failure> {
+        let root = main.parent().unwrap_or(Path::new(""));
+        let directory = Directory::open(root)
+            .ok()
+            .filter(|_| connection_file(root) == main);
+        if let Some(mut directory) = directory {
+            for path in other_files(root)? {
+                self.rewrite(&path).await?;
+            }
+            directory.omit_nodes(&self.gone);
+            directory.refresh_member_file();
+        }
+        self.rewrite(main).await
+    }
+
+    /// Skips a file that lists none of the operator's nodes, because it may belong to another network.
+    async fn rewrite(&self, path: &Path) -> Result<(), Failure> {
+        let Ok(mut file) = ConnectionFile::read(path) else {
+            return Ok(());
+        };
+        let own = self.own.iter().map(|node| &node.address);
+        if ConnectionProfile::behind(&file).is_some() || !own.chain(&self.gone).any(|node| lists(&file, node))
+        {
+            return Ok(());
+        }
+        let mut configs = self.configs.iter();
+        let config = configs
+            .find(|config| config.channel_id().as_str() == file.channel)
+            .map(Arc::as_ref);
+        let before = file.orderers.clone();
+        file.orderers = self.orderers(&file, config);
+        if let Some(config) = config.filter(|_| file.orderers.is_empty()) {
+            use_endpoints(&mut file, path.parent().unwrap_or(Path::new("")), config)?;
+        }
+        if file.orderers != before && !file.orderers.is_empty() {
+            forget_dropped_nodes(path, &file.orderers)?;
+            files::replace(path, file.to_json(path)?.as_bytes(), PUBLIC_MODE)?;
+            output::step(format_args!("refreshed {}", path.display()))?;
+        }
+        for config in &self.configs {
+            save_config(&file.for_channel(config.channel_id().as_str())).await;
+        }
+        Ok(())
+    }
+
+    fn orderers(&self, file: &ConnectionFile, config: Option<&Bundle>) -> Vec<OrdererAddresses> {
+        let consenters: Vec<_> = config
+            .map(entries)
+            .unwrap_or_default()
+            .iter()
+            .map(address)
+            .collect();
+        let mut orderers = file.orderers.clone();
+        orderers.retain(|node| !includes(&self.gone, &node.address));
+        let has_admins = file.orderers.iter().any(|node| node.admin.is_some());
+        for node in &self.own {
+            if includes(&consenters, &node.address) && !lists(file, &node.address) {
+                orderers.push(OrdererAddresses {
+                    address: node.address.clone(),
+                    admin: node.admin.clone().filter(|_| has_admins),
+                    operations: node.operations.clone().filter(|_| has_admins),
+                });
+            }
+        }
+        orderers
+    }
+}
+
+/// A client whose listed nodes are down finds the others in its saved config. A revoked user cannot read the channel,
+/// so a failure causes only a warning.
+async fn save_config(file: &ConnectionFile) {
+    let Some(genesis) = &file.genesis else {
+        return;
+    };
+    let save = async { Ok(sdk_client(file)?.refresh(&mut file.orderers.clone()).await?) };
+    if let Err(cause) = in_time("the nodes", Box::pin(save)).await {
+        warn(&[format!(
+            "the config beside {} is not refreshed: {cause}",
+            genesis.display()
+        )]);
+    }
+}
+
+/// Returns the connection files of the further channels and of the users.
+fn other_files(root: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let mut paths = slots::entries(&Path::new(".").join(root))?;
+    paths.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("connection-") && name.ends_with(".json")
+    });
+    let users = slots::entries(&root.join("users"))?;
+    paths.extend(users.iter().map(|user| connection_file(user)));
+    Ok(paths)
+}

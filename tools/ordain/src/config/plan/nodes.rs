@@ -1,0 +1,74 @@
+//! Identifies the nodes of a config, and the organisations that run them.
+
+use configtx::identity::Certificate;
+use configtx::organization::OrdererOrg;
+use configtx::validator::consenters::{address, entries};
+use configtx::{Bundle, keys};
+use protos::wire::common::Consenter;
+
+use super::sequence::root;
+use crate::connect::is_same_address;
+use crate::shares::owners;
+
+pub(super) fn has_same_key(one: &[u8], other: &[u8]) -> bool {
+    let key = |pem| Some(Certificate::from_pem(pem).ok()?.public_key().clone());
+    one == other || key(one).is_some_and(|own| key(other) == Some(own))
+}
+
+/// BFT members recognise each other by their enrolment keys, and Raft members by their TLS keys. A renewal changes neither.
+pub(super) fn is_same_node(one: &Consenter, other: &Consenter) -> bool {
+    if !one.identity.is_empty() && !other.identity.is_empty() {
+        return has_same_key(&one.identity, &other.identity);
+    }
+    has_same_key(&one.client_tls_cert, &other.client_tls_cert)
+        || has_same_key(&one.server_tls_cert, &other.server_tls_cert)
+}
+
+pub(super) fn includes(addresses: &[String], wanted: &str) -> bool {
+    addresses.iter().any(|one| is_same_address(one, wanted))
+}
+
+/// A Raft consenter whose CA no organisation lists may belong to any of them.
+pub(super) fn may_own(config: &Bundle, entry: &Consenter, msp_id: &str) -> bool {
+    let owners = owners(config, entry);
+    owners.is_empty() || owners.contains(msp_id)
+}
+
+pub(super) fn is_at_same_address(one: &Consenter, other: &Consenter) -> bool {
+    is_same_address(&address(one), &address(other))
+}
+
+pub(super) fn is_same_consenter(one: &Consenter, other: &Consenter) -> bool {
+    is_at_same_address(one, other) && is_same_node(one, other)
+}
+
+/// Returns the consenters of `config` that `other` lacks, or has at another address.
+pub(super) fn only_in(config: &Bundle, other: &Bundle) -> Vec<Consenter> {
+    let (mut own, others) = (entries(config), entries(other));
+    own.retain(|entry| !others.iter().any(|other| is_same_consenter(entry, other)));
+    own
+}
+
+/// Returns the endpoints of all organisations.
+pub(super) fn endpoints(config: &Bundle) -> impl Iterator<Item = &String> {
+    let organisations = config.orderer().organizations.values();
+    organisations.flat_map(|org| &org.endpoints)
+}
+
+pub(super) fn orderer_org<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a OrdererOrg> {
+    let mut organisations = config.orderer().organizations.values();
+    organisations.find(|org| org.msp_id == msp_id)
+}
+
+/// Returns the name of the member's application group.
+pub(super) fn application_name<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a str> {
+    let mut organisations = config.application()?.organizations.values();
+    Some(&organisations.find(|org| org.msp_id == msp_id)?.name)
+}
+
+pub(super) fn is_read_only(config: &Bundle, msp_id: &str) -> bool {
+    let root = root(config);
+    let group = application_name(config, msp_id)
+        .and_then(|name| root.groups.get(keys::APPLICATION)?.groups.get(name));
+    group.is_some_and(|group| !group.policies.contains_key(keys::WRITERS))
+}

@@ -1,0 +1,173 @@
+//! Compares the nodes in a member file with the consenters of a channel.
+//!
+//! A file has no date. A difference that would reverse an earlier change of the channel therefore counts only if the
+//! command line names the node.
+
+use std::sync::Arc;
+
+use client::connection::Address;
+use client::genesis::{Member, MemberNode};
+use configtx::Bundle;
+use configtx::identity::Msp;
+use configtx::validator::consenters::{address, entries};
+use protos::wire::common::Consenter;
+
+use super::Context;
+use crate::Failure;
+use crate::config::plan::nodes::{
+    has_same_key, is_at_same_address, is_same_consenter, is_same_node, may_own,
+};
+use crate::connect::is_same_address;
+use crate::shares::owners;
+
+pub(super) const OUTDATED: &str =
+    "the member file may be outdated; ordain network export writes the current one";
+
+/// The nodes of the file have the form of BFT entries, also for a Raft channel.
+#[derive(Default)]
+pub(super) struct Difference {
+    pub(super) staying: Vec<Consenter>,
+    /// Each consenter with its node in the file.
+    pub(super) moving: Vec<(Consenter, Consenter)>,
+    pub(super) arriving: Vec<Consenter>,
+    pub(super) leaving: Vec<Consenter>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn compare(
+    config: &Bundle,
+    member: &Member,
+    context: &Context<'_>,
+) -> Result<Difference, Failure> {
+    check_ca(config, member)?;
+    let msp_id = &member.msp_id;
+    let (mut own, foreign): (Vec<_>, Vec<_>) = entries(config)
+        .into_iter()
+        .partition(|entry| may_own(config, entry, msp_id));
+    let mut difference = Difference::default();
+    for node in member.nodes.iter().map(|node| as_entry(node, msp_id)) {
+        let is_taken = |other: &&Consenter| is_same_node(other, &node) || is_at_same_address(other, &node);
+        if let Some(other) = foreign.iter().find(is_taken) {
+            return Err(Failure::new(format!(
+                "node {} has the address or the key of consenter {}, which belongs to another member",
+                address(&node),
+                address(other)
+            )));
+        }
+        if !names(context.removed, &node) {
+            let index = own.iter().position(|entry| is_same_node(entry, &node));
+            difference.add_node(node, index.map(|index| own.remove(index)), context)?;
+        }
+    }
+    for entry in own {
+        if is_leaving(config, &entry, member, context)? {
+            difference.leaving.push(entry);
+        }
+    }
+    Ok(difference)
+}
+
+impl Difference {
+    /// `entry` is the consenter that has the node's key.
+    fn add_node(
+        &mut self,
+        node: Consenter,
+        entry: Option<Consenter>,
+        context: &Context<'_>,
+    ) -> Result<(), Failure> {
+        let at = address(&node);
+        let is_reversal =
+            !names(context.added, &node) && context.former.iter().any(|old| is_same_consenter(old, &node));
+        match entry {
+            Some(entry) if is_at_same_address(&entry, &node) => self.staying.push(entry),
+            Some(entry) if is_reversal => {
+                return Err(Failure::new(format!(
+                    "the file would move consenter {} back to its former address {at}",
+                    address(&entry)
+                ))
+                .hint(format!("{OUTDATED}. To move the node back, pass --add {at}")));
+            }
+            Some(entry) => self.moving.push((entry, node)),
+            None if is_reversal => self.warnings.push(format!(
+                "{at} was removed earlier, so it is not added; pass --add {at} to add it again, or --remove {at} to \
+                 retire it"
+            )),
+            None => self.arriving.push(node),
+        }
+        Ok(())
+    }
+}
+
+/// Decides about a consenter whose key the file lacks.
+fn is_leaving(
+    config: &Bundle,
+    entry: &Consenter,
+    member: &Member,
+    context: &Context<'_>,
+) -> Result<bool, Failure> {
+    let at = address(entry);
+    if names(context.removed, entry) {
+        return Ok(true);
+    }
+    if member
+        .nodes
+        .iter()
+        .any(|node| is_same_address(&node.address.to_string(), &at))
+    {
+        if names(context.added, entry) {
+            return Ok(true);
+        }
+        return Err(Failure::new(format!("consenter {at} has another key than its node in the file")).hint(format!(
+                "{OUTDATED}. For new keys of the same node, run ordain config rotate; for another machine at this \
+                 address, pass --add {at}"
+            )));
+    }
+    // A member can list another member's TLS CA as its own.
+    let is_exclusive = owners(config, entry).iter().eq([&member.msp_id]);
+    if is_exclusive && !is_founder(entry, context.history) {
+        return Err(Failure::new(format!(
+            "the file lacks consenter {at}, which may have been added later"
+        ))
+        .hint(format!("{OUTDATED}. To remove the consenter, pass --remove {at}")));
+    }
+    Ok(is_exclusive)
+}
+
+/// Whether every config of the channel has had this consenter.
+fn is_founder(entry: &Consenter, history: &[Arc<Bundle>]) -> bool {
+    let has_entry = |config: &Arc<Bundle>| entries(config).iter().any(|old| is_same_consenter(old, entry));
+    history.last().is_some_and(|first| first.sequence().0 == 0) && history.iter().all(has_entry)
+}
+
+fn check_ca(config: &Bundle, member: &Member) -> Result<(), Failure> {
+    let issuer = member.ca.first().map_or("", String::as_str);
+    let msp = config.msps().msp(&member.msp_id);
+    let mut cas = msp.into_iter().flat_map(Msp::all_cas);
+    if cas.any(|ca| has_same_key(ca.to_pem().as_bytes(), issuer.as_bytes())) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the channel has a member {} with other CAs than the file",
+        member.msp_id
+    ))
+    .hint(format!(
+        "{OUTDATED}. To change the CAs, use ordain config replace-ca"
+    )))
+}
+
+fn names(addresses: &[Address], entry: &Consenter) -> bool {
+    let at = address(entry);
+    addresses.iter().any(|one| is_same_address(&one.to_string(), &at))
+}
+
+fn as_entry(node: &MemberNode, msp_id: &str) -> Consenter {
+    Consenter {
+        id: 0,
+        host: node.address.host().to_owned(),
+        port: node.address.port().into(),
+        msp_id: msp_id.to_owned(),
+        identity: node.enrolment_certificate.clone().into(),
+        client_tls_cert: node.tls_certificate.clone().into(),
+        server_tls_cert: node.tls_certificate.clone().into(),
+    }
+}

@@ -1,0 +1,320 @@
+//! Plans the steps that make one channel agree with a member file. It performs no I/O.
+//!
+//! ```text
+//! admit ─▶ orderer group ─▶ move ─▶ remove silent nodes ─▶ add ─▶ remove voting nodes ─▶ endpoints ─▶ no orderer group
+//! ```
+//!
+//! Only an admission reads the file's CAs and revocation lists, so no other step can undo a change of the MSP.
+
+mod compare;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use client::config_edit::bft_consenter::{self, Enrolment};
+use client::config_edit::consenter::{
+    ReplacementStep, TlsCertificates, TlsChange, add_node, remove_consenter, replace_consenter,
+    replacement_steps,
+};
+use client::config_edit::organisation::{Part, add_organisation, remove_organisation, set_endpoints};
+use client::config_edit::{EditError, policy};
+use client::connection::Address;
+use client::consenters::check_host;
+use client::genesis::Member;
+use client::removal::{self, RemovalError, tls_issuer};
+use configtx::identity::Certificate;
+use configtx::policy_rule::parse_policy;
+use configtx::validator::consenters::{address, check_identity, entries};
+use configtx::{Bundle, keys};
+use protos::wire::common::{Config, Consenter};
+
+use super::nodes::{application_name, has_same_key, includes, is_at_same_address, is_read_only, orderer_org};
+use super::sequence::Draft;
+use crate::Failure;
+use crate::config_block::msp_value;
+use crate::shares::owners;
+use compare::{Difference, OUTDATED, compare};
+
+/// What the planner knows besides the config and the file.
+#[derive(Default)]
+pub(super) struct Context<'a> {
+    /// Whether a new member may only read.
+    pub(super) read_only: bool,
+    /// `--remove`
+    pub(super) removed: &'a [Address],
+    /// `--add`
+    pub(super) added: &'a [Address],
+    /// The consenters that do not vote now.
+    pub(super) silent: &'a [Consenter],
+    /// The channel's configs as far as they are known, newest first.
+    pub(super) history: &'a [Arc<Bundle>],
+    /// The entries that any of the member's channels has had, and no longer has.
+    pub(super) former: &'a [Consenter],
+}
+
+/// Appends the steps that the draft lacks, and returns warnings. Without `desired`, the steps remove the member.
+pub(super) fn plan(
+    draft: &mut Draft,
+    msp_id: &str,
+    desired: Option<&Member>,
+    context: &Context<'_>,
+) -> Result<Vec<String>, Failure> {
+    let Some(member) = desired else {
+        return expel(draft, msp_id, context).map(|()| Vec::new());
+    };
+    if !draft.latest().msps().contains(msp_id) {
+        admit(draft, member, context.read_only)?;
+    }
+    let difference = compare(draft.latest(), member, context)?;
+    let mut planner = Planner {
+        draft,
+        member,
+        context,
+        withdrawn: Vec::new(),
+    };
+    planner.apply(&difference)?;
+    Ok(difference.warnings)
+}
+
+fn admit(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failure> {
+    let name = &member.msp_id;
+    member.check_distinct(draft.latest())?;
+    let mut application = member.group(Part::Application)?;
+    if read_only {
+        application.policies.remove(keys::WRITERS);
+        // The organisation's own administrator could otherwise add the policy.
+        application.mod_policy = format!("/Channel/{}/{}", keys::APPLICATION, keys::ADMINS);
+    }
+    draft.step(|mut config| -> Result<_, Failure> {
+        if !member.nodes.is_empty() {
+            config = add_organisation(config, Part::Orderer, name, member.group(Part::Orderer)?)?;
+        }
+        Ok(add_organisation(config, Part::Application, name, application)?)
+    })
+}
+
+fn expel(draft: &mut Draft, msp_id: &str, context: &Context<'_>) -> Result<(), Failure> {
+    let steps = removal::steps(draft.latest(), msp_id, context.history.last().map(Arc::as_ref));
+    let steps = steps.map_err(|error| match error {
+        RemovalError::NoMember(_) => {
+            let known: Vec<_> = draft.latest().msps().msp_ids().collect();
+            Failure::new(error).hint(format!("its members are {}", known.join(", ")))
+        }
+        RemovalError::Edit(error) => error.into(),
+        _ => Failure::new(error),
+    })?;
+    steps
+        .into_iter()
+        .try_for_each(|config| draft.step(|_| Ok::<_, Failure>(config)))
+}
+
+struct Planner<'a> {
+    draft: &'a mut Draft,
+    member: &'a Member,
+    context: &'a Context<'a>,
+    /// The endpoints to delete. The last endpoint stays until there is another one, because `V3_0` requires one.
+    withdrawn: Vec<String>,
+}
+
+impl Planner<'_> {
+    fn apply(&mut self, difference: &Difference) -> Result<(), Failure> {
+        if orderer_org(self.draft.latest(), &self.member.msp_id).is_none() {
+            if difference.arriving.is_empty() {
+                return Ok(());
+            }
+            self.add_orderer_group(&difference.arriving)?;
+        }
+        // A node that has already moved cannot vote until this step.
+        for (old, new) in &difference.moving {
+            self.relocate(old, new)?;
+        }
+        self.exchange(difference.leaving.clone(), difference.arriving.clone())?;
+        let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
+        let is_own = |entry: &Consenter| owners(config, entry).contains(msp_id);
+        if entries(config).iter().any(is_own) {
+            return self.publish(&difference.staying);
+        }
+        if difference.leaving.is_empty() && !self.member.nodes.is_empty() {
+            return Ok(());
+        }
+        self.remove_orderer_group()
+    }
+
+    fn exchange(&mut self, mut leaving: Vec<Consenter>, mut arriving: Vec<Consenter>) -> Result<(), Failure> {
+        // Two machines cannot run at one address, so the old one has stopped.
+        let is_superseded = |old: &Consenter| arriving.iter().any(|new| is_at_same_address(old, new));
+        for old in leaving.extract_if(.., |old| is_superseded(old)) {
+            self.remove(&old)?;
+        }
+        let silent = self.context.silent;
+        leaving.sort_by_key(|old| !silent.contains(old));
+        for old in &leaving {
+            let config = self.draft.latest();
+            if config.orderer().is_bft() && !arriving.is_empty() {
+                self.replace(old, &arriving.remove(0))?;
+                continue;
+            }
+            let [first, _] = replacement_steps(entries(config).len(), !silent.contains(old));
+            if first == ReplacementStep::Add {
+                arriving.drain(..).try_for_each(|new| self.add(&new))?;
+            }
+            self.remove(old)?;
+        }
+        arriving.iter().try_for_each(|new| self.add(new))
+    }
+
+    fn add(&mut self, new: &Consenter) -> Result<(), Failure> {
+        self.check_node(new)?;
+        let tls = TlsCertificates {
+            client: new.client_tls_cert.clone(),
+            server: new.server_tls_cert.clone(),
+        };
+        let node = address(new).parse()?;
+        self.step(None, &[address(new)], |config| {
+            add_node(config, &node, &tls, &enrolment(new))
+        })
+    }
+
+    fn remove(&mut self, old: &Consenter) -> Result<(), Failure> {
+        let node = address(old).parse()?;
+        self.step(Some(old), &[], |config| remove_consenter(config, &node))
+    }
+
+    /// Gives a BFT consenter's ID to another node, which keeps the quorum unchanged.
+    fn replace(&mut self, old: &Consenter, new: &Consenter) -> Result<(), Failure> {
+        self.check_node(new)?;
+        let tls = TlsChange {
+            client: Some(new.client_tls_cert.clone()),
+            server: Some(new.server_tls_cert.clone()),
+        };
+        let (from, to) = (address(old).parse()?, address(new).parse()?);
+        self.step(Some(old), &[address(new)], |config| {
+            bft_consenter::replace(config, &from, &to, &tls, Some(&enrolment(new)))
+        })
+    }
+
+    /// Keeps the certificates in the config if they suit the new host, because those in the file may be older.
+    fn relocate(&mut self, old: &Consenter, new: &Consenter) -> Result<(), Failure> {
+        let unchanged = Consenter {
+            host: new.host.clone(),
+            ..old.clone()
+        };
+        let mut tls = TlsChange::default();
+        if check_host(&unchanged).is_err() {
+            self.check_node(new)?;
+            let pem = &new.server_tls_cert;
+            tls.server = Some(pem.clone());
+            tls.client = has_same_key(&old.client_tls_cert, pem).then(|| pem.clone());
+        }
+        let (from, to) = (address(old).parse()?, address(new).parse()?);
+        self.step(Some(old), &[address(new)], |config| {
+            replace_consenter(config, &from, &to, &tls)
+        })
+    }
+
+    /// Raft nodes accept a TLS certificate from any member's CA, and the consenter would then count for that member.
+    fn check_node(&self, node: &Consenter) -> Result<(), Failure> {
+        let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
+        let refusal = |cause: String| Failure::new(format!("node {}: {cause}", address(node))).hint(OUTDATED);
+        let certificate = Certificate::from_pem(&node.server_tls_cert)?;
+        let msp = config.msps().msp(msp_id);
+        if msp.and_then(|msp| tls_issuer(msp, &certificate)).is_none() {
+            return Err(refusal(format!(
+                "its TLS certificate is not from a CA that the channel lists for {msp_id}"
+            )));
+        }
+        check_identity(config, msp_id, &node.identity).map_err(|problem| refusal(problem.to_string()))
+    }
+
+    /// Publishes the consenters that have never been endpoints. The member may have withdrawn the others on purpose.
+    fn publish(&mut self, staying: &[Consenter]) -> Result<(), Failure> {
+        let orgs = std::iter::once(self.draft.latest()).chain(self.context.history.iter().map(Arc::as_ref));
+        let orgs = orgs.filter_map(|config| orderer_org(config, &self.member.msp_id));
+        let known: Vec<_> = orgs.flat_map(|org| org.endpoints.clone()).collect();
+        let mut new: Vec<_> = staying.iter().map(address).collect();
+        // An organisation without endpoints relies on the global addresses, which an endpoint would override.
+        new.retain(|node| !known.is_empty() && !includes(&known, node));
+        let removed = self.context.removed.iter().map(ToString::to_string);
+        self.withdrawn.extend(removed);
+        self.step(None, &new, Ok)
+    }
+
+    /// Appends a step that also withdraws the endpoint of `left`, and publishes `published`.
+    fn step(
+        &mut self,
+        left: Option<&Consenter>,
+        published: &[String],
+        edit: impl FnOnce(Config) -> Result<Config, EditError>,
+    ) -> Result<(), Failure> {
+        self.withdrawn.extend(left.map(address));
+        self.withdrawn.retain(|old| !includes(published, old));
+        let Some(org) = orderer_org(self.draft.latest(), &self.member.msp_id).cloned() else {
+            return self.draft.step(edit);
+        };
+        let mut endpoints = org.endpoints.clone();
+        endpoints.retain(|old| !includes(&self.withdrawn, old));
+        endpoints.extend(
+            published
+                .iter()
+                .filter(|new| !includes(&org.endpoints, new))
+                .cloned(),
+        );
+        if endpoints.is_empty() || endpoints == org.endpoints {
+            return self.draft.step(edit);
+        }
+        let endpoints = endpoints.iter().map(|one| one.parse());
+        let endpoints = endpoints.collect::<Result<Vec<Address>, _>>()?;
+        self.draft
+            .step(|config| set_endpoints(edit(config)?, &org.name, &endpoints))
+    }
+
+    fn add_orderer_group(&mut self, arriving: &[Consenter]) -> Result<(), Failure> {
+        let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
+        let name = application_name(config, msp_id).unwrap_or(msp_id).to_owned();
+        let mut member = self.member.clone();
+        let addresses: Vec<_> = arriving.iter().map(address).collect();
+        member
+            .nodes
+            .retain(|node| addresses.contains(&node.address.to_string()));
+        let mut group = member.group(Part::Orderer)?;
+        if let Some((msp, current)) = group.values.get_mut(keys::MSP).zip(msp_value(config, msp_id)) {
+            msp.value = current.clone();
+        }
+        let is_read_only = is_read_only(config, msp_id);
+        self.draft.step(|config| -> Result<_, Failure> {
+            let config = add_organisation(config, Part::Orderer, &name, group)?;
+            if !is_read_only {
+                return Ok(config);
+            }
+            // Nodes must satisfy this policy, but the member's users must not.
+            let only_nodes =
+                parse_policy("Signature", &format!("OR('{msp_id}.orderer')")).map_err(Failure::new)?;
+            let path = format!("/Channel/{}/{name}/{}", keys::ORDERER, keys::WRITERS);
+            Ok(policy::set_policy(config, &path, only_nodes)?)
+        })
+    }
+
+    /// This is a step of its own, because the removal of the last consenter may need that consenter's vote.
+    fn remove_orderer_group(&mut self) -> Result<(), Failure> {
+        let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
+        if application_name(config, msp_id).is_none() {
+            return Err(Failure::new(format!(
+                "{msp_id} would have neither nodes nor an application group"
+            ))
+            .hint("to remove the organisation, use ordain config remove-member"));
+        }
+        let name = orderer_org(config, msp_id)
+            .map_or(msp_id, |org| &org.name)
+            .to_owned();
+        self.draft
+            .step(|config| remove_organisation(config, Part::Orderer, &name))
+    }
+}
+
+fn enrolment(node: &Consenter) -> Enrolment {
+    Enrolment {
+        msp_id: node.msp_id.clone(),
+        certificate: node.identity.clone(),
+    }
+}

@@ -1,0 +1,350 @@
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::SystemTime;
+
+use client::config_edit::msp::set_msp;
+use client::crypto::{self, KeyType, OrgKind, OrgSpec};
+use client::genesis::{BatchSpec, ConsensusKind, MemberNode, assemble};
+use configtx::intake;
+use protos::ChannelId;
+
+use super::*;
+use crate::config::plan::describe;
+use crate::config::plan::nodes::only_in;
+use crate::config::plan::sequence::Sequence;
+use crate::lookup::channels::msp_settings;
+
+const RAFT: ConsensusKind = ConsensusKind::Etcdraft;
+const BFT: ConsensusKind = ConsensusKind::Bft;
+
+/// The members A and B, each with the nodes 0 to 4.
+static MEMBERS: LazyLock<[Member; 2]> = LazyLock::new(|| ["a", "b"].map(generate));
+
+fn generate(name: &str) -> Member {
+    let root = tempfile::tempdir().unwrap();
+    let mut spec = OrgSpec::new(OrgKind::Orderer, &format!("{name}.test"), KeyType::P256);
+    for node in 0..5 {
+        spec = spec.with_node(&format!("o{node}"), &[name]);
+    }
+    let paths = crypto::make(root.path(), &[spec], SystemTime::now())
+        .unwrap()
+        .remove(0);
+    let read = |path: PathBuf| Certificate::from_pem(&std::fs::read(path).unwrap()).unwrap();
+    let nodes = (0..5).map(|node| {
+        let common_name = format!("o{node}.{name}.test");
+        MemberNode::new(
+            format!("{name}:{}", 10 + node).parse().unwrap(),
+            &read(paths.node_tls(&common_name).join("server.crt")),
+            &read(paths.enrolment_certificate(&common_name)),
+        )
+    });
+    let [ca, tls_ca] = ["cacerts", "tlscacerts"].map(|folder| {
+        let mut files = std::fs::read_dir(paths.msp().join(folder)).unwrap();
+        vec![read(files.next().unwrap().unwrap().path()).to_pem()]
+    });
+    Member::new(name.to_uppercase(), ca, tls_ca, nodes.collect())
+}
+
+/// Returns the file of A. The word `11` is node 1, and `11@20` is that node at port 20.
+fn file(nodes: &str) -> Member {
+    let node = |word: &str| {
+        let (own, port) = word.split_once('@').unwrap_or((word, word));
+        let mut node = MEMBERS[0].nodes[own.parse::<usize>().unwrap() - 10].clone();
+        node.address = format!("a:{port}").parse().unwrap();
+        node
+    };
+    let mut member = MEMBERS[0].clone();
+    member.nodes = nodes.split_whitespace().map(node).collect();
+    member
+}
+
+/// The configs of a channel, newest first.
+struct Channel(Vec<Arc<Bundle>>);
+
+impl Channel {
+    /// B has three nodes.
+    fn new(kind: ConsensusKind, members: &[Member]) -> Self {
+        let mut other = MEMBERS[1].clone();
+        other.nodes.truncate(3);
+        let channel = ChannelId::parse("trade").unwrap();
+        let block = assemble(
+            &channel,
+            kind,
+            BatchSpec::default(),
+            &[members, &[other]].concat(),
+        );
+        Self(vec![Bundle::from_block(&block.unwrap()).unwrap().into()])
+    }
+
+    fn edit(&mut self, edit: impl FnOnce(Config) -> Result<Config, EditError>) {
+        let mut draft = Draft::new(self.0[0].clone());
+        draft.step(edit).unwrap();
+        let sequence = Sequence::by_channel(draft.into_updates()).unwrap().remove(0);
+        self.0
+            .insert(0, sequence.pending(self.0[0].clone()).unwrap().remove(0).after);
+    }
+
+    /// Applies the plan, and returns its warnings and steps, or its error. In `flags`, `-10` is `--remove a:10`, `+10` is
+    /// `--add a:10`, and `!10` is a node that does not vote.
+    fn update(&mut self, member: &Member, flags: &str) -> Vec<String> {
+        let named = |sign: char| -> Vec<Address> {
+            let ports = flags.split(' ').filter_map(|word| word.strip_prefix(sign));
+            ports.map(|port| format!("a:{port}").parse().unwrap()).collect()
+        };
+        let current = self.0[0].clone();
+        let mut silent = entries(&current);
+        silent.retain(|entry| named('!').contains(&address(entry).parse().unwrap()));
+        let former: Vec<_> = self.0.iter().flat_map(|old| only_in(old, &current)).collect();
+        let context = Context {
+            read_only: flags == "read-only",
+            removed: &named('-'),
+            added: &named('+'),
+            silent: &silent,
+            history: &self.0,
+            former: &former,
+        };
+        let mut draft = Draft::new(current.clone());
+        let mut lines = match plan(&mut draft, &member.msp_id, Some(member), &context) {
+            Ok(warnings) => warnings,
+            Err(failure) => return vec![failure.to_string()],
+        };
+        for sequence in Sequence::by_channel(draft.into_updates()).unwrap() {
+            for step in sequence.pending(current.clone()).unwrap() {
+                let update = sequence.updates[step.index].data();
+                intake::preview(&step.before, &update, 0, SystemTime::now()).unwrap();
+                lines.extend(describe::warnings(&step.before, &step.after));
+                lines.push(describe::step(&step.before, &step.after));
+                self.0.insert(0, step.after);
+            }
+        }
+        lines
+    }
+
+    #[track_caller]
+    fn expect(&mut self, member: &Member, flags: &str, expected: &[&str]) {
+        let lines = self.update(member, flags);
+        let matches = std::iter::zip(&lines, expected).all(|(line, start)| line.starts_with(start));
+        assert!(
+            matches && lines.len() == expected.len(),
+            "{lines:#?} is not {expected:#?}"
+        );
+    }
+
+    fn endpoints(&self) -> String {
+        orderer_org(&self.0[0], "A").map_or_else(String::new, |org| org.endpoints.join(" "))
+    }
+}
+
+#[test]
+fn steps_come_in_the_order_with_most_fault_tolerance() {
+    let (add, remove) = ("adds consenter a:12 of A", "removes consenter a:10 of A");
+    let group = ["adds Orderer/A", "removes Orderer/A"];
+    let cases: &[(_, _, _, _, &[&str], _)] = &[
+        (RAFT, "10 11", "11 10", "", &[], "a:10 a:11"),
+        (BFT, "10 11", "10 11", "", &[], "a:10 a:11"),
+        (RAFT, "10", "10 12", "", &[add], "a:10 a:12"),
+        (BFT, "10 11", "11", "", &[remove], "a:11"),
+        (RAFT, "10 11", "10 11", "-10", &[remove], "a:11"),
+        (RAFT, "10", "12", "", &[add, remove], "a:12"),
+        (RAFT, "10", "12", "!10", &[remove, add], "a:12"),
+        (
+            RAFT,
+            "10 11",
+            "12",
+            "!11",
+            &["removes consenter a:11", add, remove],
+            "a:12",
+        ),
+        (
+            BFT,
+            "10",
+            "12",
+            "!10",
+            &["adds consenter a:12 of A, removes consenter a:10 of A"],
+            "a:12",
+        ),
+        (
+            RAFT,
+            "10",
+            "10@20 12",
+            "",
+            &["moves consenter a:10 of A to a:20 of A", add],
+            "a:20 a:12",
+        ),
+        (
+            BFT,
+            "10",
+            "10@20",
+            "",
+            &["moves consenter a:10 of A to a:20 of A"],
+            "a:20",
+        ),
+        (
+            RAFT,
+            "10",
+            "12@10",
+            "+10",
+            &[remove, "adds consenter a:10"],
+            "a:10",
+        ),
+        (
+            BFT,
+            "10",
+            "12@10",
+            "+10",
+            &[remove, "adds consenter a:10"],
+            "a:10",
+        ),
+        (RAFT, "", "", "", &[], ""),
+        (RAFT, "", "12", "", &[group[0], add], "a:12"),
+        (BFT, "", "12", "", &[group[0], add], "a:12"),
+        (RAFT, "10", "", "", &[remove, group[1]], ""),
+        (BFT, "10", "10", "-10", &[remove, group[1]], ""),
+    ];
+    for (kind, before, after, flags, steps, endpoints) in cases {
+        let mut channel = Channel::new(*kind, &[file(before)]);
+        let msp = msp_value(&channel.0[0], "A").cloned();
+        channel.expect(&file(after), flags, steps);
+        assert_eq!(channel.endpoints(), *endpoints, "{before} to {after}");
+        assert_eq!(msp_value(&channel.0[0], "A"), msp.as_ref());
+        channel.expect(&file(after), flags, &[]);
+    }
+}
+
+#[test]
+fn outdated_file_reverses_no_change_unless_named() {
+    let cases: &[(_, _, _, _, &[&str])] = &[
+        (
+            "10 11 12",
+            "",
+            "the file lacks consenter a:12",
+            "-12",
+            &["removes consenter a:12"],
+        ),
+        (
+            "10",
+            "",
+            "a:11 was removed earlier",
+            "+11",
+            &["adds consenter a:11"],
+        ),
+        (
+            "10 11@21",
+            "",
+            "the file would move consenter a:21 back",
+            "+11",
+            &["moves consenter a:21"],
+        ),
+        (
+            "10 12@11",
+            "+11",
+            "consenter a:11 has another key",
+            "+11",
+            &["removes", "adds"],
+        ),
+    ];
+    for kind in [RAFT, BFT] {
+        for (later, flags, objection, confirmation, steps) in cases {
+            let old = file("10 11");
+            let mut channel = Channel::new(kind, std::slice::from_ref(&old));
+            channel.update(&file(later), flags);
+            channel.expect(&old, "", &[objection]);
+            channel.expect(&old, confirmation, steps);
+        }
+    }
+}
+
+#[test]
+fn unknown_history_allows_only_named_removals() {
+    let mut channel = Channel::new(RAFT, &[file("10 11")]);
+    channel.update(&file("10 11 12"), "");
+    channel.0.truncate(1);
+    channel.expect(&file("11 12"), "", &["the file lacks consenter a:10"]);
+}
+
+#[test]
+fn first_node_gets_the_msp_of_the_channel() {
+    let mut channel = Channel::new(RAFT, &[file("")]);
+    let mut msp = msp_settings(&channel.0[0], "A").unwrap();
+    msp.tls_root_certs.push(generate("c").tls_ca.remove(0).into());
+    channel.edit(|config| set_msp(config, "A", &msp));
+    channel.expect(&file("10"), "", &["adds Orderer/A", "adds consenter"]);
+    assert_eq!(msp_settings(&channel.0[0], "A").unwrap(), msp);
+}
+
+#[test]
+fn endpoints_that_were_set_by_hand_stay() {
+    let mut channel = Channel::new(RAFT, &[file("10 11")]);
+    let by_hand = ["proxy:443", "a:11"].map(|one| one.parse().unwrap());
+    channel.edit(|config| set_endpoints(config, "A", &by_hand));
+    channel.expect(&file("10 11"), "", &[]);
+    channel.update(&file("10 12"), "");
+    assert_eq!(channel.endpoints(), "proxy:443 a:12");
+}
+
+#[test]
+fn file_cannot_touch_another_members_nodes() {
+    let with = |node: MemberNode| {
+        let mut member = file("10");
+        member.nodes.push(node);
+        member
+    };
+    let mut at_other_address = file("11").nodes.remove(0);
+    at_other_address.address = "b:10".parse().unwrap();
+    let mut with_other_key = MEMBERS[1].nodes[0].clone();
+    with_other_key.address = "b:20".parse().unwrap();
+    let mut with_other_cas = MEMBERS[1].clone();
+    (with_other_cas.msp_id, with_other_cas.nodes) = ("A".to_owned(), Vec::new());
+    for kind in [RAFT, BFT] {
+        let mut channel = Channel::new(kind, &[file("10")]);
+        for (member, error) in [
+            (
+                with(at_other_address.clone()),
+                "node b:10 has the address or the key",
+            ),
+            (
+                with(with_other_key.clone()),
+                "node b:20 has the address or the key",
+            ),
+            (
+                with(MEMBERS[1].nodes[4].clone()),
+                "node b:14: its TLS certificate is not from",
+            ),
+            (
+                with_other_cas.clone(),
+                "the channel has a member A with other CAs",
+            ),
+        ] {
+            channel.expect(&member, "", &[error]);
+        }
+    }
+}
+
+#[test]
+fn claimed_consenter_stays_or_is_reported() {
+    let mut channel = Channel::new(RAFT, &[file("10")]);
+    let mut msp = msp_settings(&channel.0[0], "A").unwrap();
+    msp.tls_root_certs.push(MEMBERS[1].tls_ca[0].clone().into());
+    channel.edit(|config| set_msp(config, "A", &msp));
+    let mut member = file("10");
+    channel.expect(&member, "", &[]);
+    member.nodes.push(MEMBERS[1].nodes[0].clone());
+    member.nodes[1].address = "b:20".parse().unwrap();
+    let lines = [
+        "the plan changes consenter b:10 of A or B",
+        "moves consenter b:10 of A or B",
+    ];
+    channel.expect(&member, "", &lines);
+}
+
+#[test]
+fn read_only_member_gets_a_node_but_no_writers() {
+    let mut channel = Channel::new(BFT, &[]);
+    channel.expect(&file(""), "read-only", &["adds A (fingerprint of A: "]);
+    channel.expect(
+        &file("10"),
+        "",
+        &["A is read-only", "adds Orderer/A", "adds consenter a:10"],
+    );
+    assert!(is_read_only(&channel.0[0], "A"));
+}

@@ -1,0 +1,283 @@
+//! `ordain config update-member`
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use client::connection::Address;
+use client::genesis::Member;
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries};
+use protos::ChannelId;
+use protos::wire::common::Consenter;
+use serde_json::json;
+
+use super::connections::{self, Effect};
+use super::nodes::{includes, is_same_node, may_own, only_in, orderer_org};
+use super::planner::{self, Context};
+use super::sequence::Draft;
+use super::{member_channels, updates};
+use crate::config::replacement::{recent_configs, votes};
+use crate::config::task::ChangeArgs;
+use crate::connect::ConnectionArgs;
+use crate::failure::within;
+use crate::lookup::channels::with_member;
+use crate::lookup::session::{Login, open};
+use crate::organisation::{Directory, read_member};
+use crate::shares::owners;
+use crate::warnings::warn;
+use crate::{Failure, output};
+
+/// Make all channels agree with a member's nodes.
+///
+/// Compares the organisation's nodes with the consenters and endpoints of its channels, and writes one plan that adds,
+/// removes, replaces and moves nodes. The organisation keeps its CAs. Create or move a node with ordain network add-node
+/// --only-files, and start it first.
+///
+/// The organisation submits the plan itself, which joins its new nodes and refreshes its connection files. If a command
+/// is interrupted, run it again.
+///
+/// A member file may be outdated, so a change that reverses an earlier one needs --remove or --add. If only the keys of a
+/// node change, use ordain config rotate.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = "Example:
+  ordain network add-node --address o2.bank.example:7050 --only-files      then start the node
+  ordain config update-member --remove o1.bank.example:7050 --output nodes.plan
+  ordain config sign nodes.plan                   in the other organisations
+  ordain config submit nodes.plan")]
+pub(in crate::config) struct Args {
+    /// The organisation's member file [default: the nodes of the working directory, as ordain network export describes them].
+    file: Option<PathBuf>,
+    /// Remove this node, even if the file lists it. May be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    remove: Vec<Address>,
+    /// Add this node of the file, even if it was removed earlier or another machine had its address. May be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    add: Vec<Address>,
+    /// The channels to change [default: the member's channels; if it has nodes in some of them, only those].
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = |text: &str| ChannelId::parse(text))]
+    channels: Vec<ChannelId>,
+    #[command(flatten)]
+    how: ChangeArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// A channel, with the facts that the planner needs.
+struct Channel {
+    config: Arc<Bundle>,
+    history: Vec<Arc<Bundle>>,
+    silent: Vec<Consenter>,
+}
+
+impl Args {
+    pub(in crate::config) async fn run(mut self) -> Result<(), Failure> {
+        let removed: Vec<_> = self.remove.iter().map(ToString::to_string).collect();
+        let member = match &self.file {
+            Some(path) => read_member(path)?,
+            None => own_member(&removed)?,
+        };
+        self.how.require_confirmation()?;
+        let (path, is_selected) = (self.connection.path().ok(), self.connection.names_channel());
+        let mut login = Login::resolve(self.connection)?;
+        if is_selected {
+            self.channels.push(login.file.channel_id()?);
+        }
+        if member.msp_id != login.file.identity.msp_id {
+            login = login.into_orderer();
+        }
+        let configs = Box::pin(select(&login, &member.msp_id, &self.channels)).await?;
+        let mut channels = Vec::new();
+        for config in configs.iter().cloned() {
+            channels.push(Box::pin(Channel::survey(config, &member, &login, &removed)).await?);
+        }
+        check_names(&channels, &member, &login, [&self.remove, &self.add])?;
+        let drafts = plan(&channels, &member, [&self.remove, &self.add])?;
+        let (mut effect, result) = if drafts.iter().all(Draft::is_empty) {
+            eprintln!(
+                "nothing to change: the channels agree with the nodes of {}",
+                member.msp_id
+            );
+            let changed = Vec::new();
+            (Effect { changed, configs }, json!({"skipped": [], "steps": []}))
+        } else {
+            let mut summary = Box::pin(updates::propose(drafts, &login, &self.how)).await?;
+            (std::mem::take(&mut summary.effect), summary.json())
+        };
+        if !effect.configs.is_empty() && !self.how.dry_run {
+            // An earlier run may have been interrupted after its last step.
+            effect.changed.extend(removed);
+            effect.changed.extend(moved(&channels));
+            Box::pin(connections::refresh(path.as_deref(), &login, effect)).await?;
+        }
+        output::summary(&result)
+    }
+}
+
+/// A node that is about to be removed may have lost its files.
+fn own_member(removed: &[String]) -> Result<Member, Failure> {
+    let mut directory =
+        Directory::current().map_err(|failure| failure.append(", or specify a member file"))?;
+    directory.omit_nodes(removed);
+    let member = directory.member()?;
+    member.validate().map_err(|error| {
+        Failure::new(error).hint(
+            "if requests are pending, install the certificates with ordain network export --certificates",
+        )
+    })?;
+    Ok(member)
+}
+
+/// A member that runs nodes in only some of its channels gets no votes in the others, unless they are named.
+async fn select(login: &Login, msp_id: &str, named: &[ChannelId]) -> Result<Vec<Arc<Bundle>>, Failure> {
+    if !named.is_empty() {
+        return Ok(with_member(login, msp_id, named)
+            .await?
+            .into_iter()
+            .map(Arc::new)
+            .collect());
+    }
+    let all = member_channels::find(login, msp_id, Vec::new()).await?;
+    let (with_nodes, others): (Vec<_>, Vec<_>) = all
+        .into_iter()
+        .partition(|config| orderer_org(config, msp_id).is_some());
+    if with_nodes.is_empty() {
+        return Ok(others);
+    }
+    for channel in others.iter().map(|config| config.channel_id()) {
+        eprintln!("{msp_id} has no nodes in {channel}; to add them there, pass --channels {channel}");
+    }
+    Ok(with_nodes)
+}
+
+impl Channel {
+    async fn survey(
+        config: Arc<Bundle>,
+        member: &Member,
+        login: &Login,
+        removed: &[String],
+    ) -> Result<Self, Failure> {
+        let (session, _) = open(login, config.channel_id()).await?;
+        let history = recent_configs(&session, |_| false).await?;
+        let history = history.into_iter().map(Arc::new).collect();
+        let mut kept: Vec<_> = member.nodes.iter().map(|node| node.address.to_string()).collect();
+        kept.retain(|node| !includes(removed, node));
+        let mut silent = Vec::new();
+        for entry in entries(&config) {
+            let may_leave =
+                owners(&config, &entry).contains(&member.msp_id) && !includes(&kept, &address(&entry));
+            if may_leave && !Box::pin(votes(&session, &config, &entry)).await? {
+                silent.push(entry);
+            }
+        }
+        Ok(Self {
+            config,
+            history,
+            silent,
+        })
+    }
+}
+
+/// Returns the entries that a channel has had, and no longer has.
+fn former(channels: &[Channel]) -> Vec<Consenter> {
+    let mut found = Vec::new();
+    for channel in channels {
+        for entry in channel
+            .history
+            .iter()
+            .flat_map(|earlier| only_in(earlier, &channel.config))
+        {
+            if !found.contains(&entry) {
+                found.push(entry);
+            }
+        }
+    }
+    found
+}
+
+/// Returns the former and the current address of each consenter that has moved.
+fn moved(channels: &[Channel]) -> Vec<String> {
+    let current: Vec<_> = channels
+        .iter()
+        .flat_map(|channel| entries(&channel.config))
+        .collect();
+    let pair = |old: &Consenter| {
+        Some([
+            address(old),
+            address(current.iter().find(|new| is_same_node(old, new))?),
+        ])
+    };
+    former(channels).iter().filter_map(pair).flatten().collect()
+}
+
+/// A mistyped address would otherwise leave a node in place without an error.
+fn check_names(
+    channels: &[Channel],
+    member: &Member,
+    login: &Login,
+    [removed, added]: [&[Address]; 2],
+) -> Result<(), Failure> {
+    let mut known: Vec<_> = member.nodes.iter().map(|node| node.address.to_string()).collect();
+    let unknown = |named: &[Address], known: &[String]| {
+        let mut names = named.iter().map(ToString::to_string);
+        names.find(|name| !includes(known, name))
+    };
+    let mut missing = unknown(added, &known);
+    let own = login.file.orderers.iter().filter(|node| node.admin.is_some());
+    known.extend(own.map(|node| node.address.clone()));
+    known.extend(former(channels).iter().map(address));
+    for Channel { config, .. } in channels {
+        let own = entries(config)
+            .into_iter()
+            .filter(|entry| may_own(config, entry, &member.msp_id));
+        known.extend(own.map(|entry| address(&entry)));
+        known.extend(
+            orderer_org(config, &member.msp_id)
+                .into_iter()
+                .flat_map(|org| org.endpoints.clone()),
+        );
+    }
+    missing = missing.or(unknown(removed, &known));
+    missing.map_or(Ok(()), |name| {
+        Err(Failure::new(format!("{} has no node at {name}", member.msp_id)).hint("check the address"))
+    })
+}
+
+fn plan(
+    channels: &[Channel],
+    member: &Member,
+    [removed, added]: [&[Address]; 2],
+) -> Result<Vec<Draft>, Failure> {
+    let former = former(channels);
+    let has_system_channel = channels.iter().any(|channel| channel.config.has_consortiums());
+    let mut drafts = Vec::new();
+    for Channel {
+        config,
+        history,
+        silent,
+    } in channels
+    {
+        let context = Context {
+            read_only: false,
+            removed,
+            added,
+            silent,
+            history,
+            former: &former,
+        };
+        let mut draft = Draft::new(config.clone());
+        let name = format!("channel {}", config.channel_id());
+        let warnings = planner::plan(&mut draft, &member.msp_id, Some(member), &context);
+        for warning in warnings.map_err(|failure| within(&name, failure))? {
+            warn(&[format!("{name}: {warning}")]);
+        }
+        let is_new = |entry: &Consenter| !entries(config).iter().any(|old| is_same_node(old, entry));
+        if has_system_channel && entries(draft.latest()).iter().any(is_new) {
+            return Err(Failure::new(
+                "cannot add a node: the network has a system channel, which the node also needs",
+            )
+            .hint("follow docs/operating/system-channel.md#add-a-node"));
+        }
+        drafts.push(draft);
+    }
+    Ok(drafts)
+}
