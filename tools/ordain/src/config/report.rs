@@ -60,10 +60,10 @@ impl Report {
         Some(needs::excerpt(&self.update.missing().join(", ")))
     }
 
-    /// Whether the update has a valid signature of this organisation.
-    pub(super) fn is_signed_by(&self, msp_id: &str) -> bool {
+    /// Whether the update has a valid signature of one of these organisations.
+    pub(super) fn is_signed_by(&self, msp_ids: &[String]) -> bool {
         let mut signers = self.update.explanation.counted.iter();
-        signers.any(|signer| signer.msp_id == msp_id)
+        signers.any(|signer| msp_ids.contains(&signer.msp_id))
     }
 
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.

@@ -21,8 +21,8 @@ use crate::{Failure, consenters, output};
 /// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
 /// another update was ordered first, the command reports the conflict.
 ///
-/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. A step that your
-/// organisation has signed is shown in one line. The command joins your own nodes to the channels that add them, and
+/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. If your
+/// organisation has signed it, each step is shown in one line. The command joins your own nodes to the channels that add them, and
 /// updates your connection files if your nodes change.
 ///
 /// Prefer this command to ordain channel update, which is for scripts written for osnadmin and does not wait.

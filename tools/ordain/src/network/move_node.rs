@@ -9,14 +9,14 @@ use devnet::network::{self, NodeSpec, connection_file};
 use devnet::shell;
 
 use super::nodes::{Ports, another};
-use crate::connect::lists;
+use crate::connect::is_same_address;
 use crate::organisation::slots::{signing_steps, write};
 use crate::organisation::{Directory, PUBLIC_MODE, without_certificates};
 use crate::{Failure, files, output};
 
 /// Gives the node at `old` the address `new` in its TLS certificate, its settings and the connection file.
 pub(super) fn run(mut directory: Directory, old: &Address, new: Address, csr: bool) -> Result<(), Failure> {
-    if lists(&directory.connection, &new.to_string()) {
+    if directory.nodes()?.iter().any(|(_, node)| node.is_same(&new)) {
         return Err(Failure::new(format!("{new} is already in the network"))
             .hint("if the node has been moved, continue with ordain config update-member"));
     }
@@ -27,7 +27,9 @@ pub(super) fn run(mut directory: Directory, old: &Address, new: Address, csr: bo
     };
     if new.port() != old.port() {
         let mut ports = Ports::default();
-        ports.add(&directory.connection);
+        let mut own = directory.connection.clone();
+        own.orderers.retain(|node| node.admin.is_some());
+        ports.add(&own);
         let free = another(from.name.clone(), Some(new), ports)?;
         (to.admin_port, to.operations_port) = (free.admin_port, free.operations_port);
     }
@@ -35,11 +37,7 @@ pub(super) fn run(mut directory: Directory, old: &Address, new: Address, csr: bo
     let settings = directory.root.join(&to.folder).join("orderer.yaml");
     let text = network::moved_settings(&files::read_text(&settings)?, &from, &to);
     files::replace(&settings, text.as_bytes(), PUBLIC_MODE)?;
-    for node in &mut directory.connection.orderers {
-        if node.address == from.address.to_string() {
-            *node = network::addresses(&to);
-        }
-    }
+    relist(&mut directory.connection.orderers, &from, &to);
     let path = connection_file(&directory.root);
     files::replace(
         &path,
@@ -58,6 +56,20 @@ pub(super) fn run(mut directory: Directory, old: &Address, new: Address, csr: bo
         to.address
     );
     output::result(text, &super::node_json(&directory.root, &to))
+}
+
+/// The old address stays until the channels have the new one, because a client learns the other nodes only from a
+/// config that has one of its listed addresses.
+fn relist(orderers: &mut Vec<OrdererAddresses>, from: &NodeSpec, to: &NodeSpec) {
+    let (old, new) = (from.address.to_string(), network::addresses(to));
+    orderers.retain(|node| !is_same_address(&node.address, &new.address));
+    for node in orderers.iter_mut().filter(|node| node.address == old) {
+        node.clone_from(&new);
+    }
+    orderers.push(OrdererAddresses {
+        address: old,
+        ..OrdererAddresses::default()
+    });
 }
 
 /// Describes the own node at `address`. Its `name` is its common name.

@@ -8,7 +8,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 
 use super::arrivals::Arrivals;
-use super::nodes::is_same_node;
+use super::nodes::{includes, is_same_node};
 use super::sequence::{Sequence, Step};
 use crate::activity::{Activity, activity};
 use crate::config::bft_nodes;
@@ -132,7 +132,7 @@ pub(super) async fn check_future_quorum(session: &Session, step: &Step) -> Resul
 /// update. `absent` is the address of a consenter that does not count even if it is active.
 async fn check_quorum(session: &Session, new: &Bundle, absent: Option<&str>) -> Result<(), String> {
     let consenters = addresses(new);
-    for (_, admin) in admin_tls::listeners(&session.file).await.unwrap_or_default() {
+    for (node, admin) in admin_tls::listeners(&session.file).await.unwrap_or_default() {
         let Some(consensus) = admin
             .info(new.channel_id())
             .await
@@ -141,6 +141,10 @@ async fn check_quorum(session: &Session, new: &Bundle, absent: Option<&str>) -> 
         else {
             continue;
         };
+        // A node that has moved hears from no member until they know its address.
+        if includes(&consenters, &node) && !includes(&consensus.addresses, &node) {
+            continue;
+        }
         let inactive: Vec<_> = std::iter::zip(&consensus.members, &consensus.addresses)
             .filter(|(id, address)| {
                 activity(&consensus, **id) == Activity::Inactive && consenters.contains(address)

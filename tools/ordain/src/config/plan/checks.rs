@@ -28,7 +28,7 @@ use crate::{Failure, output, shares};
 /// The reader of a review.
 pub(super) enum Reader {
     Author,
-    /// Submits the plan for these organisations, which have reviewed the steps that they have signed.
+    /// Submits the plan for these organisations, which have reviewed a channel's steps if they have signed any.
     Sender(Vec<String>),
     Reviewer,
 }
@@ -56,13 +56,14 @@ impl Checks<'_> {
             .map(|index| format!("{}: no longer pending", sequence.name(index)))
             .collect();
         let is_verified = session.is_none_or(Session::is_verified);
-        let mut reports = Vec::new();
-        for step in steps {
+        let report = |step: &Step| Report::new(&step.before, &sequence.updates[step.index]);
+        let reports = steps.iter().map(report).collect::<Result<Vec<_>, _>>()?;
+        let is_brief = self.is_brief(&reports, is_verified);
+        for (step, report) in steps.iter().zip(&reports) {
             let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
-            let mut report = Report::new(&step.before, update)?;
-            if !self.is_brief(&report, is_verified) {
+            if !is_brief {
                 output::step(format_args!("== {name}"))?;
-                report = review::compare(&step.before, is_verified, update, self.show)?;
+                review::compare(&step.before, is_verified, update, self.show)?;
                 output::step("")?;
             }
             warn_once(&sequence.channel, &describe::warnings(&step.before, &step.after));
@@ -80,17 +81,16 @@ impl Checks<'_> {
             let signatures = missing.as_deref().unwrap_or("signed");
             let description = printable(&describe::step(&step.before, &step.after));
             overview.push(format!("{name}: {description}; {signatures}"));
-            reports.push(report);
         }
         output::step(overview.join("\n"))?;
         warn_about_result(steps);
         Ok(reports)
     }
 
-    fn is_brief(&self, report: &Report, is_verified: bool) -> bool {
+    fn is_brief(&self, reports: &[Report], is_verified: bool) -> bool {
         let is_known = match &self.reader {
             Reader::Author => true,
-            Reader::Sender(own) => is_verified && own.iter().any(|msp_id| report.is_signed_by(msp_id)),
+            Reader::Sender(own) => is_verified && reports.iter().any(|report| report.is_signed_by(own)),
             Reader::Reviewer => false,
         };
         is_known && !self.show.is_verbose()
