@@ -55,7 +55,13 @@ pub(super) async fn refresh(path: Option<&Path>, login: &Login, effect: Effect) 
         };
         update.forget_used_addresses();
         if !update.gone.is_empty() {
-            update.configs = member_channels::find(login, &msp_id, update.configs).await?;
+            match member_channels::find(login, &msp_id, update.configs.clone()).await {
+                Ok(all) => update.configs = all,
+                Err(cause) => warn(&[format!(
+                    "the connection files keep {}, which another channel may need: {cause}",
+                    std::mem::take(&mut update.gone).join(", ")
+                )]),
+            }
             update.forget_used_addresses();
         }
         Box::pin(update.apply(path)).await

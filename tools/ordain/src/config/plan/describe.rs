@@ -1,6 +1,8 @@
 //! Describes a step in one line. The text is derived from the two configs, so the plan's author cannot choose it.
 
-use client::config_change::{Change, ChangeKind, changes};
+use std::collections::BTreeSet;
+
+use client::config_change::{Change, ChangeKind, Detail, changes};
 use configtx::tree::Kind;
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys, maintenance};
@@ -13,6 +15,15 @@ use crate::shares::{self, owners};
 
 /// Keeps the line readable. The complete review shows the rest.
 const PARTS_MAX: usize = 8;
+/// The labels with which the review's lines about an MSP begin.
+const MSP_ENTRIES: [&str; 6] = [
+    "root CA",
+    "intermediate CA",
+    "TLS root CA",
+    "TLS intermediate CA",
+    "admin",
+    "revocation list",
+];
 
 pub(super) fn step(before: &Bundle, after: &Bundle) -> String {
     let mut parts = [members(before, after), consenters(before, after)].concat();
@@ -114,19 +125,38 @@ fn settings(before: &Bundle, after: &Bundle) -> Vec<String> {
         if whole_group.as_ref().is_some_and(|group| path.starts_with(group)) {
             continue;
         }
-        let verb = match change.what() {
-            ChangeKind::Added => "adds",
-            ChangeKind::Removed => "removes",
-            ChangeKind::Changed => "changes",
-        };
         if change.key.kind == Kind::Group && change.what() != ChangeKind::Changed {
             whole_group = Some(format!("{path}/"));
         } else if is_described(&change, before, after) {
             continue;
         }
-        parts.push(format!("{verb} {}", path.trim_start_matches("/Channel/")));
+        let name = path.trim_start_matches("/Channel/");
+        parts.push(format!("{} {name}{}", verb(change.what()), msp_entries(&change)));
     }
     parts
+}
+
+fn verb(kind: ChangeKind) -> &'static str {
+    match kind {
+        ChangeKind::Added => "adds",
+        ChangeKind::Removed => "removes",
+        ChangeKind::Changed => "changes",
+    }
+}
+
+/// Names the kinds of entries that a change of an MSP adds and removes.
+fn msp_entries(change: &Change) -> String {
+    if !change.key.path.ends_with(keys::MSP) {
+        return String::new();
+    }
+    let describe = |detail: &Detail| {
+        let kind = MSP_ENTRIES.iter().find(|kind| detail.name.starts_with(*kind));
+        kind.map_or("changes settings".to_owned(), |kind| {
+            format!("{} {kind}", verb(detail.what()))
+        })
+    };
+    let kinds: BTreeSet<_> = change.details.iter().map(describe).collect();
+    format!(" ({})", Vec::from_iter(kinds).join(", "))
 }
 
 fn is_described(change: &Change, before: &Bundle, after: &Bundle) -> bool {

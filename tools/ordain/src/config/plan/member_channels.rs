@@ -11,7 +11,7 @@ use crate::Failure;
 use crate::lookup::channels::{in_time, listeners, on_node, reachable_with_member, with_member};
 use crate::lookup::session::Login;
 use crate::organisation::saved_channels;
-use crate::warnings::warn;
+use crate::warnings::{warn, warn_once};
 
 /// Returns the current config of each channel that has the member. The channels of `known` are not read again.
 pub(super) async fn find(
@@ -21,8 +21,18 @@ pub(super) async fn find(
 ) -> Result<Vec<Arc<Bundle>>, Failure> {
     let admins = listeners(&login.file).await?;
     let requests = admins.iter().map(|(node, admin)| in_time(node, on_node(admin)));
-    let mut running: BTreeSet<_> = join_all(requests).await.into_iter().flatten().flatten().collect();
-    running.insert(login.file.channel_id()?);
+    let mut running = BTreeSet::from([login.file.channel_id()?]);
+    for ((node, _), response) in admins.iter().zip(join_all(requests).await) {
+        match response {
+            Ok(channels) => running.extend(channels),
+            Err(_) => warn_once(
+                &login.file.channel_id()?,
+                &[format!(
+                    "{node} does not respond; if only that node has a channel, name all channels with --channels"
+                )],
+            ),
+        }
+    }
     let mut saved = BTreeSet::new();
     for file in saved_channels(&login.file)? {
         saved.insert(file.channel_id()?);

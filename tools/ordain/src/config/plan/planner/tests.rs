@@ -268,6 +268,8 @@ fn first_node_gets_the_msp_of_the_channel() {
     let mut msp = msp_settings(&channel.0[0], "A").unwrap();
     msp.tls_root_certs.push(generate("c").tls_ca.remove(0).into());
     channel.edit(|config| set_msp(config, "A", &msp));
+    let line = describe::step(&channel.0[1], &channel.0[0]);
+    assert_eq!(line, "changes Application/A/MSP (adds TLS root CA)");
     channel.expect(&file("10"), "", &["adds Orderer/A", "adds consenter"]);
     assert_eq!(msp_settings(&channel.0[0], "A").unwrap(), msp);
 }
