@@ -82,7 +82,7 @@ fn replace_dead_node_and_equip_auditor(consensus: &str) {
     book.run("NODE=$(spare 1)");
     book.follow(REMOVE, 1);
     sign_and_submit(&mut book);
-    book.run("check_nodes $(spare 5) $(spare 1); as_member audit");
+    book.run("check_nodes $(spare 5) $(spare 1); leave_second_channel $(spare 5); as_member audit");
 
     create_node(&mut book, 1, 6);
     book.follow(ADD, 3);
@@ -134,6 +134,9 @@ fn dead_bft_node_is_replaced_and_auditor_gets_one() {
 }
 
 #[test]
-fn one_operator_reuses_an_address_and_moves_a_node() {
-    open(4, "one_operator_changes_nodes");
+fn one_operator_reuses_an_address_and_moves_but_cannot_copy_a_node() {
+    let mut book = open(5, "found_alone");
+    for task in ["reuse_address", "move_node", "copy_node"] {
+        book.run(task);
+    }
 }

@@ -88,13 +88,24 @@ check_nodes() {
     [ ! -e ../unchanged ]
 }
 
+# leave_second_channel NODE: bank keeps its only node in the first channel, and its file then gives no plan.
+leave_second_channel() {
+    ordain config update-member --remove "$1" --channels second --output "$PLAN"
+    (as_member shop && ordain config sign "$PLAN")
+    ordain config submit "$PLAN" --yes
+    grep -q "\"$1\"" connection.json
+    ordain config update-member --dry-run > ../unchanged.log 2>&1
+    grep 'no nodes in second' ../unchanged.log
+    grep 'nothing to change' ../unchanged.log
+}
+
 # select_node NUMBER ADDRESS
 select_node() {
     NODE_DIR=$PWD/orderer$1
     NODE=$2
 }
 
-one_operator_changes_nodes() {
+found_alone() {
     ordain network init net --nodes "$(spare 1-3)"
     as_member net
     for NODE_DIR in "$PWD"/orderer?; do systemctl start orderer; done
@@ -102,8 +113,10 @@ one_operator_changes_nodes() {
     order
     ordain channel create second
     refused 'has no node at' ordain config update-member --remove 127.0.0.1:1 --yes
+}
 
-    # Another machine takes over the address of node 3.
+# Another machine takes over the address of node 3.
+reuse_address() {
     select_node 3 "$(spare 3)"
     systemctl stop orderer
     ordain network add-node --address "$NODE" --replace
@@ -113,8 +126,10 @@ one_operator_changes_nodes() {
     ordain config update-member --add "$NODE" --yes
     on_node 3
     await_info 'raft member 4'
+}
 
-    # Node 2 moves to another port, at first without its data.
+# Node 2 moves to another port, at first without its data.
+move_node() {
     select_node 2 "$(spare 2)"
     ordain network add-node --address "$(spare 4)" --move "$NODE"
     systemctl stop orderer
@@ -129,4 +144,18 @@ one_operator_changes_nodes() {
     on_node 2
     await_info 'raft member 2'
     await_ready
+}
+
+# A copy of node 1 runs at another port, while the original still votes.
+copy_node() {
+    select_node 1 "$(spare 1)"
+    systemctl stop orderer
+    cp orderer1/orderer.yaml ../original.yaml
+    ordain network add-node --address "$(spare 5)" --move "$NODE"
+    cp -r orderer1 orderer9
+    cp ../original.yaml orderer1/orderer.yaml
+    systemctl start orderer
+    select_node 9 "$(spare 5)"
+    systemctl start orderer
+    refused 'would get the ID of consenter' ordain config update-member --yes
 }

@@ -188,14 +188,18 @@ impl Replacement {
         let cause = match role {
             Role::Voter => return Ok(()),
             Role::Stalled(_) if !self.is_served_at(&old).await => return Ok(()),
-            Role::Stalled(_) => "that consenter still runs",
-            _ => "it does not have that consenter's data",
+            Role::Stalled(_) => "that consenter still runs".to_owned(),
+            Role::Follower(reason) => format!("it cannot vote: {reason}"),
+            _ => "it does not have that consenter's data".to_owned(),
         };
         Err(Failure::new(format!(
             "the node at {new} would get the ID of consenter {old} in {}, but {cause}",
             self.signer.channel()
         ))
-        .hint("stop the old node, and move its data directory; create a node for another machine with ordain network add-node"))
+        .hint(
+            "run only one node, on the original data directory; for another disk, replace the node instead \
+               (docs/operating/routine.md#remove-or-replace-a-node)",
+        ))
     }
 
     async fn is_served_at(&self, other: &str) -> bool {

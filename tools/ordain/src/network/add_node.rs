@@ -1,7 +1,7 @@
 //! `ordain network add-node`
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use client::ConnectionFile;
@@ -216,12 +216,17 @@ impl Args {
             )
         };
         let (address, directory) = (&node.address, shell::word(folder));
+        let enter = if folder == Path::new(".") {
+            String::new()
+        } else {
+            format!("  cd {directory}\n")
+        };
         let then = if self.replace {
             format!(
-                "Stop the old machine first. Then, in {directory}, replace it in its channels:\n  ordain config update-member --add {address}"
+                "Stop the old machine first. Then replace it in its channels:\n{enter}  ordain config update-member --add {address}"
             )
         } else if self.is_only_files() {
-            format!("Then, in {directory}, add it to your channels:\n  ordain config update-member")
+            format!("Then add it to your channels:\n{enter}  ordain config update-member")
         } else {
             format!(
                 "The node will be added to the channel once it has caught up. If you stop this command earlier, resume \

@@ -50,7 +50,7 @@ pub(super) fn run(mut directory: Directory, old: &Address, new: Address, csr: bo
         directory.refresh_member_file();
     }
     let text = format!(
-        "{}: moved to {}\n\nRun the node at that address with the changed files and its data directory. Then update its \
+        "{}: moved to {}\n\nRun the node at that address with the changed files and its original data directory. Then update its \
          channels:\n  ordain config update-member",
         shell::word(&directory.root.join(&to.folder)),
         to.address

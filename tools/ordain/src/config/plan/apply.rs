@@ -8,6 +8,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 
 use super::arrivals::Arrivals;
+use super::checks::observer;
 use super::nodes::{includes, is_same_node};
 use super::sequence::{Sequence, Step};
 use crate::activity::{Activity, activity};
@@ -35,16 +36,17 @@ pub(super) async fn apply(
     let update = &sequence.updates[step.index];
     let timeout = how.send.wait_max;
     // The previous step may have removed the connected node, and the next node may lag.
-    let (session, current) = wait_for("the previous step", timeout, async || {
-        let opened = open(login, &sequence.channel)
-            .await
-            .map_err(|failure| failure.to_string())?;
-        if sequence.applied(&opened.1) < step.index {
-            return Err("the node's config does not contain it".to_owned());
+    let is_ready = async || {
+        let (session, current) = open_after(sequence, step.index, login).await?;
+        if arrivals.has_removed(&session.address().to_string(), &current) {
+            return Err(format!(
+                "{} is about to stop serving the channel",
+                session.address()
+            ));
         }
-        Ok(opened)
-    })
-    .await?;
+        Ok((session, current))
+    };
+    let (session, current) = wait_for("the previous step", timeout, is_ready).await?;
     if sequence.applied(&current) > step.index {
         return Ok(Outcome::Applied(None));
     }
@@ -66,9 +68,26 @@ pub(super) async fn apply(
     if step.index > 0 {
         send = send.waiting_for_quorum();
     }
+    let observer = observer(login, &step.after).filter(|_| !send.no_wait);
+    send.no_wait |= observer.is_some();
     let ordered = send.send(&session, current.sequence(), update).await?;
+    if let Some(observer) = observer {
+        let is_applied = async || open_after(sequence, step.index + 1, &observer).await;
+        wait_for("the step", timeout, is_applied).await?;
+    }
     send.wait_for_members(&session, &current, update, ordered).await;
     Ok(Outcome::Applied(ordered))
+}
+
+/// Fails unless the channel's config contains the first `steps` steps.
+async fn open_after(sequence: &Sequence, steps: usize, login: &Login) -> Result<(Session, Bundle), String> {
+    let opened = open(login, &sequence.channel)
+        .await
+        .map_err(|failure| failure.to_string())?;
+    if sequence.applied(&opened.1) < steps {
+        return Err("the node's config does not contain it".to_owned());
+    }
+    Ok(opened)
 }
 
 /// Joins the operator's new nodes, and waits until the consenters of `new` can order. Returns a new consenter that only its own operator can check.

@@ -7,7 +7,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 
-use super::nodes::{endpoints, is_same_consenter, is_same_node, only_in};
+use super::nodes::{endpoints, is_at_same_address, is_same_consenter, is_same_node, only_in};
 use super::sequence::Sequence;
 use crate::Failure;
 use crate::config::replacement::{Replacement, new_address};
@@ -70,6 +70,20 @@ impl Arrivals {
 
     pub(super) fn replacement(&self) -> Option<&Replacement> {
         Some(&self.nodes.first().filter(|_| self.is_replacement)?.node)
+    }
+
+    /// Whether the steps up to `current` have removed the node at `node`.
+    pub(super) fn has_removed(&self, node: &str, current: &Bundle) -> bool {
+        let consenters = entries(current);
+        let is_gone = |old: &&Consenter| {
+            !consenters
+                .iter()
+                .any(|entry| is_same_node(entry, old) || is_at_same_address(entry, old))
+        };
+        self.departed
+            .iter()
+            .filter(is_gone)
+            .any(|old| is_same_address(&address(old), node))
     }
 
     pub(super) fn changed_addresses(&self) -> impl Iterator<Item = String> {

@@ -178,7 +178,7 @@ pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Resu
 
 /// Returns a login with the identity of an own node, the only one with which a read-only member can write.
 fn as_node(login: &Login, config: &Bundle) -> Option<Login> {
-    if !is_read_only(config, &login.file.identity.msp_id) {
+    if login.origin.is_none() || !is_read_only(config, &login.file.identity.msp_id) {
         return None;
     }
     let directory = Directory::current().ok()?;
@@ -188,6 +188,17 @@ fn as_node(login: &Login, config: &Bundle) -> Option<Login> {
         let identity = login.file.signing_identity().ok()?;
         satisfies(config, &identity, writers_path(config.orderer())).then_some(login)
     })
+}
+
+/// Returns the connection file's own login if only that can read `config`. A node that has sent the removal of its
+/// orderer group cannot read the resulting block.
+pub(super) fn observer(sender: &Login, config: &Bundle) -> Option<Login> {
+    let can_read = |login: &Login| {
+        let identity = login.file.signing_identity();
+        identity.is_ok_and(|identity| satisfies(config, &identity, readers_path(config.orderer())))
+    };
+    let own = Login::new(sender.origin.clone()?, false);
+    (!can_read(sender) && can_read(&own)).then_some(own)
 }
 
 fn satisfies(config: &Bundle, identity: &SigningIdentity, path: &str) -> bool {
