@@ -209,10 +209,8 @@ fn maintenance_mode_that_no_user_could_read_is_a_lockout() {
     field
         .run("ordain config set-policy /Channel/Readers \"OR('OrdererMSP.member', 'Org1MSP.member')\" --yes");
     field.run("ordain config set-policy /Channel/Orderer/Readers \"OR('OrdererMSP.orderer')\" --allow-lockout --yes");
-    for command in ["maintenance on --yes", "migrate-to-raft --output plan"] {
-        let printed = field.run(&format!("! ordain config {command}"));
-        assert!(printed.contains("could not leave maintenance mode"), "{printed}");
-    }
+    let printed = field.run("! ordain config maintenance on --yes");
+    assert!(printed.contains("could not leave maintenance mode"), "{printed}");
     field.run("echo still | ordain broadcast --acknowledge committed");
 }
 

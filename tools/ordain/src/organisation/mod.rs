@@ -2,6 +2,7 @@
 
 pub(crate) mod administrators;
 pub(crate) mod issued;
+pub(crate) mod nodes;
 pub(crate) mod revoked;
 pub(crate) mod slots;
 

@@ -9,6 +9,8 @@ use configtx::identity::SigningIdentity;
 use configtx::maintenance::{is_on, readers_path, writers_path};
 
 use super::apply::check_future_quorum;
+use super::describe;
+use super::nodes::is_read_only;
 use super::sequence::{Sequence, Step};
 use crate::config::maintenance::how_to_leave;
 use crate::config::preflight::{Access, Preflight};
@@ -19,10 +21,20 @@ use crate::config::{bft_nodes, review};
 use crate::connect::wait_for;
 use crate::failure::within;
 use crate::lookup::session::{Login, Session};
-use crate::warnings::warn;
+use crate::organisation::Directory;
+use crate::warnings::{warn, warn_once};
 use crate::{Failure, output, shares};
 
+/// The reader of a review.
+pub(super) enum Reader {
+    Author,
+    /// Submits the plan for these organisations, which have reviewed a channel's steps if they have signed any.
+    Sender(Vec<String>),
+    Reviewer,
+}
+
 pub(super) struct Checks<'a> {
+    pub(super) reader: Reader,
     pub(super) preflight: Preflight,
     pub(super) show: &'a ShowArgs,
     /// How long to wait for inactive consenters. With `None`, nodes that are not ready only cause a warning, because a
@@ -44,12 +56,17 @@ impl Checks<'_> {
             .map(|index| format!("{}: no longer pending", sequence.name(index)))
             .collect();
         let is_verified = session.is_none_or(Session::is_verified);
-        let mut reports = Vec::new();
-        for step in steps {
+        let report = |step: &Step| Report::new(&step.before, &sequence.updates[step.index]);
+        let reports = steps.iter().map(report).collect::<Result<Vec<_>, _>>()?;
+        let is_brief = self.is_brief(&reports, is_verified);
+        for (step, report) in steps.iter().zip(&reports) {
             let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
-            output::step(format_args!("== {name}"))?;
-            let report = review::compare(&step.before, is_verified, update, self.show)?;
-            output::step("")?;
+            if !is_brief {
+                output::step(format_args!("== {name}"))?;
+                review::compare(&step.before, is_verified, update, self.show)?;
+                output::step("")?;
+            }
+            warn_once(&sequence.channel, &describe::warnings(&step.before, &step.after));
             let is_single = sequence.updates.len() == 1 && report.missing_signers().is_none();
             let usage = if is_single { Usage::Single } else { Usage::PlanStep };
             let checked = Box::pin(self.step(step, update, usage, session)).await;
@@ -62,15 +79,21 @@ impl Checks<'_> {
                 .missing_signers()
                 .map(|signers| format!("lacks signatures ({signers} can sign)"));
             let signatures = missing.as_deref().unwrap_or("signed");
-            overview.push(format!(
-                "{name}: leaves {}; {signatures}",
-                printable(&shares::summary(&step.after))
-            ));
-            reports.push(report);
+            let description = printable(&describe::step(&step.before, &step.after));
+            overview.push(format!("{name}: {description}; {signatures}"));
         }
         output::step(overview.join("\n"))?;
         warn_about_result(steps);
         Ok(reports)
+    }
+
+    fn is_brief(&self, reports: &[Report], is_verified: bool) -> bool {
+        let is_known = match &self.reader {
+            Reader::Author => true,
+            Reader::Sender(own) => is_verified && reports.iter().any(|report| report.is_signed_by(own)),
+            Reader::Reviewer => false,
+        };
+        is_known && !self.show.is_verbose()
     }
 
     async fn step(
@@ -130,7 +153,12 @@ pub(super) fn uses_maintenance(steps: &[Step]) -> bool {
 /// Returns the login that submits `steps`. Fails if it would lose its access to the channel halfway.
 pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Result<Login, Failure> {
     let orderer = login.clone().into_orderer();
-    let login = if uses_maintenance(steps) { &orderer } else { login };
+    let node = steps.first().and_then(|first| as_node(login, &first.before));
+    let login = if uses_maintenance(steps) {
+        &orderer
+    } else {
+        node.as_ref().unwrap_or(login)
+    };
     let own = login.file.signing_identity()?;
     for step in steps {
         let config = &step.before;
@@ -147,6 +175,31 @@ pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Resu
         }
     }
     Ok(login.clone())
+}
+
+/// Returns a login with the identity of an own node, the only one with which a read-only member can write.
+fn as_node(login: &Login, config: &Bundle) -> Option<Login> {
+    if login.origin.is_none() || !is_read_only(config, &login.file.identity.msp_id) {
+        return None;
+    }
+    let directory = Directory::current().ok()?;
+    directory.org.nodes.iter().find_map(|name| {
+        let mut login = login.clone();
+        login.file.identity.msp = directory.paths.node_msp(name);
+        let identity = login.file.signing_identity().ok()?;
+        satisfies(config, &identity, writers_path(config.orderer())).then_some(login)
+    })
+}
+
+/// Returns the connection file's own login if only that can read `config`. A node that has sent the removal of its
+/// orderer group cannot read the resulting block.
+pub(super) fn observer(sender: &Login, config: &Bundle) -> Option<Login> {
+    let can_read = |login: &Login| {
+        let identity = login.file.signing_identity();
+        identity.is_ok_and(|identity| satisfies(config, &identity, readers_path(config.orderer())))
+    };
+    let own = Login::new(sender.origin.clone()?, false);
+    (!can_read(sender) && can_read(&own)).then_some(own)
 }
 
 fn satisfies(config: &Bundle, identity: &SigningIdentity, path: &str) -> bool {
