@@ -140,3 +140,11 @@ fn one_operator_reuses_an_address_and_moves_but_cannot_copy_a_node() {
         book.run(task);
     }
 }
+
+#[test]
+fn files_of_other_members_are_not_trusted() {
+    let mut book = open(5, "found etcdraft");
+    for task in ["append_step", "admit_again", "join_unknown_channel"] {
+        book.run(task);
+    }
+}

@@ -159,3 +159,36 @@ copy_node() {
     systemctl start orderer
     refused 'would get the ID of consenter' ordain config update-member --yes
 }
+
+# Bank has signed only the first step of a plan, so submit shows it the complete review.
+append_step() {
+    as_member shop
+    ordain config update-member --remove "$(spare 3)" --remove "$(spare 4)" --channels mychannel --output "$PLAN"
+    as_member bank
+    cp "$PLAN" ../signed.plan
+    ordain config sign ../signed.plan
+    { head -n 4 ../signed.plan && tail -n +5 "$PLAN"; } > ../mixed.plan
+    refused '^== mychannel, step 2' ordain config submit ../mixed.plan --yes
+}
+
+admit_again() {
+    as_member shop
+    cp shop.json ../outdated.json
+    ordain config update-member --remove "$(spare 4)" --output "$PLAN"
+    (as_member bank && ordain config sign "$PLAN")
+    ordain config submit "$PLAN" --yes
+    refused 'has changed its nodes' ordain config add-member ../outdated.json --dry-run
+}
+
+# The auditor lacks the genesis block of `second`, so the nodes of the others could have invented that channel.
+join_unknown_channel() {
+    as_member audit
+    ordain network add-node --address "$(spare 5)" --only-files
+    select_node 1 "$(spare 5)"
+    systemctl start orderer
+    (as_member shop && ordain config add-member ../audit/audit.json --channel second --output "$PLAN")
+    (as_member bank && ordain config submit "$PLAN" --sign --yes)
+    refused 'your node was not joined' ordain config submit "$PLAN" --yes
+    cp ../bank/second.block .
+    ordain config submit "$PLAN" --yes
+}

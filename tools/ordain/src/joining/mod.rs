@@ -135,9 +135,17 @@ pub(crate) async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failu
 pub(crate) async fn follow(admin: &AdminClient, session: &Session) -> Result<(), Failure> {
     match admin.info(session.signer.channel()).await {
         Err(AdminError::Refused { status: 404, .. }) => {
-            // The node trusts this block, so an unconfirmed config is refused.
-            session.config_to_edit().await?;
             let block = session.config().await?.block;
+            // The node trusts this block, and another member's node can invent a channel.
+            if !session.is_verified() {
+                let channel = session.signer.channel();
+                return Err(Failure::new(format!(
+                    "cannot verify the config of channel {channel}, so your node was not joined"
+                ))
+                .hint(format!(
+                    "save the channel's genesis block as {channel}.block beside that of the connection file"
+                )));
+            }
             await_response(admin, admin.join(block.bytes().clone()))
                 .await
                 .map(drop)

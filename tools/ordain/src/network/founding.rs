@@ -124,7 +124,11 @@ impl Join {
         let needs_join =
             !directory.org.nodes.is_empty() && self.needs_join(&directory, &block, &config).await?;
         if directory.connection.orderers.is_empty() {
-            use_endpoints(&mut directory.connection, &directory.root, &config)?;
+            use_endpoints(
+                &mut directory.connection,
+                directory.root.join("orderers.crt"),
+                &config,
+            )?;
         }
         files::replace(&genesis, block.bytes(), PUBLIC_MODE)?;
         directory.connection.channel = config.channel_id().to_string();

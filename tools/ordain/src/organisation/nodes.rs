@@ -1,7 +1,7 @@
 //! Changes the nodes that an organisation's directory and connection files list.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::PathBuf;
 
 use client::ConnectionFile;
 use client::connection_file::OrdererAddresses;
@@ -34,10 +34,10 @@ impl Directory {
     }
 }
 
-/// Points the connection file of a member without nodes at the nodes of the other members. Saves their CAs in `folder`.
+/// Points the connection file of a member without nodes at the nodes of the other members. Saves their CAs at `path`.
 pub(crate) fn use_endpoints(
     file: &mut ConnectionFile,
-    folder: &Path,
+    path: PathBuf,
     config: &Bundle,
 ) -> Result<(), Failure> {
     let mut cas = BTreeSet::new();
@@ -51,7 +51,6 @@ pub(crate) fn use_endpoints(
     let pems = cas
         .iter()
         .map(|der| Certificate::from_der(der).map(|ca| ca.to_pem()));
-    let path = folder.join("orderers.crt");
     let text = pems.collect::<Result<String, _>>()?;
     files::replace(&path, text.as_bytes(), PUBLIC_MODE)?;
     if let Some(tls) = &mut file.tls {

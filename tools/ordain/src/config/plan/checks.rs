@@ -28,7 +28,8 @@ use crate::{Failure, output, shares};
 /// The reader of a review.
 pub(super) enum Reader {
     Author,
-    /// Submits the plan for these organisations, which have reviewed a channel's steps if they have signed any.
+    /// Submits the plan for these organisations, which have reviewed a channel's steps if they have signed the last
+    /// one. Anyone can append a step to a signed plan.
     Sender(Vec<String>),
     Reviewer,
 }
@@ -90,7 +91,7 @@ impl Checks<'_> {
     fn is_brief(&self, reports: &[Report], is_verified: bool) -> bool {
         let is_known = match &self.reader {
             Reader::Author => true,
-            Reader::Sender(own) => is_verified && reports.iter().any(|report| report.is_signed_by(own)),
+            Reader::Sender(own) => is_verified && reports.last().is_some_and(|last| last.is_signed_by(own)),
             Reader::Reviewer => false,
         };
         is_known && !self.show.is_verbose()

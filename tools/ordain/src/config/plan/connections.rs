@@ -121,7 +121,9 @@ impl Update {
         let before = file.orderers.clone();
         file.orderers = self.orderers(&file, config);
         if let Some(config) = config.filter(|_| file.orderers.is_empty()) {
-            use_endpoints(&mut file, path.parent().unwrap_or(Path::new("")), config)?;
+            // The files of one directory belong to channels with different members.
+            let cas = path.with_file_name(format!("orderers-{}.crt", config.channel_id()));
+            use_endpoints(&mut file, cas, config)?;
         }
         if file.orderers != before && !file.orderers.is_empty() {
             forget_dropped_nodes(path, &file.orderers)?;

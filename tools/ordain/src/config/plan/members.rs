@@ -7,17 +7,20 @@ use client::config_edit::organisation::Part;
 use client::genesis::Member;
 use configtx::{Bundle, keys};
 use protos::ChannelId;
+use protos::wire::common::Consenter;
 
-use super::nodes::{application_name, is_read_only};
+use super::nodes::{application_name, includes, is_read_only, only_in, orderer_org};
 use super::planner::{self, Context};
 use super::sequence::Draft;
 use super::updates;
+use crate::config::replacement::recent_configs;
 use crate::config::task::ChangeArgs;
 use crate::config_block::{config_in_block, msp_value, read_block};
 use crate::connect::ConnectionArgs;
 use crate::lookup::channels::{SystemChannel, other_memberships};
-use crate::lookup::session::{Login, open_to_edit};
+use crate::lookup::session::{Login, Session, open_to_edit};
 use crate::organisation::read_member;
+use crate::shares::owners;
 use crate::warnings::warn;
 use crate::{Failure, output};
 
@@ -53,10 +56,33 @@ impl Add {
         if let SystemChannel::Named(system) = SystemChannel::find(&login.file).await {
             check_beside_system_channel(&member, &system)?;
         }
-        let mut draft = Draft::new(open_to_edit(&login, &login.file.channel_id()?).await?.1);
+        let (session, config) = open_to_edit(&login, &login.file.channel_id()?).await?;
+        let is_resumed = config.msps().contains(&member.msp_id);
+        let mut draft = Draft::new(config);
         add(&mut draft, &member, self.read_only)?;
+        if is_resumed && !draft.is_empty() {
+            Box::pin(check_only_grown(&session, &member.msp_id)).await?;
+        }
         output::summary(&updates::propose(vec![draft], &login, &self.how).await?.json())
     }
+}
+
+/// An admission only adds consenters and endpoints. After any other change of them, its member file is outdated.
+async fn check_only_grown(session: &Session, msp_id: &str) -> Result<(), Failure> {
+    let configs = recent_configs(session, |config| !config.msps().contains(msp_id)).await?;
+    let endpoints = |config| orderer_org(config, msp_id).map_or(&[][..], |org| &org.endpoints[..]);
+    let has_shrunk = std::iter::zip(&configs, configs.iter().skip(1)).any(|(new, old)| {
+        let is_own = |entry: &Consenter| owners(old, entry).contains(msp_id);
+        only_in(old, new).iter().any(is_own)
+            || endpoints(old).iter().any(|one| !includes(endpoints(new), one))
+    });
+    if has_shrunk {
+        return Err(Failure::new(format!(
+            "{msp_id} is a member, and has changed its nodes since its admission"
+        ))
+        .hint("to change a member's nodes, use ordain config update-member"));
+    }
+    Ok(())
 }
 
 /// The plan would join the member's nodes without the system channel, and does not change the consortium.

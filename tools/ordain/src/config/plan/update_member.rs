@@ -91,7 +91,8 @@ impl Args {
             channels.push(Box::pin(Channel::survey(config, &member, &login, &removed)).await?);
         }
         check_names(&channels, &member, &login, [&self.remove, &self.add])?;
-        let drafts = plan(&channels, &member, [&self.remove, &self.add])?;
+        let is_selection = !self.channels.is_empty();
+        let drafts = plan(&channels, is_selection, &member, [&self.remove, &self.add])?;
         let (mut effect, result) = if drafts.iter().all(Draft::is_empty) {
             eprintln!(
                 "nothing to change: the channels agree with the nodes of {}",
@@ -244,6 +245,7 @@ fn check_names(
 
 fn plan(
     channels: &[Channel],
+    is_selection: bool,
     member: &Member,
     [removed, added]: [&[Address]; 2],
 ) -> Result<Vec<Draft>, Failure> {
@@ -258,6 +260,7 @@ fn plan(
     {
         let context = Context {
             read_only: false,
+            is_selection,
             removed,
             added,
             silent,

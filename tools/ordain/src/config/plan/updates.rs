@@ -248,8 +248,11 @@ async fn submit_as(
                     .wait_for_votes(&channel.latest, how.send.wait_max),
             )
             .await?;
-            effect.changed.extend(channel.arrivals.changed_addresses());
-            effect.configs.push(channel.latest.clone());
+            // The connection files can take addresses and CAs from this config.
+            if channel.is_verified {
+                effect.changed.extend(channel.arrivals.changed_addresses());
+                effect.configs.push(channel.latest.clone());
+            }
         }
     }
     Ok(Summary {
@@ -267,6 +270,7 @@ struct Channel<'a> {
     arrivals: Arrivals,
     /// The config after the steps that are applied so far.
     latest: Arc<Bundle>,
+    is_verified: bool,
 }
 
 impl<'a> Channel<'a> {
@@ -275,6 +279,7 @@ impl<'a> Channel<'a> {
         let latest = Arc::new(latest);
         let steps = sequence.pending(latest.clone())?;
         Ok(Self {
+            is_verified: session.is_verified(),
             reports: checks.run(sequence, &steps, Some(&session)).await?,
             arrivals: Box::pin(Arrivals::find(sequence, &session, &latest)).await?,
             sequence,

@@ -64,6 +64,19 @@ pub(super) fn compare(
             difference.leaving.push(entry);
         }
     }
+    if !context.history.is_empty() && !is_complete(context.history) {
+        let moved = difference.moving.iter().map(|(_, node)| node);
+        for node in moved
+            .chain(&difference.arriving)
+            .filter(|node| !names(context.added, node))
+        {
+            difference.warnings.push(format!(
+                "{} may have been removed or moved earlier, because the oldest configs were not read; check that \
+                 the member file is current",
+                address(node)
+            ));
+        }
+    }
     Ok(difference)
 }
 
@@ -76,8 +89,11 @@ impl Difference {
         context: &Context<'_>,
     ) -> Result<(), Failure> {
         let at = address(&node);
-        let is_reversal =
-            !names(context.added, &node) && context.former.iter().any(|old| is_same_consenter(old, &node));
+        // A node may have moved since it left this channel.
+        let mut earlier = context.history.iter().flat_map(|config| entries(config));
+        let has_left = entry.is_none() && earlier.any(|old| is_same_node(&old, &node));
+        let is_reversal = !names(context.added, &node)
+            && (has_left || context.former.iter().any(|old| is_same_consenter(old, &node)));
         match entry {
             Some(entry) if is_at_same_address(&entry, &node) => self.staying.push(entry),
             Some(entry) if is_reversal => {
@@ -124,7 +140,7 @@ fn is_leaving(
     }
     // A member can list another member's TLS CA as its own.
     let is_exclusive = owners(config, entry).iter().eq([&member.msp_id]);
-    if is_exclusive && !is_founder(entry, context.history) {
+    if is_exclusive && (context.is_selection || !is_founder(entry, context.history)) {
         return Err(Failure::new(format!(
             "the file lacks consenter {at}, which may have been added later"
         ))
@@ -136,7 +152,11 @@ fn is_leaving(
 /// Whether every config of the channel has had this consenter.
 fn is_founder(entry: &Consenter, history: &[Arc<Bundle>]) -> bool {
     let has_entry = |config: &Arc<Bundle>| entries(config).iter().any(|old| is_same_consenter(old, entry));
-    history.last().is_some_and(|first| first.sequence().0 == 0) && history.iter().all(has_entry)
+    is_complete(history) && history.iter().all(has_entry)
+}
+
+fn is_complete(history: &[Arc<Bundle>]) -> bool {
+    history.last().is_some_and(|first| first.sequence().0 == 0)
 }
 
 fn check_ca(config: &Bundle, member: &Member) -> Result<(), Failure> {

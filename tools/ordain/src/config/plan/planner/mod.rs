@@ -41,6 +41,8 @@ use compare::{Difference, OUTDATED, compare};
 pub(super) struct Context<'a> {
     /// Whether a new member may only read.
     pub(super) read_only: bool,
+    /// Whether the member may have other channels. A founder of this one may have been added to those later.
+    pub(super) is_selection: bool,
     /// `--remove`
     pub(super) removed: &'a [Address],
     /// `--add`

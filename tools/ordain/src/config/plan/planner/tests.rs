@@ -97,6 +97,7 @@ impl Channel {
         let former: Vec<_> = self.0.iter().flat_map(|old| only_in(old, &current)).collect();
         let context = Context {
             read_only: flags == "read-only",
+            is_selection: flags == "selection",
             removed: &named('-'),
             added: &named('+'),
             silent: &silent,
@@ -260,6 +261,34 @@ fn unknown_history_allows_only_named_removals() {
     channel.update(&file("10 11 12"), "");
     channel.0.truncate(1);
     channel.expect(&file("11 12"), "", &["the file lacks consenter a:10"]);
+}
+
+#[test]
+fn unknown_history_warns_about_an_addition() {
+    let mut channel = Channel::new(RAFT, &[file("10 11")]);
+    channel.update(&file("10"), "");
+    channel.0.truncate(1);
+    channel.expect(
+        &file("10 11"),
+        "",
+        &["a:11 may have been removed", "adds consenter a:11"],
+    );
+}
+
+#[test]
+fn selected_channel_allows_only_named_removals() {
+    let mut channel = Channel::new(RAFT, &[file("10 11")]);
+    channel.expect(&file("10"), "selection", &["the file lacks consenter a:11"]);
+}
+
+#[test]
+fn removed_node_does_not_return_at_another_address() {
+    for kind in [RAFT, BFT] {
+        let mut channel = Channel::new(kind, &[file("10 11")]);
+        channel.update(&file("10"), "");
+        channel.expect(&file("10 11@21"), "", &["a:21 was removed earlier"]);
+        channel.expect(&file("10 11@21"), "+21", &["adds consenter a:21"]);
+    }
 }
 
 #[test]
