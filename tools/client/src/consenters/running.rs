@@ -129,6 +129,24 @@ impl RunningNode {
         self.enrolment.is_some() && !is_rotating && !self.has_enrolment_key(pem)
     }
 
+    /// Whether the enrolment certificate is from a block that the node has fetched from another organisation's node. A
+    /// node that has just joined has no other blocks.
+    fn has_foreign_enrolment(&self, config: &Bundle) -> bool {
+        let server = self
+            .servers
+            .first()
+            .and_then(|pem| Certificate::from_pem(pem).ok());
+        let (None, Some(enrolment), Some(server)) = (&self.keys, &self.enrolment, server) else {
+            return false;
+        };
+        let issuers = config
+            .msps()
+            .msps()
+            .filter(|msp| removal::tls_issuer(msp, &server).is_some());
+        let owners: Vec<_> = issuers.map(|msp| msp.name().to_owned()).collect();
+        !owners.is_empty() && !owners.contains(&enrolment.msp_id)
+    }
+
     fn lacks_client_key(&self, pem: &[u8]) -> bool {
         let keys = self.keys.as_ref().filter(|keys| !keys.has_new_tls_key);
         let tls = keys.and_then(|keys| keys.tls.as_ref());
@@ -282,7 +300,9 @@ impl RunningNodes {
             };
             let is_new = before.iter().all(|known| known.addresses != node.addresses);
             let is_leaving = removal::is_in_progress(new, &enrolment.msp_id);
-            if !is_new && (is_leaving || check_signer(old, enrolment).is_err()) {
+            if !is_new
+                && (is_leaving || node.has_foreign_enrolment(old) || check_signer(old, enrolment).is_err())
+            {
                 continue;
             }
             let is_tolerated = problem.is_revocation() && !is_new;
@@ -305,6 +325,7 @@ impl RunningNodes {
         let enrolments = self
             .consenters_of(config)
             .into_iter()
+            .filter(|node| !node.has_foreign_enrolment(config))
             .filter_map(RunningNode::enrolment);
         let rejected =
             enrolments.filter(|one| !config.orderer().is_bft() && check_signer(config, one).is_err());

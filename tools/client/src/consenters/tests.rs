@@ -282,6 +282,31 @@ fn key_rotation_warns_until_the_quorum_is_lost() {
 }
 
 #[test]
+fn signer_of_a_fetched_block_is_not_the_nodes_identity() {
+    let old = channel("raft-three");
+    let with_validation = |config: &Bundle, rule: &str| {
+        let policy = parse_policy("Signature", rule).unwrap();
+        edited(config, |config| {
+            set_policy(config, "/Channel/Orderer/BlockValidation", policy)
+        })
+    };
+    let old = with_validation(&old, "OR('OrdererMSP.member', 'Org1MSP.member')");
+    let new = with_validation(&old, "OR('OrdererMSP.member')");
+    let mut nodes = running(&old, &[1, 2, 3]);
+    nodes.0[2].enrolment = Some(Enrolment {
+        msp_id: "Org1MSP".to_owned(),
+        certificate: vector("ecdsa/crypto/extra/admin-org1/cert.pem"),
+    });
+    assert!(matches!(
+        nodes.check_update(&old, &new),
+        Err(UpdateError::Signer { .. })
+    ));
+    nodes.0[2].keys = None;
+    assert!(nodes.check_update(&old, &new).unwrap().is_empty());
+    assert_eq!(nodes.possible_signers(&new), 3);
+}
+
+#[test]
 fn raft_update_may_not_invalidate_running_signers() {
     let old = channel("raft-three");
     let admins = parse_policy("Signature", "OR('OrdererMSP.admin')").unwrap();
