@@ -98,13 +98,8 @@ pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> R
     maker.members()?;
     for (index, agent) in agents.iter().enumerate() {
         maker.account(agent)?;
-        let connection = if index == 0 {
-            "connection.json".to_owned()
-        } else {
-            let file = format!("{}.json", agent.name);
-            connection_of(folder, spec, &agent.msp_id)?.write(&folder.join(&file))?;
-            file
-        };
+        let connection = format!("{}.json", file_stem(index, agent));
+        maker.connection(agent, &connection)?;
         maker.write(&settings_file(index, agent), &maker.settings(agent, &connection))?;
     }
     maker.write(SETUP, &maker.setup())?;
@@ -113,10 +108,14 @@ pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> R
 }
 
 fn settings_file(index: usize, agent: &AgentSpec) -> String {
+    format!("{}.yaml", file_stem(index, agent))
+}
+
+fn file_stem(index: usize, agent: &AgentSpec) -> &str {
     match index {
         // The default file name, which commands find automatically.
-        0 => "agent.yaml".to_owned(),
-        _ => format!("{}.yaml", agent.name),
+        0 => "agent",
+        _ => &agent.name,
     }
 }
 
@@ -130,6 +129,16 @@ impl AgentMaker<'_> {
     fn write(&self, file: &str, text: &str) -> Result<(), NetworkError> {
         let path = self.folder.join(file);
         fs::write(&path, text).map_err(write_error(&path))
+    }
+
+    /// Writes a connection file without the operator's access to the nodes.
+    fn connection(&self, agent: &AgentSpec, name: &str) -> Result<(), NetworkError> {
+        let mut file = connection_of(self.folder, self.spec, &agent.msp_id)?;
+        (file.admin_tls, file.operations_tls) = (None, None);
+        for node in &mut file.orderers {
+            (node.admin, node.operations) = (None, None);
+        }
+        Ok(file.write(&self.folder.join(name))?)
     }
 
     fn members(&self) -> Result<(), NetworkError> {

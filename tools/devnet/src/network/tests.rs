@@ -187,7 +187,12 @@ fn agents_list_each_other_and_keys_are_private() {
     let text = |file: &str| fs::read_to_string(folder.path().join(file)).unwrap();
     assert!(text("agent.yaml").contains("Partners: ['org2=127.0.0.1:9062']"));
     let second = text("org2.yaml");
-    assert!(second.contains("Connection: org2.json"), "{second}");
+    for name in ["agent", "org2"] {
+        assert!(text(&format!("{name}.yaml")).contains(&format!("Connection: {name}.json")));
+        let connection = text(&format!("{name}.json")).to_lowercase();
+        assert!(!connection.contains("admin"), "{connection}");
+        assert!(!connection.contains("operations"), "{connection}");
+    }
     for line in second.lines().filter(|line| line.contains("/tls/server.")) {
         let (_, file) = line.split_once(": ").unwrap();
         assert!(folder.path().join(file).is_file(), "{line}");
