@@ -70,6 +70,16 @@ class Objects(unittest.TestCase):
         keys = ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
         self.assertEqual(spread, {key: {"matchLabels": SELECTOR} for key in keys})
 
+    def test_list_of_administrators_replaces_the_tls_ca(self) -> None:
+        listed = render("--set=secrets.identity.admins=admins.crt")
+        for objects, name in ((self.default, "ca.crt"), (listed, "admins.crt")):
+            pod = pod_of(objects["StatefulSet/ordain"])
+            setting = {"name": "ORDERER_ADMIN_TLS_CLIENTROOTCAS", "value": f"[/etc/ordain/$(POD)/tls/{name}]"}
+            self.assertIn(setting, pod["containers"][0]["env"])
+            (keys,) = (volume for volume in pod["volumes"] if volume["name"] == "keys")
+            items = [item for source in keys["projected"]["sources"] for item in source["secret"]["items"]]
+            self.assertIn({"key": name, "path": f"ordain-0/tls/{name}"}, items)
+
     def test_numbers_in_settings_have_no_exponent(self) -> None:
         env = pod_of(self.full["StatefulSet/ordain"])["containers"][0]["env"]
         self.assertIn({"name": "ORDERER_GENERAL_MAXRECVMSGSIZE", "value": "104857600"}, env)

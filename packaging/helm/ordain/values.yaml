@@ -37,6 +37,8 @@ secrets:
     certificate: cert.pem
     # May be absent if the key is in an HSM.
     key: key.pem
+    # The clients of the admin listener, such as admins.crt. If empty, it admits every certificate of the TLS CA.
+    admins: ""
   tls:
     # For cert-manager: -tls, tls.crt, tls.key.
     suffix: ""

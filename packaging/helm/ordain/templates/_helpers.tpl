@@ -24,7 +24,7 @@ ORDERER_ADMIN_LISTENADDRESS: 0.0.0.0:7053
 ORDERER_ADMIN_TLS_ENABLED: true
 ORDERER_ADMIN_TLS_CERTIFICATE: /etc/ordain/$(POD)/tls/server.crt
 ORDERER_ADMIN_TLS_PRIVATEKEY: /etc/ordain/$(POD)/tls/server.key
-ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/etc/ordain/$(POD)/tls/ca.crt]"
+ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/etc/ordain/$(POD)/tls/{{ if dig "identity" "admins" "" (.Values.secrets | default dict) }}admins{{ else }}ca{{ end }}.crt]"
 ORDERER_OPERATIONS_LISTENADDRESS: 0.0.0.0:7054
 # By network-policy.yaml.
 ORDAIN_OPERATIONS_FIREWALLED: true
