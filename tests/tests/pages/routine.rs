@@ -93,6 +93,12 @@ fn sole_operator_converts_nodes_and_replaces_administrators() {
 }
 
 #[test]
+fn lists_of_nodes_follow_other_administrators() {
+    let mut book = open(1, "start_network");
+    book.run(&format!("other_administrators_leave {}", free_address()));
+}
+
+#[test]
 fn revocations_outlast_plans_and_ca_replacement() {
     open(1, "revocations_outlast_plans_and_ca_replacement");
 }

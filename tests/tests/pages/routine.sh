@@ -332,6 +332,8 @@ rotated_cas_and_names() {
 
     user=$(echo crypto/*/*/users/User1@carrier.test)
     rm "$user/msp/keystore/priv_sk"
+    ordain crypto renew --csr --new-key "${user%/*}"
+    [ ! -e "$user/next-ca.key" ]
     ordain crypto renew --csr --new-key "$user"
     for ca in ca tlsca; do issue $ca requests/$ca/User1@carrier.test.csr -copy_extensions copy; done
     ordain network export --certificates requests/*/User1*.pem
@@ -419,6 +421,33 @@ remote_successor_revokes() {
     until [ "$(admits users/carol)" = 0 ]; do sleep 0.2; done
     (cd "$ROOT/dave" && ordain config revoke $MSP_ID --crl revoked.crl --yes)
     refused revoked write_as users/carol/connection.json --channel second
+}
+
+# lists_in_first_node USER
+lists_in_first_node() { grep -qF -e "$(tail -n 3 "users/$1/tls/client.crt" | head -n 1)" orderer1/tls/admins.crt; }
+
+# Administrators leave while the first one stays.
+other_administrators_leave() {
+    for user in erin frank grace; do ordain network add-user $user --admin --org OrdererMSP; done
+    ordain config revoke OrdererMSP --user erin --yes 2> ../warnings
+    grep 'end the connections of erin' ../warnings
+    # Only the channel has this revocation.
+    cp -a . ../copy
+    (cd ../copy && ordain config revoke OrdererMSP --user frank --yes)
+    lists_in_first_node frank
+    ordain config replace-ca OrdererMSP --yes
+    if lists_in_first_node frank; then return 1; fi
+    lists_in_first_node grace
+
+    mv orderer1 ../moved
+    ordain config revoke OrdererMSP --user grace --output ../unused 2> ../warnings
+    grep 'next: copy .*admins.crt' ../warnings
+    mv ../moved orderer1
+
+    rm -r crypto/*/example.com/users/Admin@* crypto/*/example.com/issued
+    ordain network add-node --address "$1" --only-files 2> ../warnings
+    grep 'lists no administrator' ../warnings
+    cmp orderer2/tls/admins.crt orderer2/tls/server.crt
 }
 
 add_node_with_own_ca() {

@@ -12,7 +12,7 @@ use super::issued::Pool;
 use super::revoked::is_listed;
 use super::slots::{Slot, entries, update};
 use super::{Directory, PUBLIC_MODE};
-use crate::{Failure, ca_chain, files};
+use crate::{Failure, ca_chain, files, output};
 
 /// Names the user who has succeeded `Admin@DOMAIN`.
 const SUCCESSOR: &str = "administrator";
@@ -39,8 +39,8 @@ impl Directory {
             };
             let has_role = own.organizational_units().iter().any(|unit| unit == "admin")
                 || user[0].profile.name == self.paths.admin_name();
-            // `replace-ca` leaves out the users whose directories are elsewhere.
-            let has_current_ca = user[0].certificate.exists() || cas.chain(&own).is_ok();
+            // `replace-ca` leaves out the users that a channel rejects, and those whose directories are elsewhere.
+            let has_current_ca = cas.chain(&own).is_ok();
             if has_role && has_current_ca && !is_listed(lists, &own) {
                 found.push(user);
             }
@@ -64,7 +64,8 @@ impl Directory {
         update(&self.paths.root().join(SUCCESSOR), &format!("{successor}\n")).map(drop)
     }
 
-    /// Gives each node the administrators' TLS certificates, and its own for `orderer doctor`. Returns the files that had other content.
+    /// Gives each node the administrators' TLS certificates, and its own for `orderer doctor`. Returns the files that
+    /// the nodes' machines may have with other content.
     pub(super) fn write_administrators(&self) -> Result<Vec<PathBuf>, Failure> {
         let mut text = String::new();
         for user in self.administrators(&self.revocation_lists()?)? {
@@ -75,21 +76,46 @@ impl Directory {
             );
         }
         let mut changed = Vec::new();
-        // Without a successor, the nodes would admit no operator.
-        for name in self.orderer_names().filter(|_| !text.is_empty()) {
+        for name in self.orderer_names() {
             // The node's directory may have been moved to its machine.
             let folder = self.paths.node_tls(name).canonicalize();
+            let is_moved = folder.is_err();
             let file = folder
                 .unwrap_or_else(|_| self.paths.node(name))
                 .join(ADMINISTRATORS);
             let is_new = !file.exists();
             let [_, tls] = self.node_slots(name, Vec::new());
             let own = tls.installed()?.map(|own| own.to_pem()).unwrap_or_default();
-            if update(&file, &format!("{text}{own}"))? && !is_new {
+            if text.is_empty() {
+                // Without a successor, the node would admit no operator. Without the file, it would not start.
+                if !is_new || is_moved || own.is_empty() {
+                    continue;
+                }
+                output::warn(&[format!(
+                    "{} lists no administrator, because this directory has the certificates of none; create one with \
+                     ordain network add-user --admin",
+                    file.display()
+                )]);
+            }
+            if update(&file, &format!("{text}{own}"))? && (is_moved || !is_new) {
                 changed.push(file);
             }
         }
         Ok(changed)
+    }
+
+    /// Prints the last steps for each administrator that the saved lists revoke, but the `earlier` lists did not.
+    pub(super) fn announce_leavers(&self, earlier: &[RevocationList]) -> Result<(), Failure> {
+        for user in self.administrators(earlier)? {
+            if self.orderer_names().next().is_some() && self.is_revoked(&user[0])? {
+                eprintln!(
+                    "next: once the nodes have their new tls/{ADMINISTRATORS}, restart them one at a time to end the \
+                     connections of {}; also replace any CA or node keys that this administrator has had",
+                    user[0].profile.name
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Describes how the revoked `user` can still administer a node.

@@ -96,6 +96,7 @@ impl Directory {
         cas.validate()?;
         let mut own = lists.to_vec();
         own.retain(|list| is_effective(&cas, list));
+        let earlier = self.revocation_lists()?;
         self.save_lists(&own)?;
         // `replace-ca` does not reissue a revoked certificate, which would then make the MSP directory invalid.
         for file in entries(&self.paths.msp().join("admincerts"))? {
@@ -104,6 +105,7 @@ impl Directory {
             }
         }
         self.refresh()?;
+        self.announce_leavers(&earlier)?;
         let mut gaps = Vec::new();
         for user in self.all_users()? {
             let Some(own) = user[0].latest()?.filter(|own| is_listed(lists, own)) else {

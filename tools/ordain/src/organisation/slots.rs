@@ -247,6 +247,14 @@ impl Slot {
         Ok(requests)
     }
 
+    /// Whether `path` belongs to this node or user alone.
+    fn is_named_by(&self, path: &Path) -> bool {
+        let linked = self.holder.join("msp/..");
+        let own = [&self.holder, &linked].map(|folder| folder.canonicalize().ok());
+        path.canonicalize()
+            .is_ok_and(|path| own.iter().flatten().any(|own| path.starts_with(own)))
+    }
+
     fn is_below(&self, path: &Path) -> bool {
         let folder = self.key.parent().and_then(|folder| folder.canonicalize().ok());
         let holder = self.holder.canonicalize().ok();
@@ -260,7 +268,8 @@ pub(crate) fn request_renewal(paths: &[PathBuf], new_key: bool) -> Result<(), Fa
     let mut written = Vec::new();
     for slot in select(directory.slots()?, paths)? {
         // A user who is named with --new-key may have lost the key.
-        if slot.key.exists() || (new_key && !paths.is_empty() && !slot.is_node) {
+        if slot.key.exists() || (new_key && !slot.is_node && paths.iter().any(|path| slot.is_named_by(path)))
+        {
             for (file, request) in slot.renewal_requests(new_key)? {
                 write(&file, &request.to_pem(), PUBLIC_MODE)?;
                 written.push(file);

@@ -94,17 +94,11 @@ impl Succession {
     }
 
     pub(super) fn save(&self) -> Result<(), Failure> {
-        let leaver = self.directory.administrator();
         self.directory.appoint(&self.name)?;
         eprintln!(
             "commands and connection files in this directory now use {}",
             self.name
         );
-        if !self.directory.org.nodes.is_empty() {
-            eprintln!(
-                "next: once the nodes have their new tls/admins.crt, restart them one at a time to end the connections of {leaver}"
-            );
-        }
         Ok(())
     }
 }
