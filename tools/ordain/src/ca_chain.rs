@@ -152,7 +152,7 @@ pub(crate) fn explain(error: &IdentityError) -> Failure {
             source: ChainError::Usage { .. },
             ..
         } => Failure::new(
-            "its extendedKeyUsage, or that of its CA, lacks serverAuth, which channels require even of users",
+            "its or its CA's extendedKeyUsage lacks serverAuth, which channels require even of users",
         )
         .hint("have it issued with serverAuth, or with no extended key usage; do not use a client profile"),
         _ => Failure::new(error),

@@ -36,7 +36,7 @@ use crate::config_block::msp_value;
 use crate::shares::owners;
 use compare::{Difference, OUTDATED, compare};
 
-/// What the planner knows besides the config and the file.
+/// The planner's inputs besides the config and the file.
 #[derive(Default)]
 pub(super) struct Context<'a> {
     /// Whether a new member may only read.
