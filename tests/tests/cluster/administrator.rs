@@ -9,6 +9,7 @@ use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_al
 use client::tls::ClientTls;
 use client::{Address, Target};
 use configtx::Bundle;
+use configtx::identity::SigningIdentity;
 use configtx::validator::propose_config_update;
 use consensus::requirements::HISTORY_BYTES;
 use prost::Message as _;
@@ -37,7 +38,25 @@ const LAGGING: usize = 4;
 /// Keeps the faulty organisation's groups near their share of the config.
 const CONFIG_BYTES_MAX: usize = 400 << 10;
 const ATTEMPTS_MAX: usize = 20;
-const ACCEPTED_MIN: usize = 4;
+const ACCEPTED_MIN: u64 = 4;
+
+/// Whether the faulty organisation's administrator can still submit updates of both its groups.
+fn can_update(config: &Bundle, admin: &SigningIdentity) -> bool {
+    let Ok(identity) = config.identify(admin.serialized()).map(Into::into) else {
+        return false;
+    };
+    let is_satisfied = |path| {
+        let policy = config.policy(path);
+        policy.is_some_and(|policy| policy.evaluate_request(Some(&identity)).is_ok())
+    };
+    [
+        "/Channel/Writers",
+        "/Channel/Orderer/Org2MSP/Admins",
+        "/Channel/Application/Org2MSP/Admins",
+    ]
+    .into_iter()
+    .all(is_satisfied)
+}
 
 struct Consortium {
     /// Each node with the number of its organisation.
@@ -134,7 +153,7 @@ impl Consortium {
         self.commit(3, "connection.json", 10).await
     }
 
-    /// Commits one update for each operator, until the administrator has locked itself out.
+    /// Commits one update for each operator, until the administrator has locked itself out. The first ones must not do that.
     async fn submit_faulty_updates(&self) {
         let seed = std::env::var("ORDAIN_SEED").map_or(1, |seed| seed.parse().expect("a seed"));
         let tree = self.directory(FAULTY).join("crypto");
@@ -152,6 +171,7 @@ impl Consortium {
                 let data = Opened::open(update.clone()).expect("an envelope").data;
                 if let Ok(next) = propose_config_update(&current, data)
                     && self.lists_only_own_nodes(&next.bundle)
+                    && (next.bundle.sequence().0 >= ACCEPTED_MIN || can_update(&next.bundle, &faulty.admin))
                     && self.is_committed(update).await
                 {
                     eprintln!("seed {seed}: {}", mutation.description);
@@ -160,7 +180,7 @@ impl Consortium {
                 }
             }
         }
-        let accepted = usize::try_from(current.sequence().0).expect("a small number");
+        let accepted = current.sequence().0;
         assert!(accepted >= ACCEPTED_MIN, "only {accepted} updates were accepted");
     }
 
