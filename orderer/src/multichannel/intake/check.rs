@@ -405,7 +405,7 @@ mod tests {
         ticket.await.unwrap();
         let mut outcomes = Vec::new();
         manager.check_quickly(&[vec![update]], SystemTime::now(), &mut |_, found| {
-            outcomes = found
+            outcomes = found;
         });
         let [Outcome::Deferred(deferred)] = &outcomes[..] else {
             panic!("the update should be deferred");

@@ -283,15 +283,17 @@ fn key_rotation_warns_until_the_quorum_is_lost() {
 
 #[test]
 fn signer_of_a_fetched_block_is_not_the_nodes_identity() {
-    let old = channel("raft-three");
-    let with_validation = |config: &Bundle, rule: &str| {
-        let policy = parse_policy("Signature", rule).unwrap();
-        edited(config, |config| {
-            set_policy(config, "/Channel/Orderer/BlockValidation", policy)
-        })
-    };
-    let old = with_validation(&old, "OR('OrdererMSP.member', 'Org1MSP.member')");
-    let new = with_validation(&old, "OR('OrdererMSP.member')");
+    let new = channel("raft-three");
+    let old = edited(&new, |mut config| {
+        let groups = &mut config.channel_group.as_mut().unwrap().groups;
+        let mut leaver = groups["Application"].groups["Org1"].clone();
+        let orderers = &mut groups.get_mut("Orderer").unwrap().groups;
+        let endpoints = orderers["OrdererOrg"].values["Endpoints"].clone();
+        leaver.values.retain(|name, _| name == "MSP");
+        leaver.values.insert("Endpoints".to_owned(), endpoints);
+        orderers.insert("Org1".to_owned(), leaver);
+        Ok(config)
+    });
     let mut nodes = running(&old, &[1, 2, 3]);
     nodes.0[2].enrolment = Some(Enrolment {
         msp_id: "Org1MSP".to_owned(),
