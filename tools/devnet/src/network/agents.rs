@@ -98,8 +98,14 @@ pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> R
     maker.members()?;
     for (index, agent) in agents.iter().enumerate() {
         maker.account(agent)?;
-        let connection = format!("{}.json", file_stem(index, agent));
-        maker.connection(agent, &connection)?;
+        // Scripts expect the first agent, which is the operator's own, to use the network's connection file.
+        let connection = if index == 0 {
+            "connection.json".to_owned()
+        } else {
+            let file = format!("{}.json", agent.name);
+            maker.connection(agent, &file)?;
+            file
+        };
         maker.write(&settings_file(index, agent), &maker.settings(agent, &connection))?;
     }
     maker.write(SETUP, &maker.setup())?;
@@ -108,14 +114,10 @@ pub fn make_agents(folder: &Path, spec: &NetworkSpec, agents: &[AgentSpec]) -> R
 }
 
 fn settings_file(index: usize, agent: &AgentSpec) -> String {
-    format!("{}.yaml", file_stem(index, agent))
-}
-
-fn file_stem(index: usize, agent: &AgentSpec) -> &str {
     match index {
         // The default file name, which commands find automatically.
-        0 => "agent",
-        _ => &agent.name,
+        0 => "agent.yaml".to_owned(),
+        _ => format!("{}.yaml", agent.name),
     }
 }
 
