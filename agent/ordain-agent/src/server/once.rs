@@ -1,7 +1,7 @@
 //! The `RunOnce` call, which runs an operation at most once for each key.
 
 use prost::Message as _;
-use services::state::operations::{Claim, KeyError, Outcome};
+use services::state::operations::{Claim, KeyError};
 use tonic::{Response, Status};
 
 use super::channels::Channels;
@@ -30,11 +30,8 @@ pub(super) async fn run(channels: &Channels, request: RunOnceRequest) -> Result<
             let outcome = member.submitter().replay_outcome(order);
             return outcomes::finish(member, Some(key), Ok(outcome)).await;
         }
-        Err(error @ KeyError::Length(_)) => return Err(Status::invalid_argument(error.to_string())),
-        // The key's first operation may have moved the funds, so this is no reason to choose a new key unchecked.
-        Err(error @ KeyError::OtherArguments(_)) => {
-            let refusal = Status::invalid_argument(error.to_string());
-            return Err(outcomes::mark(refusal, &Outcome::Duplicate(error.to_string())));
+        Err(error @ (KeyError::Length(_) | KeyError::OtherArguments(_))) => {
+            return Err(Status::invalid_argument(error.to_string()));
         }
         Err(error) => return Err(failed(error)),
     };

@@ -102,7 +102,7 @@ pub(super) fn undecided(reason: String) -> Status {
     mark(failed(&reason), &Outcome::Undecided(reason))
 }
 
-pub(super) fn mark(mut status: Status, outcome: &Outcome) -> Status {
+fn mark(mut status: Status, outcome: &Outcome) -> Status {
     let value = MetadataValue::from_static(match outcome {
         Outcome::Failed { .. } => FAILED,
         Outcome::Lost | Outcome::Duplicate(_) => UNKNOWN,

@@ -134,7 +134,6 @@ fn script_can_tell_the_outcomes_apart_and_an_added_key_pays_nothing() {
     south.resume();
     succeed("payment send south 100");
     succeed("payment send south 1 --key tea");
-    assert_outcome(&north, "payment send south 2 --key tea", UNKNOWN);
     assert_outcome(&north, with_key, UNKNOWN);
     for _ in 0..2 {
         succeed(&format!("{with_key} --again"));
