@@ -172,6 +172,9 @@ def certificates(network: Consortium) -> None:
     network.restart(0)
     network.until("doctor", 0, "no problems found")
     network.shorten(0, "orderer1/tls/ca.crt", "tlsca")
+    # The listeners reload only the files that their settings name.
+    tls = network.folder / "orderer1/tls"
+    (tls / "admins.crt").write_text((tls / "admins.crt").read_text() + (tls / "ca.crt").read_text())
     network.until("status --once", 0, "the CA certificate")
     network.shorten(0, "crypto/*/*/users/Admin*/msp/signcerts/*", "ca")
     network.until("doctor", 3, "CN=Admin@org0.example")
