@@ -26,6 +26,7 @@
 //! | implementation | contents |
 //! |---|---|
 //! | `driver` | the parts that the drivers of solo, Raft and BFT share |
+//! | `cut_timer` | decides when solo and Raft cut a batch that is not full |
 //! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
 //! | [`solo`] | single-node ordering |
 //! | [`raft`] | crash fault tolerant ordering with Raft |
@@ -45,6 +46,7 @@ pub mod bft;
 pub mod block_source;
 pub mod chain;
 pub mod consenter;
+mod cut_timer;
 mod driver;
 pub mod history;
 mod lifecycle;

@@ -64,6 +64,8 @@ pub struct BatchConfig {
     pub timeout: Duration,
     /// Node-local setting: cut a batch before its timeout if no earlier block is in flight.
     pub cut_when_idle: bool,
+    /// Node-local setting: with `cut_when_idle`, the minimum time between two batches that are not full.
+    pub min_cut_interval: Duration,
 }
 
 /// Services that the orderer provides to a channel's chain. The driver calls them; cores use only [`Revalidate`] and

@@ -109,6 +109,7 @@ impl ConsenterSupport for Tip {
             limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).expect("valid limits"),
             timeout: Duration::from_secs(2),
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
         }
     }
 

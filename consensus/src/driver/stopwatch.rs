@@ -18,8 +18,6 @@ pub(crate) struct Stopwatch {
     meter: Arc<dyn ChainMeter>,
     /// Arrival time of the first envelope in the cutter; `None` if the cutter is empty.
     fill_started_at: Option<Instant>,
-    /// The batch timer runs, so the cutter is not empty.
-    is_pending: bool,
     /// Submission times of the oldest and newest local envelopes that are not yet cut.
     oldest: Option<Instant>,
     newest: Option<Instant>,
@@ -57,7 +55,6 @@ impl Stopwatch {
         Self {
             meter,
             fill_started_at: None,
-            is_pending: false,
             oldest: None,
             newest: None,
             cuts: VecDeque::new(),
@@ -78,18 +75,13 @@ impl Stopwatch {
 
     /// Resets the cutter timings while blocks are not cut on this node.
     pub(crate) fn reset_cut_times(&mut self) {
-        (self.oldest, self.newest, self.fill_started_at, self.is_pending) = (None, None, None, false);
+        (self.oldest, self.newest, self.fill_started_at) = (None, None, None);
         self.cuts.clear();
     }
 
-    /// Records whether the batch timer is armed, meaning that envelopes are waiting in the cutter.
-    pub(crate) fn pending(&mut self, is_pending: bool) {
-        self.is_pending = is_pending;
-    }
-
     /// Called after each step of the core. Starts the fill timer if the first envelope of the next block has arrived.
-    pub(crate) fn settled(&mut self) {
-        if self.is_pending && self.fill_started_at.is_none() {
+    pub(crate) fn settled(&mut self, has_pending_batch: bool) {
+        if has_pending_batch && self.fill_started_at.is_none() {
             self.fill_started_at = Some(Instant::now());
             self.oldest = self.oldest.or(self.newest);
         }
@@ -231,17 +223,15 @@ mod tests {
         let offered = Instant::now();
         pass(1).await;
         stopwatch.submitted(offered);
-        stopwatch.pending(true);
-        stopwatch.settled();
+        stopwatch.settled(true);
         pass(2).await;
         stopwatch.submitted(Instant::now());
         stopwatch.cut(); // the new envelope stays in the cutter
-        stopwatch.settled();
+        stopwatch.settled(true);
         assert_eq!(recorder.take(), [("filled", 2), ("cut", 3)]);
         pass(4).await;
-        stopwatch.pending(false);
         stopwatch.cut();
-        stopwatch.settled();
+        stopwatch.settled(false);
         assert_eq!(recorder.take(), [("filled", 4), ("cut", 4)]);
         stopwatch.cut(); // this envelope filled its block immediately
         assert_eq!(recorder.take(), [("filled", 0)]);

@@ -107,13 +107,10 @@ impl Driver {
     }
 
     fn step(&mut self, event: Event) {
-        if matches!(event, Event::BatchTimerFired { .. }) {
-            self.stopwatch.pending(false);
-        }
         let mut actions = std::mem::take(&mut self.actions);
         self.core.step(event, &*self.support, &mut actions);
         actions.drain(..).for_each(|action| self.start(action));
-        self.stopwatch.settled();
+        self.stopwatch.settled(self.core.has_pending_batch());
         self.actions = actions; // reuse the allocation in the next step
     }
 
@@ -126,14 +123,8 @@ impl Driver {
             Action::WriteConfigBlock { number, envelope } => {
                 self.submit_job(Job::ConfigBlock { number, envelope });
             }
-            Action::ArmBatchTimer { token, after } => {
-                self.stopwatch.pending(true);
-                self.timer = BatchTimer::armed(token, after);
-            }
-            Action::DisarmBatchTimer => {
-                self.stopwatch.pending(false);
-                self.timer = BatchTimer::stopped();
-            }
+            Action::ArmBatchTimer { token, after } => self.timer = BatchTimer::armed(token, after),
+            Action::DisarmBatchTimer => self.timer = BatchTimer::stopped(),
             Action::Resolve { through, outcome } => self.backlog.open.resolve(through, &outcome),
             Action::ResolveOne {
                 ticket,

@@ -77,6 +77,7 @@ pub const KEYS: &[Key] = &[
     ),
     key("General.Broadcast.LeaderWait", Kind::Duration, ""),
     key("General.Broadcast.CutWhenIdle", Kind::Flag, "false"),
+    key("General.Broadcast.MinCutInterval", Kind::Duration, "0s"),
     key("General.Tracing.Endpoint", Kind::Text, ""),
     key("General.Tracing.SampleRatio", Kind::Decimal, "0.01"),
     or_zero(key("General.Cluster.SendBufferSize", Kind::Count, "100")),

@@ -128,6 +128,8 @@ pub struct General {
     pub leader_wait: Option<Duration>,
     /// Cuts a batch before its timeout if no block is in flight. Off by default.
     pub cut_when_idle: bool,
+    /// With `cut_when_idle`, the minimum time between two blocks that are not full. Default 0.
+    pub min_cut_interval: Duration,
     /// Section `Cluster`: connections to other orderers.
     pub cluster: ClusterSettings,
     /// Section `Tracing`, or `None` if no endpoint is set.

@@ -1,6 +1,7 @@
 //! State shared by all channels of a node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use blockcutter::LimitsError;
 use configtx::Bundle;
@@ -35,6 +36,8 @@ pub struct NodeContext {
     pub sign_when_refused: bool,
     /// `General.Broadcast.CutWhenIdle`.
     pub cut_when_idle: bool,
+    /// `General.Broadcast.MinCutInterval`.
+    pub min_cut_interval: Duration,
     /// Verifies signatures of envelopes.
     pub signatures: Arc<BatchVerifier>,
     /// Validates other consenters' proposals.
@@ -76,6 +79,7 @@ impl NodeContext {
             public_channels: Vec::new(),
             sign_when_refused: false,
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
             signatures: Arc::default(),
             proposals: ProposalChecks::default(),
             config_turns: ConfigTurns::default(),

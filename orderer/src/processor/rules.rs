@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
@@ -95,6 +95,7 @@ impl Rules {
             )?,
             timeout: orderer.batch_timeout,
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
         };
         let checks_expiry = !no_expiration_checks && orderer.capabilities.expiration_check();
         let msps = bundle.msps().msps();

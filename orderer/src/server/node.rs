@@ -321,6 +321,7 @@ fn open_manager(
         public_channels: config.general.authentication.public_channels.clone(),
         sign_when_refused: config.general.authentication.sign_when_refused,
         cut_when_idle: config.general.cut_when_idle,
+        min_cut_interval: config.general.min_cut_interval,
         cluster: Arc::new(network),
         system: Arc::new(SystemChannel::new(config.general.bootstrap_file.clone())),
         metrics: common.metrics,

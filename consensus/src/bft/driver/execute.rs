@@ -25,8 +25,7 @@ impl Driver {
         actions.drain(..).for_each(|action| self.execute(action));
         self.actions = actions; // reuse the allocation in the next step
         if self.leads {
-            self.io.stopwatch.pending(self.core.load().pending > 0);
-            self.io.stopwatch.settled();
+            self.io.stopwatch.settled(self.core.load().pending > 0);
         } else {
             self.io.stopwatch.reset_cut_times();
         }

@@ -96,7 +96,7 @@ pub enum Action {
     FindFork {
         with: Member,
     },
-    /// Report [`Event::BatchTimerFired`](super::Event::BatchTimerFired) when `after` has passed. No other timer runs.
+    /// Report [`Event::BatchTimerFired`](super::Event::BatchTimerFired) when `after` has passed. Replaces a running timer.
     ArmBatchTimer {
         token: TimerToken,
         after: Duration,

@@ -23,6 +23,7 @@ use super::pending::{Arrival, PendingQueue};
 use super::persist::LogWrites;
 use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
+use crate::cut_timer::{CutTimer, TimerChange};
 use crate::history::{RequestIndex, RequestKey};
 use crate::raft::node::{Node, Settings};
 use crate::ticket::TimerToken;
@@ -57,8 +58,7 @@ pub(super) struct Leadership {
     /// Number of leadership transfers, under the current config, that were caused by a config update that changes this
     /// member.
     transfers: u32,
-    /// Batch timers armed so far.
-    timers: u64,
+    timer: CutTimer,
     /// The node is stopping, so a batch is cut as soon as the queue is empty.
     is_flushing: bool,
 }
@@ -81,7 +81,6 @@ struct LeaderState {
     last_accepted: BTreeMap<(ConsenterId, u64), u64>,
     /// The blocks of the idempotent submissions in this term, including uncommitted ones.
     admitted: RequestIndex,
-    timer: Option<TimerToken>,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
     /// When leadership was last offered.
@@ -107,7 +106,6 @@ impl LeaderState {
             change_at: None,
             last_accepted: BTreeMap::new(),
             admitted: RequestIndex::default(),
-            timer: None,
             is_overdue: false,
             transfer_at: None,
         }
@@ -182,6 +180,12 @@ impl Leadership {
 
     pub(super) fn queued_batches(&self) -> usize {
         self.leading.as_ref().map_or(0, |leading| leading.blocks.len())
+    }
+
+    pub(super) fn has_pending_batch(&self) -> bool {
+        self.leading
+            .as_ref()
+            .is_some_and(|leading| leading.cutter.is_pending())
     }
 
     /// True if nothing is queued or uncommitted.
@@ -273,7 +277,8 @@ impl Leadership {
             return;
         }
         // Envelopes that were not proposed are forwarded again by their owners, including this node.
-        if self.leading.take().is_some_and(|leading| leading.timer.is_some()) {
+        self.leading = None;
+        if self.timer.stop() {
             ctx.push(Action::DisarmBatchTimer);
         }
         if let Some(term) = term {
@@ -290,9 +295,8 @@ impl Leadership {
 
     pub(super) fn timer_fired(&mut self, token: TimerToken) {
         if let Some(leading) = &mut self.leading
-            && leading.timer == Some(token)
+            && self.timer.expire(token)
         {
-            leading.timer = None;
             leading.is_overdue = leading.cutter.is_pending();
         }
     }
@@ -327,7 +331,7 @@ impl Proposer<'_> {
             self.drain(&mut leading, ctx);
             ctx.actions.extend(leading.blocks.next_job().map(Action::Build));
         }
-        self.retime(&mut leading, ctx);
+        self.update_timer(&leading, ctx);
         self.leadership.leading = Some(leading);
     }
 
@@ -384,7 +388,7 @@ impl Proposer<'_> {
             let in_flight: usize = leading.proposed.iter().map(|block| block.bytes).sum();
             leading.cutter.pending_bytes() >= in_flight / EARLY_CUTS_PER_ROUND_TRIP
         };
-        self.config.batch.cut_when_idle
+        self.leadership.timer.permits_early_cut(&self.config.batch)
             && leading.blocks.is_empty()
             && (leading.proposed.is_empty() || (self.log.is_synced() && is_next_share()))
     }
@@ -416,6 +420,9 @@ impl Proposer<'_> {
         let skips_timer =
             leading.queue.is_empty() && (self.leadership.is_flushing || self.may_cut_early(leading));
         if (leading.is_overdue || skips_timer) && self.may_order(leading) {
+            if leading.cutter.is_pending() {
+                self.leadership.timer.record_cut(&self.config.batch);
+            }
             leading.cut();
         }
     }
@@ -527,24 +534,12 @@ impl Proposer<'_> {
         true
     }
 
-    /// Arms the batch timer while envelopes are pending. A cut that leaves envelopes pending does not restart the
-    /// timer.
-    fn retime(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
-        match (leading.cutter.is_pending() && !leading.is_overdue, leading.timer) {
-            (true, None) => {
-                self.leadership.timers += 1;
-                let token = TimerToken(self.leadership.timers);
-                leading.timer = Some(token);
-                ctx.push(Action::ArmBatchTimer {
-                    token,
-                    after: self.config.batch.timeout,
-                });
-            }
-            (false, Some(_)) => {
-                leading.timer = None;
-                ctx.push(Action::DisarmBatchTimer);
-            }
-            (true, Some(_)) | (false, None) => {}
+    fn update_timer(&mut self, leading: &LeaderState, ctx: &mut StepContext<'_>) {
+        let is_waiting = leading.cutter.is_pending() && !leading.is_overdue;
+        match self.leadership.timer.update(is_waiting, &self.config.batch) {
+            Some(TimerChange::Arm { token, after }) => ctx.push(Action::ArmBatchTimer { token, after }),
+            Some(TimerChange::Disarm) => ctx.push(Action::DisarmBatchTimer),
+            None => {}
         }
     }
 }

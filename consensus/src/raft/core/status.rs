@@ -85,6 +85,11 @@ impl RaftCore {
         self.leadership.queued_batches()
     }
 
+    /// Whether envelopes are waiting in the leader's cutter.
+    pub(crate) fn has_pending_batch(&self) -> bool {
+        self.leadership.has_pending_batch()
+    }
+
     /// Whether this member is a follower whose blocks may wait for the ledger without holding up later ones.
     pub(crate) fn may_defer_blocks(&self) -> bool {
         self.state == RunState::Running && !self.leads() && self.apply.has_few_writes(&self.settings.limits)

@@ -30,7 +30,7 @@ impl Driver {
             .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
         if self.core.leads() {
             self.io.stopwatch.queued(self.core.queued_batches());
-            self.io.stopwatch.settled();
+            self.io.stopwatch.settled(self.core.has_pending_batch());
         } else {
             self.io.stopwatch.reset_cut_times();
         }
@@ -92,14 +92,8 @@ impl Driver {
             Action::FetchNewestConfig => self.queries.fetch_newest_config(),
             Action::FetchHeight(members) => self.queries.fetch_height(members),
             Action::FindFork { with } => self.queries.find_fork(with),
-            Action::ArmBatchTimer { token, after } => {
-                self.io.stopwatch.pending(true);
-                self.io.timer = BatchTimer::armed(token, after);
-            }
-            Action::DisarmBatchTimer => {
-                self.io.stopwatch.pending(false);
-                self.io.timer = BatchTimer::stopped();
-            }
+            Action::ArmBatchTimer { token, after } => self.io.timer = BatchTimer::armed(token, after),
+            Action::DisarmBatchTimer => self.io.timer = BatchTimer::stopped(),
             Action::Resolve { tickets, outcome } => self.io.backlog.open.resolve_listed(&tickets, &outcome),
             Action::Place(ticket, placement) => self.io.backlog.open.place(ticket, placement),
             Action::ReadHistory(read) => self.queries.read_history(Arc::clone(&self.io.support), read),

@@ -231,9 +231,6 @@ impl Driver {
 
     /// Passes an event to the core, and executes the resulting actions.
     fn step(&mut self, event: Event) {
-        if matches!(event, Event::BatchTimerFired { .. }) {
-            self.io.stopwatch.pending(false);
-        }
         self.step_once(event);
         self.step_follow_ups();
     }

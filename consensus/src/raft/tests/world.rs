@@ -288,6 +288,7 @@ impl ConsenterSupport for Support {
             limits: BatchLimits::new(BATCH_LEN, 10 << 20, 2 << 20).unwrap(),
             timeout: Duration::from_millis(50),
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
         }
     }
 

@@ -25,6 +25,7 @@ use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 
 use crate::chain::{Submission, SubmissionKind};
 use crate::consenter::Members;
+use crate::cut_timer::{CutTimer, TimerChange};
 use crate::history::{HistoryRead, LazyHistory, OlderBlocks, REQUESTS_MAX, RequestKey};
 use crate::support::{BatchConfig, Revalidate, RevalidateError, WriteError};
 use crate::ticket::{Outcome, Placement, TicketError, TicketId, TimerToken};
@@ -101,7 +102,7 @@ pub enum Action {
         /// The block's only envelope.
         envelope: Envelope,
     },
-    /// Report [`Event::BatchTimerFired`] when `after` has passed. No other timer runs.
+    /// Report [`Event::BatchTimerFired`] when `after` has passed. Replaces a running timer.
     ArmBatchTimer {
         token: TimerToken,
         after: Duration,
@@ -140,8 +141,7 @@ pub struct SoloCore {
     bytes_in_flight: usize,
     /// The last submission that went into the cutter or a config block.
     newest: TicketId,
-    timer: Option<TimerToken>,
-    timers_armed: u64,
+    timer: CutTimer,
     state: CoreState,
     /// Includes the envelopes in the cutter.
     history: LazyHistory,
@@ -178,8 +178,7 @@ impl SoloCore {
             in_flight: VecDeque::new(),
             bytes_in_flight: 0,
             newest: TicketId(0),
-            timer: None,
-            timers_armed: 0,
+            timer: CutTimer::default(),
             state: CoreState::Running,
             history: LazyHistory::new(REQUESTS_MAX),
             last_position: Position::new(BlockNumber::GENESIS, 0),
@@ -197,14 +196,18 @@ impl SoloCore {
             && !self.in_flight.back().is_some_and(|block| block.is_config)
     }
 
+    /// Whether envelopes are waiting in the cutter.
+    pub(crate) fn has_pending_batch(&self) -> bool {
+        self.cutter.is_pending()
+    }
+
     /// Handles an event and appends the resulting actions to `actions`. `rules` must reflect the current config.
     pub fn step(&mut self, event: Event, rules: &dyn Revalidate, actions: &mut Vec<Action>) {
         match event {
             Event::Submitted { ticket, submission } => self.submitted(ticket, submission, rules, actions),
             Event::BatchTimerFired { token } => {
-                if self.timer == Some(token) {
-                    self.timer = None;
-                    self.cut(actions);
+                if self.timer.expire(token) {
+                    self.cut_partial_batch(actions);
                 }
             }
             Event::Written { number } => self.durable(number, false, actions),
@@ -229,15 +232,15 @@ impl SoloCore {
             Event::WriteFailed(error) => self.fail(error, actions),
             Event::Halt => self.halt(actions),
         }
-        if self.batch.cut_when_idle && self.in_flight.is_empty() {
-            self.cut(actions);
+        if self.timer.permits_early_cut(&self.batch) && self.in_flight.is_empty() {
+            self.cut_partial_batch(actions);
         }
         actions.extend(
             self.history
                 .next_read(self.durable_height())
                 .map(Action::ReadHistory),
         );
-        self.retime(actions);
+        self.update_timer(actions);
     }
 
     fn submitted(
@@ -312,6 +315,13 @@ impl SoloCore {
         }
         let number = self.put_in_flight(ticket, envelope.size(), true);
         actions.push(Action::WriteConfigBlock { number, envelope });
+    }
+
+    fn cut_partial_batch(&mut self, actions: &mut Vec<Action>) {
+        if self.cutter.is_pending() {
+            self.cut(actions);
+            self.timer.record_cut(&self.batch);
+        }
     }
 
     /// Cuts a block from the pending envelopes, if any.
@@ -397,25 +407,12 @@ impl SoloCore {
         actions.push(Action::Errored(error));
     }
 
-    /// Keeps the timer armed exactly while envelopes are pending. A cut that leaves envelopes pending does not restart
-    /// it.
-    fn retime(&mut self, actions: &mut Vec<Action>) {
-        match (self.cutter.is_pending(), self.timer) {
-            (true, None) => {
-                self.timers_armed += 1;
-                let token = TimerToken(self.timers_armed);
-                self.timer = Some(token);
-                actions.push(Action::ArmBatchTimer {
-                    token,
-                    after: self.batch.timeout,
-                });
-            }
-            (false, Some(_)) => {
-                self.timer = None;
-                actions.push(Action::DisarmBatchTimer);
-            }
-            (true, Some(_)) | (false, None) => {}
-        }
+    fn update_timer(&mut self, actions: &mut Vec<Action>) {
+        let change = self.timer.update(self.cutter.is_pending(), &self.batch);
+        actions.extend(change.map(|change| match change {
+            TimerChange::Arm { token, after } => Action::ArmBatchTimer { token, after },
+            TimerChange::Disarm => Action::DisarmBatchTimer,
+        }));
     }
 }
 

@@ -179,6 +179,7 @@ impl ConsenterSupport for Shared {
             limits: BatchLimits::new(3, 1 << 30, 1000).unwrap(),
             timeout: Duration::from_secs(2),
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
         }
     }
 

@@ -6,6 +6,7 @@ mod metrics;
 mod protection;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ::settings::{Assembly, Problem, Values};
 use sdk::pkcs11::Pkcs11Config;
@@ -85,10 +86,19 @@ fn general(assembly: &mut Assembly<'_>) -> General {
             .filter(|interval| !interval.is_zero()),
         leader_wait: assembly.values.duration_if_set("General.Broadcast.LeaderWait"),
         cut_when_idle: assembly.values.flag("General.Broadcast.CutWhenIdle"),
+        min_cut_interval: min_cut_interval(assembly),
         cluster,
         tls,
         tracing: tracing(assembly),
     }
+}
+
+fn min_cut_interval(assembly: &mut Assembly<'_>) -> Duration {
+    let interval = assembly.values.duration("General.Broadcast.MinCutInterval");
+    if !interval.is_zero() && !assembly.values.flag("General.Broadcast.CutWhenIdle") {
+        assembly.warn("General.Broadcast.MinCutInterval has no effect; to use it, set General.Broadcast.CutWhenIdle to true");
+    }
+    interval
 }
 
 /// Returns `None` if no endpoint is set.

@@ -100,6 +100,19 @@ fn leader_wait_can_be_zero() {
 }
 
 #[test]
+fn cut_interval_without_cut_when_idle_is_reported() {
+    let is_reported = |broadcast: &str| {
+        let config = good(&format!(
+            "General: {{Broadcast: {{MinCutInterval: 50ms{broadcast}}}}}"
+        ));
+        assert_eq!(config.general.min_cut_interval, Duration::from_millis(50));
+        config.warnings.iter().any(|text| text.contains("MinCutInterval"))
+    };
+    assert!(is_reported(""));
+    assert!(!is_reported(", CutWhenIdle: true"));
+}
+
+#[test]
 fn one_key_of_a_backoff_leaves_the_others_at_their_defaults() {
     let backoff = good("General: {Backoff: {MaxDelay: 20s}}")
         .general

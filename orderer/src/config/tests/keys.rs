@@ -38,6 +38,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("General.Broadcast.Acknowledge", "\"accepted\""),
     ("General.Broadcast.LeaderWait", "\"\""),
     ("General.Broadcast.CutWhenIdle", "false"),
+    ("General.Broadcast.MinCutInterval", "0s"),
     ("General.Tracing.Endpoint", "\"\""),
     ("General.Tracing.SampleRatio", "0.01"),
     ("General.Cluster.SendBufferSize", "100"),

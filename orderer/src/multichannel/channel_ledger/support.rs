@@ -141,6 +141,7 @@ impl ConsenterSupport for ChannelLedger {
     fn batch_config(&self) -> BatchConfig {
         BatchConfig {
             cut_when_idle: self.node.cut_when_idle,
+            min_cut_interval: self.node.min_cut_interval,
             ..self.rules().batch()
         }
     }

@@ -76,6 +76,7 @@ impl World<Raft> {
             configs,
         )?;
         state.cut_when_idle = self.protocol.options.cut_when_idle[node];
+        state.min_cut_interval = self.protocol.options.min_cut_interval;
         Ok(Process::new(run, state))
     }
 

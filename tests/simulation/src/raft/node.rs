@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::raft::responses::ChannelQuery;
@@ -85,6 +86,7 @@ pub struct ProcessState {
     /// The TLS certificate that the process presents.
     certificate: &'static Bytes,
     pub(super) cut_when_idle: bool,
+    pub(super) min_cut_interval: Duration,
     /// The height at which the node, as a follower, last checked whether it may be a consenter.
     pub(super) role_checked_at: Option<Height>,
     /// Why the node follows although the config listed it.
@@ -148,6 +150,7 @@ impl ProcessState {
         Ok(Self {
             certificate,
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
             role_checked_at: None,
             follow_reason: None,
             has_left_early: false,
@@ -239,6 +242,7 @@ impl ChannelState for ProcessState {
     fn batch_config(&self) -> BatchConfig {
         BatchConfig {
             cut_when_idle: self.cut_when_idle,
+            min_cut_interval: self.min_cut_interval,
             ..self.checks.rules().batch()
         }
     }

@@ -51,6 +51,7 @@ pub(super) struct RaftOptions {
     pub(super) false_alarms: Option<Micros>,
     /// The nodes that run with `CutWhenIdle`.
     pub(super) cut_when_idle: [bool; NODES],
+    pub(super) min_cut_interval: Duration,
     pub(super) scenarios: Scenarios,
 }
 
@@ -154,10 +155,12 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let false_alarms = side.maybe_interval(400, 200, 4_000);
     let cut_when_idle = std::array::from_fn(|_| side.chance(idle_cutters));
     scenarios.force_recovery = side.chance(300);
+    let min_cut_interval = Duration::from_millis(side.pick(&[0, 20, 500]));
     let raft = RaftOptions {
         detects_crashes,
         false_alarms,
         cut_when_idle,
+        min_cut_interval,
         channel,
         operations,
         previous_release,

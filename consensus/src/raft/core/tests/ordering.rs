@@ -225,6 +225,32 @@ fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
 }
 
 #[test]
+fn minimum_interval_delays_only_partial_batches_after_a_cut() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.batch, world.cut_when_idle) = (3, true);
+    world.min_cut_interval = std::time::Duration::from_millis(50);
+    world.start_all();
+    world.elect();
+    let leader = world.leader().unwrap();
+    let submit = |world: &mut World, names: &[&str]| {
+        for name in names {
+            world.submit(leader, name);
+            world.run();
+        }
+    };
+    submit(&mut world, &["a", "b", "c", "d", "e", "f"]);
+    assert_eq!(world.names(leader), [&["a"][..], &["b", "c", "d"]]);
+    world.fire(leader);
+    submit(&mut world, &["g"]);
+    assert_eq!(world.names(leader)[2..], [["e", "f"]]);
+    world.fire(leader);
+    world.fire(leader);
+    assert_eq!(world.nodes[&leader].timer, None);
+    submit(&mut world, &["h"]);
+    assert_eq!(world.names(leader)[3..], [["g"], ["h"]]);
+}
+
+#[test]
 fn cut_when_idle_does_not_wait_for_distant_followers() {
     let mut world = World::with_members(&[1, 2, 3]);
     (world.batch, world.cut_when_idle) = (100, true);

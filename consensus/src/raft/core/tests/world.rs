@@ -76,6 +76,7 @@ pub(super) struct World {
     pub(super) batch: u32,
     pub(super) preferred_bytes: u32,
     pub(super) cut_when_idle: bool,
+    pub(super) min_cut_interval: Duration,
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
     pub(super) limits: Limits,
@@ -127,6 +128,7 @@ impl World {
             batch: 1,
             preferred_bytes: 1 << 16,
             cut_when_idle: false,
+            min_cut_interval: Duration::ZERO,
             channel: "ch",
             snapshot_interval: 0,
             limits: Limits::default(),
@@ -211,6 +213,7 @@ impl World {
                 limits: BatchLimits::new(self.batch, 1 << 20, self.preferred_bytes).unwrap(),
                 timeout: Duration::from_secs(1),
                 cut_when_idle: self.cut_when_idle,
+                min_cut_interval: self.min_cut_interval,
             },
             consenters,
             options: RaftOptions {

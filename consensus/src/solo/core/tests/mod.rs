@@ -61,6 +61,7 @@ fn batch_config(count: u32, preferred: u32, timeout_s: u64) -> BatchConfig {
         limits: BatchLimits::new(count, 1 << 30, preferred).unwrap(),
         timeout: Duration::from_secs(timeout_s),
         cut_when_idle: false,
+        min_cut_interval: std::time::Duration::ZERO,
     }
 }
 
@@ -206,6 +207,30 @@ fn cut_when_idle_batches_only_while_a_block_is_in_flight() {
         "resolve through 1: block 5\nwrite 6 b c\ndisarm"
     );
     assert_eq!(transcript.execute("written 6"), "resolve through 3: block 6");
+}
+
+#[test]
+fn minimum_interval_spaces_cuts_until_the_channel_is_idle() {
+    let mut transcript = Transcript::new();
+    transcript.core.batch.cut_when_idle = true;
+    transcript.core.batch.min_cut_interval = Duration::from_secs(1);
+    assert_eq!(transcript.execute("submit a"), "write 5 a\narm 1 1s");
+    assert_eq!(transcript.execute("written 5"), "resolve through 1: block 5");
+    assert_eq!(transcript.execute("submit b"), "");
+    assert_eq!(transcript.execute("timer 1"), "write 6 b\narm 2 1s");
+    assert_eq!(transcript.execute("written 6"), "resolve through 2: block 6");
+    assert_eq!(transcript.execute("timer 2"), "");
+    assert_eq!(transcript.execute("submit c"), "write 7 c\narm 3 1s");
+}
+
+#[test]
+fn minimum_interval_never_exceeds_the_batch_timeout() {
+    let mut transcript = Transcript::new();
+    transcript.core.batch.cut_when_idle = true;
+    transcript.core.batch.min_cut_interval = Duration::MAX;
+    assert_eq!(transcript.execute("submit a"), "write 5 a\narm 1 2s");
+    transcript.core.batch.timeout = Duration::from_secs(1);
+    assert_eq!(transcript.execute("submit b"), "arm 2 1s");
 }
 
 #[test]
