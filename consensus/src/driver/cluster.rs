@@ -26,6 +26,9 @@ use crate::wal::{LogError, LogWrite, SharedWal};
 
 /// Time to send the last messages before connections are closed.
 const LINGER_TIME: Duration = Duration::from_millis(200);
+/// The ticks of all channels start at multiples of this time, so that many heartbeats share one wake-up and one write.
+/// With a longer time, larger groups would delay the busy channels.
+const TICK_ALIGNMENT: Duration = Duration::from_millis(50);
 
 /// The protocol-specific part of a driver.
 pub(crate) trait ClusterDriver {
@@ -83,6 +86,7 @@ pub(crate) struct DriverIo<E, T = Submission> {
     /// Set while the log's disk is full.
     pub(crate) log_error: Option<LogError>,
     serving: watch::Receiver<bool>,
+    tick_origin: Instant,
     pub(crate) halt: watch::Receiver<bool>,
     pub(crate) is_halting: bool,
     /// The published state is outdated.
@@ -110,12 +114,22 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
             persisted: 0,
             log_error: None,
             serving: wal.serving.clone(),
+            tick_origin: wal.tick_origin,
             halt: link.halt,
             is_halting: false,
             has_changed: true,
             exit: None,
             support,
         }
+    }
+
+    pub(crate) fn ticks_every(&self, tick: Duration) -> Interval {
+        let now = Instant::now();
+        let delay = until_multiple(now - self.tick_origin, TICK_ALIGNMENT.min(tick));
+        let mut ticks = interval_at(now + delay + tick, tick);
+        // A late tick must not shift the later ones, or the channels would drift apart.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        ticks
     }
 
     /// Closes the mailbox. Envelopes in it are still submitted.
@@ -162,7 +176,8 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         _ = io.serving.wait_for(|serving| *serving) => {}
         () = halt_requested(&mut io.halt) => {}
     }
-    let mut ticks = ticks_every(driver.begin());
+    let tick = driver.begin();
+    let mut ticks = driver.io().ticks_every(tick);
     loop {
         driver.publish();
         if let Some(exit) = driver.io().exit.take() {
@@ -176,10 +191,9 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
     }
 }
 
-pub(crate) fn ticks_every(tick: Duration) -> Interval {
-    let mut ticks = interval_at(Instant::now() + tick, tick);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
+/// Returns the time from `elapsed` until the next multiple of `step`, which must not be zero.
+fn until_multiple(elapsed: Duration, step: Duration) -> Duration {
+    Duration::from_nanos_u128(elapsed.as_nanos().next_multiple_of(step.as_nanos()) - elapsed.as_nanos())
 }
 
 fn submit_backlog(driver: &mut impl ClusterDriver) {

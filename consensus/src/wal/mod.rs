@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use protos::ChannelId;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 mod retire;
 mod state;
@@ -58,6 +59,8 @@ pub struct SharedWal {
     pub(crate) log: Arc<dyn Wal>,
     pub(crate) writer: LogWriter,
     pub(crate) serving: watch::Receiver<bool>,
+    /// The chains that share this log align their ticks to this time.
+    pub(crate) tick_origin: Instant,
 }
 
 impl SharedWal {
@@ -67,6 +70,7 @@ impl SharedWal {
             writer: LogWriter::start(Arc::clone(&log)),
             log,
             serving: watch::channel(true).1,
+            tick_origin: Instant::now(),
         }
     }
 

@@ -38,7 +38,7 @@ use super::timing::Timing;
 use crate::chain::{Ended, Submission};
 use crate::driver::backlog_limit::BacklogState;
 use crate::driver::batch_timer::halt_requested;
-use crate::driver::cluster::{ClusterDriver, DriverIo, ticks_every};
+use crate::driver::cluster::{ClusterDriver, DriverIo};
 use crate::driver::shell::{DriverLink, SharedState};
 use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
@@ -204,7 +204,7 @@ impl Driver {
         self.timing.options = self.core.options();
         let tick = self.timing.tick();
         if tick != ticks.period() {
-            *ticks = ticks_every(tick);
+            *ticks = self.io.ticks_every(tick);
             self.core.set_tick_interval(tick);
         }
         self.shared
