@@ -4,6 +4,7 @@ use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use consensus::Requirements;
 use http_server::descriptors::DescriptorShare;
 use ledger::ReadError;
 use ledger::disk::is_out_of_descriptors;
@@ -20,8 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const BASE_NEED: u64 = 48;
 /// The files of a channel, and one connection.
 const CHANNEL_NEED: u64 = 3;
-/// A BFT channel also has its own log.
-const BFT_CHANNEL_NEED: u64 = 7;
+/// A channel that rejects duplicates also reads the files of its newest blocks when it starts.
+const HISTORY_CHANNEL_NEED: u64 = 7;
 
 /// Another channel would leave too few descriptors for clients.
 #[derive(Debug, thiserror::Error)]
@@ -30,12 +31,16 @@ pub(super) struct TooFewDescriptors;
 
 /// Counts what the channels can need rather than what is open now, because they open files on demand.
 pub(super) fn check_capacity_for_channel(manager: &Manager) -> Result<(), TooFewDescriptors> {
-    let mut need = BASE_NEED + BFT_CHANNEL_NEED;
+    let mut need = BASE_NEED + HISTORY_CHANNEL_NEED;
     for channel in manager.channels().values() {
-        let is_bft = channel
+        let reads_history = channel
             .view()
-            .is_some_and(|view| view.rules().bundle().orderer().is_bft());
-        need += if is_bft { BFT_CHANNEL_NEED } else { CHANNEL_NEED };
+            .is_some_and(|view| Requirements::for_config(view.rules().bundle()).rejects_duplicates);
+        need += if reads_history {
+            HISTORY_CHANNEL_NEED
+        } else {
+            CHANNEL_NEED
+        };
     }
     if need > DescriptorShare::Clients.size() {
         return Err(TooFewDescriptors);
