@@ -4,7 +4,7 @@ mod api;
 mod plan;
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::operations::OperationsClient;
 use client::status::{NodeAccess, NodeStatus, cluster_status};
@@ -19,6 +19,8 @@ const PORT: u16 = 7054;
 /// The backlog of a `TcpListener`.
 const BACKLOG: usize = 128;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause between two restarts. Peers reconnect to a restarted node only after a backoff.
+const RECONNECT_DELAY: Duration = Duration::from_secs(10);
 
 /// Replace the outdated pods of a Helm release, each only if every channel keeps its quorum.
 #[derive(Debug, clap::Args)]
@@ -41,9 +43,10 @@ pub(super) struct Coordinate {
 impl Coordinate {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let release = Release::new(self.release.clone())?;
-        let (mut probe, mut logged) = (None, String::new());
+        let (mut probe, mut restarting_at, mut logged) = (None, Instant::now(), String::new());
         loop {
-            let state = self.step(&release, &mut probe).await.unwrap_or_else(|failure| {
+            let step = self.step(&release, &mut probe, &mut restarting_at).await;
+            let state = step.unwrap_or_else(|failure| {
                 probe = None;
                 format!("waiting: {failure}")
             });
@@ -55,11 +58,23 @@ impl Coordinate {
         }
     }
 
-    /// Returns a line for the log, or the reason to wait.
-    async fn step(&self, release: &Release, probe: &mut Option<TcpListener>) -> Result<String, Failure> {
+    /// Returns a line for the log, or the reason to wait. `restarting_at` is the last time at which a pod may have been restarting.
+    async fn step(
+        &self,
+        release: &Release,
+        probe: &mut Option<TcpListener>,
+        restarting_at: &mut Instant,
+    ) -> Result<String, Failure> {
         let mut pods = release.pods().await?;
         for pod in &mut pods {
             pod.is_outdated &= !self.only_evictions;
+        }
+        if pods.iter().any(|pod| !pod.is_ready) {
+            *restarting_at = Instant::now();
+        } else if restarting_at.elapsed() < RECONNECT_DELAY {
+            return Err(Failure::new(
+                "clients may still be reconnecting to a restarted pod",
+            ));
         }
         match plan::next_step(&pods, &reports(&pods).await?, self.small_channels) {
             Step::Wait(reason) => Err(Failure::new(reason)),
@@ -76,6 +91,7 @@ impl Coordinate {
                     return Err(Failure::new("a pod has just started or stopped"));
                 }
                 release.delete(pod).await?;
+                *restarting_at = Instant::now();
                 Ok(format!("replacing {}", pod.name))
             }
             Step::AllowEviction => {
