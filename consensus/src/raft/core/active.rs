@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::ConsenterId;
 use protos::wire::etcdraft::ClusterMetadata;
+use protos::{BlockNumber, ConsenterId};
 
 use super::Notice;
 use super::context::{StepContext, View};
@@ -55,14 +55,14 @@ impl ActiveList {
     /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
     /// last sent an election timeout ago. It is resent because a follower loses it on restart.
     fn is_due(&mut self, list: Vec<ConsenterId>, view: View<'_>) -> bool {
-        if list != self.now {
-            self.now = list;
-            self.stable = 0;
-            return false;
-        }
-        self.stable += 1;
+        self.stable = if list == self.now { self.stable + 1 } else { 0 };
+        self.now = list;
+        // Operators wait for the list of a new channel, which cannot grow once it has all members.
+        let is_complete =
+            view.apply.tip().number == BlockNumber::GENESIS && self.now.len() == view.members.ids().len();
+        let is_stable = is_complete || self.stable >= view.limits.stable_ticks;
         let is_due = self.now != self.sent || view.clock.now - self.sent_at >= view.clock.election;
-        if self.stable < view.limits.stable_ticks || !is_due {
+        if !is_stable || !is_due {
             return false;
         }
         self.sent.clone_from(&self.now);

@@ -116,6 +116,19 @@ fn followers_receive_active_member_list() {
 }
 
 #[test]
+fn complete_list_of_a_new_channel_is_sent_without_delay() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    world.start_all();
+    while world.leader().is_none() {
+        world.tick(1);
+    }
+    world.tick(2);
+    for id in [1, 2, 3] {
+        assert_eq!(world.core(id).members().active.len(), 3);
+    }
+}
+
+#[test]
 fn restarted_follower_gets_active_members_before_a_long_timeout() {
     let mut world = World::with_members(&[1, 2, 3]);
     world.options.election_ticks = 1000;
