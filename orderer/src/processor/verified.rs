@@ -3,21 +3,23 @@
 
 use std::fmt;
 
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use foldhash::HashSet;
 use parking_lot::Mutex;
-use siphasher::sip128::SipHasher24;
 
 /// Minimum number of recent entries cached; the maximum is twice this (2 MB). An entry is proposed soon after it is
 /// accepted.
 const ENTRIES_MAX: usize = 32_768;
 
-/// A MAC of an entry. Collisions cannot be constructed without the key, and it is much cheaper than SHA-256.
-type Tag = u128;
+/// The GMAC of an entry, which is much cheaper than SHA-256. Collisions cannot be constructed without the key.
+///
+/// All tags have the same nonce, so two tags would reveal the key. They must never leave the process or be logged.
+type Tag = [u8; 16];
 
 /// Tags of recently verified entries.
 pub(super) struct VerifiedEntries {
-    /// Uses a random key that never leaves the process.
-    hasher: SipHasher24,
+    /// A random key. If it cannot be created, nothing is cached.
+    key: Option<LessSafeKey>,
     generations: Mutex<Generations>,
 }
 
@@ -29,8 +31,9 @@ struct Generations {
 
 impl Default for VerifiedEntries {
     fn default() -> Self {
+        let key = UnboundKey::new(&AES_128_GCM, &rand::random::<[u8; 16]>());
         Self {
-            hasher: SipHasher24::new_with_key(&rand::random()),
+            key: key.ok().map(LessSafeKey::new),
             generations: Mutex::default(),
         }
     }
@@ -52,7 +55,7 @@ impl VerifiedEntries {
         let (mut verdicts, mut unknown, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
         for (index, (entry, signature)) in entries.into_iter().enumerate() {
             let tag = self.tag(entry);
-            let is_known = self.contains(tag);
+            let is_known = tag.is_some_and(|tag| self.contains(tag));
             verdicts.push(is_known);
             if !is_known {
                 unknown.push((index, tag));
@@ -60,16 +63,18 @@ impl VerifiedEntries {
             }
         }
         for ((index, tag), is_good) in unknown.into_iter().zip(verify(&signatures)) {
-            if is_good {
-                verdicts[index] = true;
+            verdicts[index] = is_good;
+            if let Some(tag) = tag.filter(|_| is_good) {
                 self.insert(tag);
             }
         }
         verdicts
     }
 
-    fn tag(&self, entry: &[u8]) -> Tag {
-        self.hasher.hash(entry).as_u128()
+    fn tag(&self, entry: &[u8]) -> Option<Tag> {
+        let (key, nonce) = (self.key.as_ref()?, Nonce::assume_unique_for_key([0; 12]));
+        let tag = key.seal_in_place_separate_tag(nonce, Aad::from(entry), &mut []);
+        tag.ok()?.as_ref().try_into().ok()
     }
 
     fn contains(&self, tag: Tag) -> bool {
@@ -89,7 +94,7 @@ impl VerifiedEntries {
 #[cfg(test)]
 impl VerifiedEntries {
     pub(super) fn knows(&self, entry: &[u8]) -> bool {
-        self.contains(self.tag(entry))
+        self.contains(self.tag(entry).unwrap())
     }
 }
 
