@@ -72,6 +72,10 @@ pub trait Directory: Send + Sync + fmt::Debug {
     /// [`io::ErrorKind::WouldBlock`] while another process holds the lock.
     fn lock(&self, name: &str) -> io::Result<Box<dyn LockGuard>>;
 
+    /// Asks the operating system to reuse the memory that caches the synced content of a file. Only a hint, so errors
+    /// are ignored.
+    fn evict(&self, _name: &str) {}
+
     /// The folder's path, for use in messages.
     fn path(&self) -> PathBuf;
 }

@@ -125,6 +125,13 @@ impl Directory for RealDisk {
         }
     }
 
+    #[cfg(target_os = "linux")]
+    fn evict(&self, name: &str) {
+        if let Ok(file) = fs::File::open(self.path.join(name)) {
+            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
+
     fn path(&self) -> PathBuf {
         self.path.clone()
     }

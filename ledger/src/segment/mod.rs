@@ -221,6 +221,8 @@ pub(crate) struct SegmentWriter {
     folder: Arc<dyn Directory>,
     segment_bytes_max: u64,
     active: Option<ActiveSegment>,
+    /// The first block of the file before the active one, if this writer has filled that file.
+    previous: Option<BlockNumber>,
     /// The number of the next block to append.
     next: BlockNumber,
     /// Every block below this height is durable.
@@ -276,6 +278,7 @@ impl SegmentWriter {
             folder,
             segment_bytes_max,
             active: last.map(|(first, file, end)| ActiveSegment::new(first, file, end)),
+            previous: None,
             next: height.next_number(),
             durable: height,
         }
@@ -354,7 +357,7 @@ impl SegmentWriter {
             Ok(file)
         });
         match created {
-            Ok(file) => self.active = Some(ActiveSegment::new(self.next, file, 0)),
+            Ok(file) => self.activate(file),
             // An empty file may be left, which the next attempt reuses.
             Err(source) => {
                 return Err(WriteFault {
@@ -365,6 +368,15 @@ impl SegmentWriter {
             }
         }
         Ok(())
+    }
+
+    /// Only the two newest files stay cached, for readers that lag. The memory of older files is cheaper for the next
+    /// writes than unused memory, which the host of a virtual machine must provide first.
+    fn activate(&mut self, file: Arc<dyn File>) {
+        let full = self.active.replace(ActiveSegment::new(self.next, file, 0));
+        if let Some(older) = std::mem::replace(&mut self.previous, full.map(|full| full.first)) {
+            self.folder.evict(&file_name(older));
+        }
     }
 
     /// Creates a file, or reuses an empty one from an earlier attempt.

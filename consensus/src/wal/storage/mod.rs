@@ -185,7 +185,7 @@ impl EngineLog {
             ..Config::default()
         };
         let engine = guarded(&folder, || {
-            Engine::open_with_file_system(config, Arc::new(CheckedFiles))
+            Engine::open_with_file_system(config, Arc::new(CheckedFiles::default()))
         })?;
         let engine = Arc::new(engine);
         let state = read_table(&engine, &folder)?;
@@ -213,9 +213,7 @@ impl EngineLog {
     pub fn count_files(wal_dir: &Path) -> usize {
         let files = std::fs::read_dir(wal_dir.join(FOLDER)).into_iter().flatten();
         let paths = files.flatten().map(|file| file.path());
-        paths
-            .filter(|path| path.extension().is_some_and(|end| end == "raftlog"))
-            .count()
+        paths.filter(|path| is_log_file(path)).count()
     }
 
     /// Returns the number of batches written and synced since the log was opened.
@@ -404,6 +402,11 @@ impl Wal for BrokenLog {
     fn remove(&self, _channel: &ChannelId) -> Result<(), LogError> {
         Err(self.0.clone())
     }
+}
+
+/// Whether the engine appends new entries to this file, rather than rewritten ones.
+fn is_log_file(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "raftlog")
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
