@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -23,7 +24,16 @@ from servers import (
     http,
     wait_for,
 )
-from settings import DOMAIN, MSP_ID, Node, channel_profile, node_settings
+from settings import (
+    DOMAIN,
+    MSP_ID,
+    PEER_DOMAIN,
+    PEER_MSP_ID,
+    Node,
+    broadcast_variables,
+    channel_profile,
+    node_settings,
+)
 
 # Transfers read a chain whose size is the same for all systems.
 CHAIN_ENVELOPES_PER_SECOND = 5000
@@ -62,9 +72,10 @@ class Network:
         self.relays: dict[int, Relay] = {}
         self.organisation = servers.folder / "crypto/ordererOrganizations" / DOMAIN
         members = f"{MSP_ID}:{DOMAIN}:nodes={load.nodes + 1}:users={load.signers}"
-        self.ordain("crypto", "--orderer-org", members, "--key", load.key)
+        peers = ["--org", f"{PEER_MSP_ID}:{PEER_DOMAIN}:peers=1"] if load.kind == "application" else []
+        self.ordain("crypto", "--orderer-org", members, *peers, "--key", load.key)
         *self.nodes, self.newcomer = map(self.new_node, sorted(self.organisation.glob("orderers/*")))
-        profile = channel_profile(load, self.nodes, self.organisation / "msp")
+        profile = channel_profile(load, self.nodes, servers.folder / "crypto")
         write_json(servers.folder / "configtx.yaml", {"Profiles": {"Bench": profile}})
         # All blocks come first, because the heartbeats of the joined channels would slow down their generation.
         with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
@@ -85,15 +96,20 @@ class Network:
         return Node(home, port, delayed_port, self.servers.free_port(), self.servers.free_port())
 
     def start(self, node: Node) -> subprocess.Popen[bytes]:
-        write_json(node.home / "orderer.yaml", node_settings(node))
+        write_json(node.home / "orderer.yaml", node_settings(self.load, node))
         process = self.servers.start(
             self.orderer,
             FABRIC_CFG_PATH=str(node.home),
             FABRIC_LOGGING_SPEC="error",
-            ORDERER_GENERAL_BROADCAST_CUTWHENIDLE=json.dumps(self.load.cut_when_idle),
+            **broadcast_variables(self.load),
         )
         wait_for(f"{node.home.name} to start", lambda: http(node.admin, "/participation/v1/channels"))
         return process
+
+    def restart(self, node: Node, how: signal.Signals) -> None:
+        self.processes[node].send_signal(how)
+        self.processes[node].wait()
+        self.processes[node] = self.start(node)
 
     def generate_block(self, channel: str) -> None:
         self.ordain("genesis", "--config", "configtx.yaml", "--profile", "Bench", "--channel", channel)
@@ -121,7 +137,7 @@ class Network:
         choices = {"leader": [leader], "followers": followers, "leader last": [*followers, leader], "all": self.nodes}
         return choices[self.load.receivers]
 
-    def bench_command(self, ports: list[int]) -> list[str]:
+    def connection_file(self, ports: list[int]) -> Path:
         first, *others = ({"msp_id": MSP_ID, "msp": msp} for msp in self.organisation.glob("users/User*/msp"))
         connection = {
             "channel": self.channels[0],
@@ -133,9 +149,12 @@ class Network:
         }
         path = self.servers.folder / "bench.json"
         write_json(path, connection)
+        return path
+
+    def bench_command(self, ports: list[int]) -> list[str]:
         # Without this flag, the command also uses the other endpoints in the channel config.
         only = [f"--orderer={HOST}:{ports[0]}"] if len(ports) == 1 else []
-        return [str(self.client), "bench", "--json", "--connection", str(path), *only]
+        return [str(self.client), "bench", "--json", "--connection", str(self.connection_file(ports)), *only]
 
     def load_flags(self) -> list[str]:
         load = self.load

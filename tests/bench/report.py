@@ -1,13 +1,21 @@
 """Turns runs into Markdown tables and the plot."""
 
-import math
 import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from rows import HEADLINES, ORDAIN, Figures, Row, Table
+from rows import (
+    DEFAULTS,
+    FABRIC,
+    FABRIC_DEFAULTS,
+    HEADLINES,
+    ORDAIN,
+    Figures,
+    Row,
+    Table,
+)
 from servers import BenchError
 
 # The runs of each system. Runs with the same index form a pair.
@@ -21,11 +29,17 @@ def number(value: float) -> str:
 
 
 def spread(values: list[float]) -> str:
+    if min(values) == max(values):
+        return number(values[0])
     return f"{number(median(values))} ({number(min(values))} to {number(max(values))})"
 
 
+def cell(runs: list[Figures], column: str) -> str:
+    return spread([run[column] for run in runs]) if all(column in run for run in runs) else ""
+
+
 def ratios(ours: Figures, theirs: Figures) -> Figures:
-    return {name: ours[name] / value if value else math.nan for name, value in theirs.items()}
+    return {name: ours[name] / value for name, value in theirs.items() if value}
 
 
 def ratio_title(system: str) -> str:
@@ -35,7 +49,7 @@ def ratio_title(system: str) -> str:
 def with_ratios(runs: Runs) -> Iterator[tuple[str, list[Figures]]]:
     for system, figures in runs.items():
         yield system, figures
-        if system != ORDAIN:
+        if system not in (ORDAIN, *DEFAULTS):
             yield ratio_title(system), list(map(ratios, runs[ORDAIN], figures))
 
 
@@ -43,8 +57,8 @@ def comparison(table: Table, results: Results) -> Iterator[list[str]]:
     yield ["Load", "System", *table.columns.values()]
     yield ["---", "---", *("--:" for _ in table.columns)]
     for row in filter(results.__contains__, table.rows):
-        for system, runs in with_ratios(results[row]):
-            cells = (spread([run[column] for run in runs]) for column in table.columns)
+        for system, runs in with_ratios(results[row]) if table.has_ratios else results[row].items():
+            cells = (cell(runs, column) for column in table.columns)
             yield [row.title if system == ORDAIN else "", system, *cells]
 
 
@@ -56,13 +70,13 @@ def listing(runs: list[Figures]) -> Iterator[list[str]]:
 
 
 def summary(table: Table, results: Results) -> Iterator[list[str]]:
-    yield ["Load", "Measure", ORDAIN, "Compared with", "Ratio"]
-    yield ["---", "---", "--:", "--:", "--:"]
+    systems = (ORDAIN, FABRIC, FABRIC_DEFAULTS)
+    yield ["Load and settings", "Measure", *systems]
+    yield ["---", "---", *("--:" for _ in systems)]
     for row in filter(results.__contains__, table.rows):
-        title, figure, other = HEADLINES[row.name]
-        medians = {system: number(median(run[figure] for run in runs)) for system, runs in with_ratios(results[row])}
-        compared = [f"{other}: {medians[other]}", medians[ratio_title(other)]] if other in medians else ["", ""]
-        yield [title, table.columns[figure], medians[ORDAIN], *compared]
+        title, figure = HEADLINES[row.name]
+        medians = {system: number(median(run[figure] for run in runs)) for system, runs in results[row].items()}
+        yield [title, table.columns[figure], *(medians.get(system, "") for system in systems)]
 
 
 def markdown(table: Table, results: Results) -> str:

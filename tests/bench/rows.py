@@ -1,23 +1,37 @@
 """The loads, and the tables that show them."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
 Figures = dict[str, float]
 ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS JetStream", "etcd"
 PLAIN = "Ordain without idempotence"
+ORDAIN_DEFAULTS, FABRIC_DEFAULTS = "Ordain, defaults", "Fabric, defaults"
+ORDAIN_50_MS, FABRIC_10_MS = "Ordain, only `BatchTimeout: 50ms`", "Fabric, `BatchTimeout: 10ms`"
+Fault = Literal["", "kill leader", "freeze leader", "kill source", "freeze source", "rolling restart"]
+Dimension = Literal["members", "readers", "channels", "blocks", "updates"]
 
 
 @dataclass(frozen=True)
 class Load:
-    kind: Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent"] = "order"
+    kind: (
+        Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent", "application"] | Dimension
+    ) = "order"
     others: tuple[str, ...] = (BASELINE, FABRIC)
     consensus: Literal["etcdraft", "BFT"] = "etcdraft"
     nodes: int = 1
     round_trip_ms: int = 0
     channels: int = 1
     block_envelopes: int = 500
+    blocks_in_flight: int = 5
+    batch_timeout: str = "200ms"
     cut_when_idle: bool = False
+    short_timeouts: bool = False
+    # Whether Ordain's nodes have the recommended Broadcast settings.
+    recommended: bool = False
+    # Fabric's best batch timeout for the load, if that differs.
+    fabric_batch_timeout: str | None = None
     key: Literal["p256", "ed25519"] = "p256"
     signers: int = 1
     payload: int = 1024
@@ -27,6 +41,39 @@ class Load:
     receivers: Literal["leader", "followers", "leader last", "all"] = "leader"
     acknowledge: Literal["accepted", "committed", "idempotent"] = "accepted"
     rate: int | None = None
+    fault: Fault = ""
+    # The number of readers, blocks or config updates.
+    size: int = 0
+
+
+class Variant(NamedTuple):
+    """A program with other settings than those of the row."""
+
+    program: str
+    change: Callable[[Load], Load]
+
+
+def with_defaults(load: Load) -> Load:
+    return replace(load, batch_timeout="2s", short_timeouts=False, recommended=False)
+
+
+def for_fabric(load: Load) -> Load:
+    acknowledge = "accepted" if load.kind in ("stop", "kill") else load.acknowledge
+    return replace(load, acknowledge=acknowledge, batch_timeout=load.fabric_batch_timeout or load.batch_timeout)
+
+
+VARIANTS = {
+    FABRIC: Variant(FABRIC, for_fabric),
+    PLAIN: Variant(ORDAIN, lambda load: replace(load, acknowledge="committed")),
+    ORDAIN_DEFAULTS: Variant(ORDAIN, with_defaults),
+    FABRIC_DEFAULTS: Variant(FABRIC, with_defaults),
+    ORDAIN_50_MS: Variant(ORDAIN, lambda load: replace(load, recommended=False)),
+    FABRIC_10_MS: Variant(FABRIC, lambda load: replace(load, batch_timeout="10ms")),
+}
+
+
+def program_name(system: str) -> str:
+    return VARIANTS[system].program if system in VARIANTS else system
 
 
 class Row(NamedTuple):
@@ -39,12 +86,13 @@ class Table(NamedTuple):
     name: str
     columns: dict[str, str]
     rows: list[Row]
+    pairs: int = 5
+    has_ratios: bool = True
 
 
 class Headline(NamedTuple):
     title: str
     figure: str
-    other: str
 
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
@@ -57,7 +105,88 @@ ORDAIN_FAILOVER = replace(FAILOVER, others=(BASELINE,))
 # Each stream starts at another node, and blocks are read from the first one. Fabric is not compared, because its
 # clients lose the envelopes that a killed node has accepted.
 OWN_FAILOVER = replace(ORDAIN_FAILOVER, receivers="leader last", connections=3)
+APPLICATION = Load(
+    kind="application",
+    others=(FABRIC,),
+    nodes=3,
+    rate=10,
+    batch_timeout="50ms",
+    fabric_batch_timeout="1ms",
+    short_timeouts=True,
+    recommended=True,
+)
+BFT_APPLICATION = replace(APPLICATION, consensus="BFT", nodes=4, batch_timeout="20ms")
+DEFAULTS = (ORDAIN_DEFAULTS, FABRIC_DEFAULTS)
+FAULTS: dict[Fault, str] = {
+    "kill leader": "the leader is killed",
+    "freeze leader": "the leader is frozen",
+    "kill source": "the peer's source is killed",
+    "freeze source": "the peer's source is frozen",
+    "rolling restart": "rolling restart",
+}
+SINGLE_BLOCKS = Load(others=(), block_envelopes=1, connections=1)
 
+APPLICATION_LATENCY = [
+    Row("app-10", "Raft, 10 per second", replace(APPLICATION, others=(FABRIC, FABRIC_10_MS, *DEFAULTS))),
+    Row(
+        "app-busy",
+        "Raft, 250 per second",
+        replace(APPLICATION, others=(ORDAIN_50_MS, FABRIC), rate=250, fabric_batch_timeout=None),
+    ),
+    Row("app-bft", "BFT, 10 per second", BFT_APPLICATION),
+]
+APPLICATION_FAULTS = [
+    Row(
+        f"app-{name.lower()}-{fault.replace(' ', '-')}",
+        f"{name}, {title}",
+        replace(load, fault=fault, others=(FABRIC, *(DEFAULTS if (name, fault) == ("Raft", "kill leader") else ()))),
+    )
+    for name, load in (("Raft", APPLICATION), ("BFT", BFT_APPLICATION))
+    for fault, title in FAULTS.items()
+]
+GROWTH = [
+    *(
+        Row(
+            f"{name.lower()}-members-{nodes}",
+            f"{nodes} {name} members; per envelope",
+            replace(load, kind="members", nodes=nodes, receivers="leader"),
+        )
+        for name, load, sizes in (("Raft", RAFT, (3, 5, 7)), ("BFT", BFT, (4, 7, 10, 16)))
+        for nodes in sizes
+    ),
+    *(
+        Row(
+            f"readers-{size}",
+            f"{size:,} readers; per block and reader",
+            replace(SINGLE_BLOCKS, kind="readers", size=size, rate=5),
+        )
+        for size in (10, 100, 1000)
+    ),
+    *(
+        Row(
+            f"channels-{size}",
+            f"{size:,} idle Raft channels; per channel and second",
+            Load(kind="channels", others=(BASELINE,), nodes=3, channels=size),
+        )
+        for size in (100, 1000, 5000)
+    ),
+    *(
+        Row(
+            f"blocks-{size}",
+            f"{size:,} blocks; per block",
+            replace(
+                SINGLE_BLOCKS, kind="blocks", size=size, key="ed25519", payload=1, in_flight=1000, blocks_in_flight=256
+            ),
+        )
+        for size in (100_000, 1_000_000, 5_000_000)
+    ),
+    *(
+        Row(
+            f"updates-{size}", f"{size:,} config updates; per update", replace(SINGLE_BLOCKS, kind="updates", size=size)
+        )
+        for size in (10, 100, 1000)
+    ),
+]
 ONE_NODE = [
     Row("p256", "One node, P-256", Load()),
     Row("ed25519", "One node, Ed25519", Load(key="ed25519")),
@@ -79,7 +208,12 @@ CLUSTERS = [
 MODERATE = [
     Row("steady", "50 ms round trip", STEADY),
     Row("cut-when-idle", "50 ms round trip, `CutWhenIdle`", replace(STEADY, cut_when_idle=True)),
-    Row("block-cost", "No delay, one envelope per block", replace(STEADY, round_trip_ms=0, block_envelopes=1)),
+    # This load exceeds Fabric's capacity.
+    Row(
+        "block-cost",
+        "No delay, one envelope per block",
+        replace(STEADY, others=(BASELINE,), round_trip_ms=0, block_envelopes=1),
+    ),
 ]
 LOGS = [
     Row("log-latency", "One in flight", replace(LOG, connections=1, in_flight=1)),
@@ -120,20 +254,30 @@ OFFERED = [
 ]
 # The rows of the README's table.
 HEADLINES = {
-    "p256": Headline("One node, full load", "rate", FABRIC),
-    "raft-50": Headline("Raft, 50 ms round trip, full load", "rate", FABRIC),
-    "bft-leader-0": Headline("BFT, full load", "rate", FABRIC),
-    "cut-when-idle": Headline("Raft, 50 ms round trip, 500 per second, `CutWhenIdle`", "p50", FABRIC),
-    "leader-kill": Headline("The Raft leader is killed", "max", FABRIC),
-    "log-latency": Headline("Raft, one commit at a time", "p50", ETCD),
+    "app-10": Headline("Application, 10 per second, tuned", "p50"),
+    "app-busy": Headline("Application, 250 per second, tuned", "p50"),
+    "app-raft-kill-leader": Headline("The leader's process crashes, tuned", "stall"),
+    "app-raft-freeze-leader": Headline("The leader's machine dies, tuned", "stall"),
+    "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
+    "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
 }
-SUMMARY = [row for name in HEADLINES for row in ONE_NODE + CLUSTERS + MODERATE + LOGS + PAUSES if row.name == name]
+SUMMARY = [row for name in HEADLINES for row in APPLICATION_LATENCY + APPLICATION_FAULTS + CLUSTERS if row.name == name]
 
 RATE = {"rate": "Per second"}
 MEDIAN = {"p50": "Median, ms"}
 LATENCY = MEDIAN | {"p99": "99th percentile, ms"}
 CPU = {"cpu": "CPU time, µs"}
+STALL = {"stall": "Longest stall, ms"}
+UNCONFIRMED = {"failed": "Failed", "lost": "Lost"}
 TABLES = [
+    Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY, pairs=3),
+    Table(
+        "application-faults",
+        STALL | UNCONFIRMED,
+        APPLICATION_FAULTS,
+        pairs=3,
+        has_ratios=False,
+    ),
     Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),
     Table("clusters", RATE | MEDIAN | CPU, CLUSTERS),
     Table("moderate", LATENCY | CPU, MODERATE),
@@ -141,8 +285,9 @@ TABLES = [
     Table("transfers", {"megabytes": "MB per second"}, TRANSFERS),
     Table("pauses", {"max": "Longest wait, ms"}, PAUSES),
     Table("plot", RATE | LATENCY, OFFERED),
+    Table("growth", CPU | {"memory": "Memory, MB", "start": "Start, ms"}, GROWTH, pairs=1, has_ratios=False),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
-    Table("summary", {"rate": "Envelopes per second", "p50": "Latency, ms", "max": "Longest wait, ms"}, SUMMARY),
+    Table("summary", RATE | MEDIAN | STALL, SUMMARY),
     Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]
 # These tables take hours and belong to no page, so they are measured only if they are named.

@@ -4,7 +4,8 @@
 The systems of a row take turns, each run on a new cluster. A system is compared only if its binary is given. Tables go
 to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
 needs Cargo and nginx, measures the source tree, and ignores --seconds. A run of the table `elections` lasts 60 times
---seconds, and that table is measured only if it is named.
+--seconds, and that table is measured only if it is named. The tables of the application need --peer. They and the table
+`growth` need Node.js with npm.
 
 Exit status: 0 if all rows were measured, 1 if a row failed.
 """
@@ -17,10 +18,11 @@ import signal
 import sys
 import time
 from contextlib import ExitStack
-from dataclasses import replace
 from pathlib import Path
 
+from application import measure_application
 from etcd import Etcd
+from growth import DIMENSIONS, Growth
 from jetstream import JetStream
 from network import Network
 from report import Results, Runs, markdown, number, plot, replace_section
@@ -28,23 +30,22 @@ from rows import (
     BASELINE,
     ETCD,
     FABRIC,
-    HEADLINES,
     NATS,
     ORDAIN,
-    PLAIN,
     TABLES,
     UNPUBLISHED,
+    VARIANTS,
     Figures,
     Load,
     Row,
     Table,
+    program_name,
 )
-from servers import BenchError, Servers, call
+from servers import BenchError, Servers, call, install_node_packages
 from services import measure_agent
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PLOT = "performance/latency.svg"
-PAIRS = 5
 # The timeout of the last batch is 2% of such a run.
 SECONDS = 10
 
@@ -53,18 +54,15 @@ class Benchmark:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         given = {BASELINE: options.baseline, FABRIC: options.fabric, NATS: options.nats, ETCD: options.etcd}
-        ours = dict.fromkeys((ORDAIN, PLAIN), options.binaries / "orderer")
-        self.programs = ours | {name: path for name, path in given.items() if path}
+        self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
         self.results: Results = {}
 
     def run_once(self, system: str, load: Load, earlier: list[Figures]) -> Figures:
         if load.kind == "agent":
             return measure_agent(REPOSITORY)
-        if system == PLAIN:
-            load = replace(load, acknowledge="committed")
-        if system == FABRIC and load.kind in ("stop", "kill"):
-            load = replace(load, acknowledge="accepted")
-        program, seconds = self.programs[system], self.options.seconds
+        if system in VARIANTS:
+            load = VARIANTS[system].change(load)
+        program, seconds = self.programs[program_name(system)], self.options.seconds
         with ExitStack() as cleanup:
             servers = Servers(cleanup, expected_rate=max((run.get("rate", 0) for run in earlier), default=0))
             try:
@@ -74,13 +72,18 @@ class Benchmark:
                         return log.fail_over()
                     return servers.measure(log.send, load, seconds)
                 client = self.options.binaries / "ordain"
-                return Network(servers, load, program, client, is_fabric=system == FABRIC).measure(seconds)
+                network = Network(servers, load, program, client, is_fabric=program_name(system) == FABRIC)
+                if load.kind == "application":
+                    return measure_application(network, self.options.peer, seconds)
+                if load.kind in DIMENSIONS:
+                    return DIMENSIONS[load.kind](Growth(network, seconds))
+                return network.measure(seconds)
             except (BenchError, OSError) as error:
                 raise BenchError(f"{system}: {error}\n{servers.last_log_lines()}") from error
 
-    def run_pairs(self, row: Row) -> Runs:
-        runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if system in self.programs}
-        for pair in range(self.options.pairs):
+    def run_pairs(self, row: Row, pairs: int) -> Runs:
+        runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if program_name(system) in self.programs}
+        for pair in range(pairs):
             for system in reversed(runs) if pair % 2 else runs:
                 figures = self.run_once(system, row.load, runs[system])
                 runs[system].append(figures)
@@ -94,14 +97,14 @@ class Benchmark:
         return " ".join([system, *re.findall(r"\sv?(\d+\.\d+\.\d+)", output)[:1]])
 
     def caption(self, table: Table) -> str:
-        systems = dict.fromkeys(system for row in table.rows for system in self.results[row] if system != PLAIN)
+        systems = dict.fromkeys(program_name(system) for row in table.rows for system in self.results[row])
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
-        statistics = "median and range"
-        if table.name == "summary":
-            systems = dict.fromkeys([ORDAIN, *(line.other for line in HEADLINES.values() if line.other in systems)])
-            statistics = "median"
+        count = min(len(self.results[row][ORDAIN]) for row in table.rows)
+        statistics = (
+            f"median of at least {count} runs" if table.name == "summary" else f"median and range of {count} runs"
+        )
         return (
-            f"`{table.name}`: {statistics} of {self.options.pairs} runs; {', '.join(map(self.version, systems))}; "
+            f"`{table.name}`: {statistics if count > 1 else 'one run'}; {', '.join(map(self.version, systems))}; "
             f"{len(os.sched_getaffinity(0))} cores of {model[0]}; {time.strftime('%B %Y')}."
         )
 
@@ -127,7 +130,7 @@ class Benchmark:
             for row in table.rows:
                 if row in chosen - failed and row not in self.results:
                     try:
-                        self.results[row] = self.run_pairs(row)
+                        self.results[row] = self.run_pairs(row, self.options.pairs or table.pairs)
                     except BenchError as error:
                         print(f"{row.name} failed: {error}", file=sys.stderr)
                         failed.add(row)
@@ -150,10 +153,11 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument("binaries", type=existing, help="directory that contains orderer and ordain")
     parser.add_argument("names", nargs="*", default=[], help="tables or rows (default: all)")
     parser.add_argument("--fabric", type=existing, help="Fabric's orderer")
+    parser.add_argument("--peer", type=existing, help="Fabric's peer")
     parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
     parser.add_argument("--nats", type=existing, help="nats-server; the table `logs` needs 2.10 or newer")
     parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
-    parser.add_argument("--pairs", type=int, default=PAIRS, help="runs of each system (default: %(default)s)")
+    parser.add_argument("--pairs", type=int, help="runs of each system (default: up to 5, depending on the table)")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
     parser.add_argument("--publish", action="store_true", help="write each complete table into its page")
     return parser
@@ -166,13 +170,18 @@ def main() -> None:
     known = {row.name: [row] for table in TABLES for row in table.rows} | tables
     if unknown := set(options.names) - set(known):
         parser.error(f"unknown names: {', '.join(unknown)}; --help lists the tables and rows")
-    if options.pairs < 1 or options.seconds <= 0:
+    if (options.pairs is not None and options.pairs < 1) or options.seconds <= 0:
         parser.error("--pairs and --seconds must be positive")
-    if options.publish and (options.pairs < PAIRS or options.seconds < SECONDS):
-        parser.error(f"--publish needs at least {PAIRS} pairs of {SECONDS} seconds")
+    if options.publish and (options.pairs or options.seconds < SECONDS):
+        parser.error(f"--publish needs the default number of pairs, and at least {SECONDS} seconds")
     chosen = {row for name in options.names or set(tables) - UNPUBLISHED for row in known[name]}
     if chosen.issuperset(tables["plot"]) and not shutil.which("gnuplot"):
         parser.error("the plot needs gnuplot; install it, or select other tables")
+    kinds = {row.load.kind for row in chosen}
+    if "application" in kinds and not options.peer:
+        parser.error("the application needs Fabric's peer; pass --peer, or select other tables")
+    if kinds & {"application", "readers"}:
+        install_node_packages()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if failed := Benchmark(options).run(chosen):
         sys.exit(f"FAILED: {' '.join(row.name for row in failed)}")

@@ -1,14 +1,15 @@
 """The processes of one run, and the measurement that all systems share."""
 
-import os
 import random
+import re
 import resource
+import shutil
 import signal
 import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TypeVar
@@ -22,6 +23,7 @@ TIMEOUT_SECONDS = 180
 # `ordain bench` keeps all envelopes of a run in memory.
 RUN_BYTES_MAX = 2 << 30
 ENVELOPE_OVERHEAD_BYTES = 1200
+NODE_PROGRAMS = Path(__file__).resolve().parent / "node"
 OPENER = build_opener(ProxyHandler({}))
 
 
@@ -30,15 +32,15 @@ class BenchError(Exception):
 
 
 def wait_for(what: str, condition: Callable[[], T | None]) -> T:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    cause = ""
-    while time.monotonic() < deadline:
+    started, cause = time.monotonic(), ""
+    while time.monotonic() < started + TIMEOUT_SECONDS:
         try:
             if value := condition():
                 return value
         except OSError as error:
             cause = f": {error}"
-        time.sleep(0.1)
+        # Short waits are measured precisely, and long ones add little load.
+        time.sleep(min(0.5, 0.01 + (time.monotonic() - started) / 20))
     raise BenchError(f"timed out waiting for {what}{cause}")
 
 
@@ -54,6 +56,18 @@ def call(*command: object, cwd: Path | None = None) -> str:
     if result.returncode != 0:
         raise BenchError(f"{' '.join(words)} failed: {result.stderr}")
     return result.stdout
+
+
+def install_node_packages() -> None:
+    for folder in (NODE_PROGRAMS, NODE_PROGRAMS.parents[2] / "clients/node"):
+        lock, installed = folder / "package-lock.json", folder / "node_modules/.installed"
+        if not installed.exists() or installed.read_bytes() != lock.read_bytes():
+            call("npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", cwd=folder)
+            shutil.copy(lock, installed)
+
+
+def node_command(program: str, *arguments: object) -> list[object]:
+    return [shutil.which("node"), NODE_PROGRAMS / program, *arguments]
 
 
 def end(process: subprocess.Popen[bytes], load: Load) -> None:
@@ -87,13 +101,22 @@ class Servers:
         self.processes.append(process)
         return process
 
+    def output(self, process: subprocess.Popen[bytes]) -> str:
+        return (self.folder / f"{self.processes.index(process)}.log").read_text(errors="replace")
+
     def last_log_lines(self) -> str:
         logs = sorted(self.folder.glob("*.log"))
         return "\n".join(f"{log.name}: {line}" for log in logs for line in log.read_text().splitlines()[-5:])
 
-    def cpu_seconds(self) -> float:
-        stats = (Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split() for process in self.processes)
-        return sum(int(ticks) for stat in stats for ticks in stat[11:13]) / os.sysconf("SC_CLK_TCK")
+    @staticmethod
+    def cpu_seconds(processes: Iterable[subprocess.Popen[bytes]]) -> float:
+        # The ID of a process's CPU clock, as from `clock_getcpuclockid`. The times in /proc are too coarse.
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)
+
+    @staticmethod
+    def resident_megabytes(process: subprocess.Popen[bytes]) -> float:
+        status = Path(f"/proc/{process.pid}/status").read_text()
+        return int(re.findall(r"VmRSS:\s*(\d+) kB", status)[0]) * 1024 / 1e6
 
     def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
         """Repeat with growing counts until a run lasts about `seconds`. The earlier runs are the warm-up."""
@@ -109,10 +132,10 @@ class Servers:
         return figures
 
     def timed(self, send: Callable[[int], Figures], count: int) -> Figures:
-        servers, client = self.cpu_seconds(), client_cpu_seconds()
+        servers, client = self.cpu_seconds(self.processes), client_cpu_seconds()
         figures = send(count)
         return figures | {
             "seconds": count / figures["rate"],
-            "cpu": (self.cpu_seconds() - servers) * 1e6 / count,
+            "cpu": (self.cpu_seconds(self.processes) - servers) * 1e6 / count,
             "client_cpu": (client_cpu_seconds() - client) * 1e6 / count,
         }

@@ -1,4 +1,4 @@
-"""The node settings and channel config, which are the same for Ordain and Fabric."""
+"""The settings of nodes and peers and the channel config, which are the same for Ordain and Fabric."""
 
 from pathlib import Path
 from typing import NamedTuple
@@ -8,16 +8,17 @@ from servers import HOST
 
 MSP_ID = "BenchMSP"
 DOMAIN = "example.com"
+PEER_MSP_ID = "PeerMSP"
+PEER_DOMAIN = "peers.example.com"
+BCCSP = {"Default": "SW", "SW": {"Hash": "SHA2", "Security": 256}}
+ROLES = {"Readers": "member", "Writers": "member", "Admins": "admin"}
 RAFT_OPTIONS = {
     "TickInterval": "500ms",
     "ElectionTick": 10,
     "HeartbeatTick": 1,
-    "MaxInflightBlocks": 5,
     "SnapshotIntervalSize": "16 MB",
 }
-BATCH_TIMEOUT = "200ms"
 BFT_OPTIONS = {
-    "RequestBatchMaxInterval": BATCH_TIMEOUT,
     "RequestForwardTimeout": "5s",
     "RequestComplainTimeout": "20s",
     "RequestAutoRemoveTimeout": "3m",
@@ -29,6 +30,14 @@ BFT_OPTIONS = {
     "IncomingMessageBufferSize": 200,
     "RequestPoolSize": 100_000,
 }
+# Everything that depends on `short_timeouts` or `recommended` is from "After the migration" in `docs/operating/migrate.md`.
+SHORT_RAFT_OPTIONS = {"TickInterval": "100ms"}
+SHORT_BFT_OPTIONS = {
+    "RequestComplainTimeout": "10s",
+    "ViewChangeResendInterval": "1s",
+    "ViewChangeTimeout": "5s",
+    "LeaderHeartbeatTimeout": "3s",
+}
 
 
 class Node(NamedTuple):
@@ -39,7 +48,15 @@ class Node(NamedTuple):
     operations: int
 
 
-def node_settings(node: Node) -> dict[str, object]:
+def broadcast_variables(load: Load) -> dict[str, str]:
+    """Return the settings that only Ordain has. Fabric would refuse them in its file."""
+    values = {"CUTWHENIDLE": "true"} if load.cut_when_idle else {}
+    if load.recommended:
+        values = {"ACKNOWLEDGE": "committed", "CUTWHENIDLE": "true", "MINCUTINTERVAL": "50ms"}
+    return {f"ORDERER_GENERAL_BROADCAST_{key}": value for key, value in values.items()}
+
+
+def node_settings(load: Load, node: Node) -> dict[str, object]:
     key, certificate = "tls/server.key", "tls/server.crt"
     return {
         "General": {
@@ -49,7 +66,8 @@ def node_settings(node: Node) -> dict[str, object]:
             "Cluster": {"SendBufferSize": 100, "ClientPrivateKey": key, "ClientCertificate": certificate},
             "LocalMSPDir": "msp",
             "LocalMSPID": MSP_ID,
-            "BCCSP": {"Default": "SW", "SW": {"Hash": "SHA2", "Security": 256}},
+            "BCCSP": BCCSP,
+            "Keepalive": {"ServerMinInterval": "5s" if load.short_timeouts else "60s"},
         },
         "FileLedger": {"Location": node.home / "ledger"},
         "Consensus": {"WALDir": node.home / "wal", "SnapDir": node.home / "snapshots"},
@@ -67,29 +85,37 @@ def consenter(node: Node) -> dict[str, object]:
 
 def consensus(load: Load, nodes: list[Node]) -> dict[str, object]:
     if load.consensus == "etcdraft":
-        return {"EtcdRaft": {"Consenters": list(map(consenter, nodes)), "Options": RAFT_OPTIONS}}
+        options = RAFT_OPTIONS | {"MaxInflightBlocks": load.blocks_in_flight}
+        options |= SHORT_RAFT_OPTIONS if load.short_timeouts else {}
+        return {"EtcdRaft": {"Consenters": list(map(consenter, nodes)), "Options": options}}
     mapping = [
         consenter(node) | {"ID": number, "MSPID": MSP_ID, "Identity": next(node.home.glob("msp/signcerts/*"))}
         for number, node in enumerate(nodes, 1)
     ]
-    return {"ConsenterMapping": mapping, "SmartBFT": BFT_OPTIONS}
+    options = BFT_OPTIONS | (SHORT_BFT_OPTIONS if load.short_timeouts else {})
+    return {"ConsenterMapping": mapping, "SmartBFT": options | {"RequestBatchMaxInterval": load.batch_timeout}}
 
 
-def channel_profile(load: Load, nodes: list[Node], msp: Path) -> dict[str, object]:
-    roles = {"Readers": "member", "Writers": "member", "Admins": "admin"}
-    signed = {name: {"Type": "Signature", "Rule": f"OR('{MSP_ID}.{role}')"} for name, role in roles.items()}
-    policies = {name: {"Type": "ImplicitMeta", "Rule": f"ANY {name}"} for name in roles}
-    organisation = {"Name": MSP_ID, "ID": MSP_ID, "MSPDir": msp, "Policies": signed}
+def organisation(msp_id: str, folder: Path) -> dict[str, object]:
+    policies = {name: {"Type": "Signature", "Rule": f"OR('{msp_id}.{role}')"} for name, role in ROLES.items()}
+    return {"Name": msp_id, "ID": msp_id, "MSPDir": folder / "msp", "Policies": policies}
+
+
+def channel_profile(load: Load, nodes: list[Node], crypto: Path) -> dict[str, object]:
+    policies = {name: {"Type": "ImplicitMeta", "Rule": f"ANY {name}"} for name in ROLES}
+    operator = user = organisation(MSP_ID, crypto / "ordererOrganizations" / DOMAIN)
+    if load.kind == "application":
+        user = organisation(PEER_MSP_ID, crypto / "peerOrganizations" / PEER_DOMAIN)
     endpoints = [f"{HOST}:{node.delayed_port}" for node in nodes]
     orderer = {
         "OrdererType": load.consensus,
-        "BatchTimeout": BATCH_TIMEOUT,
+        "BatchTimeout": load.batch_timeout,
         "BatchSize": {
             "MaxMessageCount": load.block_envelopes,
             "AbsoluteMaxBytes": "10 MB",
             "PreferredMaxBytes": "2 MB",
         },
-        "Organizations": [organisation | {"OrdererEndpoints": endpoints}],
+        "Organizations": [operator | {"OrdererEndpoints": endpoints}],
         "Policies": policies | {"BlockValidation": policies["Writers"]},
         "Capabilities": {"V2_0": True},
     }
@@ -97,5 +123,66 @@ def channel_profile(load: Load, nodes: list[Node], msp: Path) -> dict[str, objec
         "Policies": policies,
         "Capabilities": {"V3_0": True},
         "Orderer": orderer | consensus(load, nodes),
-        "Application": {"Organizations": [organisation], "Policies": policies, "Capabilities": {"V2_5": True}},
+        "Application": {
+            "Organizations": [user],
+            "Policies": policies | {"LifecycleEndorsement": policies["Writers"]},
+            "Capabilities": {"V2_5": True},
+        },
+    }
+
+
+def peer_settings(load: Load, home: Path, builder: Path, *addresses: str) -> dict[str, object]:
+    """Values that affect timing are those of Fabric's sample, unless the load has short timeouts."""
+    address, chaincode_address, operations_address = addresses
+    is_short = load.short_timeouts
+    keepalive = {"interval": "60s", "timeout": "20s"}
+    files = {"cert": "server.crt", "key": "server.key", "rootcert": "ca.crt"}
+    peer = {
+        "id": "peer0",
+        "listenAddress": address,
+        "address": address,
+        "chaincodeListenAddress": chaincode_address,
+        "localMspId": PEER_MSP_ID,
+        "localMspType": "bccsp",
+        "mspConfigPath": home / "msp",
+        "fileSystemPath": home / "data",
+        "BCCSP": BCCSP,
+        "authentication": {"timewindow": "15m"},
+        "tls": {"enabled": True} | {key: {"file": home / "tls" / name} for key, name in files.items()},
+        "gateway": {"enabled": True, "endorsementTimeout": "30s", "broadcastTimeout": "3s" if is_short else "30s"},
+        "keepalive": {
+            "client": keepalive,
+            "deliveryClient": {"interval": "10s", "timeout": "3s"} if is_short else keepalive,
+        },
+        "gossip": {"bootstrap": address, "externalEndpoint": address, "orgLeader": True, "state": {"enabled": False}},
+        "deliveryclient": {
+            "blockGossipEnabled": False,
+            "connTimeout": "1s" if is_short else "3s",
+            "blockCensorshipTimeoutKey": "30s",
+            "minimalReconnectInterval": "100ms",
+            "policy": "cluster",
+        },
+        "discovery": {"enabled": True, "authCacheEnabled": True, "authCacheMaxSize": 1000},
+        "handlers": {
+            "authFilters": [{"name": "DefaultAuth"}],
+            "decorators": [{"name": "DefaultDecorator"}],
+            "endorsers": {"escc": {"name": "DefaultEndorsement"}},
+            "validators": {"vscc": {"name": "DefaultValidation"}},
+        },
+    }
+    return {
+        "peer": peer,
+        "chaincode": {
+            "externalBuilders": [{"name": "service", "path": builder}],
+            "mode": "net",
+            "installTimeout": "300s",
+            "system": dict.fromkeys(("_lifecycle", "cscc", "lscc", "qscc"), "enable"),
+        },
+        "ledger": {
+            "state": {"stateDatabase": "goleveldb"},
+            "history": {"enableHistoryDatabase": True},
+            "snapshots": {"rootDir": home / "snapshots"},
+        },
+        "operations": {"listenAddress": operations_address},
+        "metrics": {"provider": "disabled"},
     }

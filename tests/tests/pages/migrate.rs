@@ -73,6 +73,10 @@ fn page_commands_migrate_a_channel_that_keeps_ordering() {
         ("PORT", ports::free().to_string()),
         ("ADMIN_PORT", ports::free().to_string()),
         ("OLD", old.display().to_string()),
+        (
+            "ORDERER_ADMIN",
+            "crypto/ordererOrganizations/example.com/users/Admin@example.com/msp".to_owned(),
+        ),
     ];
     let mut shell = Shell::start(folder.path(), &variables);
     shell.step(&step(BEFORE));
