@@ -196,6 +196,41 @@ async fn local_doctor_reports_membership_and_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn fabric_defaults_are_noted_until_they_are_tuned() {
+    let settings = [
+        ("500ms", 2000, "accepted", true),
+        ("100ms", 50, "committed", false),
+    ];
+    for (tick, batch_millis, acknowledge, is_noted) in settings {
+        let mut spec = ClusterSpec::with_members(3);
+        tick.clone_into(&mut spec.options.tick_interval);
+        spec.options.election_tick = 10;
+        spec.batch.timeout = Duration::from_millis(batch_millis);
+        let cluster = Cluster::start(&spec).await;
+        let remote = until(0, || ordain_doctor(&cluster));
+        let local = until(0, || {
+            Command::new(binaries::orderer())
+                .arg("doctor")
+                .env("FABRIC_CFG_PATH", cluster.members[0].folder())
+                .env("ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE", acknowledge)
+                .output()
+                .expect("orderer should run")
+        });
+        for (shown, note) in [
+            (remote, "BatchTimeout is 2s, and the election timeout is 5s"),
+            (local, "General.Broadcast.Acknowledge is accepted"),
+        ] {
+            assert_eq!(shown.contains(note), is_noted, "{shown}");
+            assert_eq!(
+                shown.contains("migrate.md#after-the-migration"),
+                is_noted,
+                "{shown}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn bft_member_is_recognised_by_enrolment_key() {
     let cluster = Cluster::start(&ClusterSpec::bft(4)).await;
     let shown = until(0, || orderer_doctor(&cluster, 0, &[]));

@@ -27,10 +27,10 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use client::diagnostics::{Code, Diagnosis, Finding};
+use client::diagnostics::{Code, Diagnosis, Finding, Severity};
 
 use super::config_check;
-use crate::config::{Config, Environment, locate};
+use crate::config::{Acknowledge, Config, Environment, locate};
 
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
@@ -93,6 +93,7 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     let Ok(config) = config else {
         return findings;
     };
+    findings.extend(early_acknowledgement(&config));
     findings.extend(ports::findings(&config));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
@@ -104,4 +105,10 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
         )),
     }
     findings
+}
+
+fn early_acknowledgement(config: &Config) -> Option<Finding> {
+    let what = "General.Broadcast.Acknowledge is accepted, so a crash can lose a transaction that a Fabric gateway has submitted";
+    (config.general.acknowledge == Acknowledge::Accepted)
+        .then(|| Finding::new(Severity::Ok, Code::AcknowledgesBeforeCommit, "settings", what))
 }

@@ -10,6 +10,8 @@ pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on th
      A certificate with a new key must be added to the channels before \
      the node restarts: run ordain config rotate. If the CA expires too, run ordain crypto renew --ca instead";
 
+const TUNING: &str = "if Fabric peers use this network, see docs/operating/migrate.md#after-the-migration";
+
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident $(=> $advice:expr)?,)*) => {
         /// The condition that a finding reports. JSON shows the name in snake case, so a variant must never be renamed.
@@ -196,4 +198,8 @@ codes! {
     /// The administrator that commands sign as is revoked, invalid or without a key.
     AdministratorUnusable => "restore the identity, or use another administrator: pass its connection file with -c, or its \
         MSP directory with --sign-as. To appoint a successor, see docs/operating/routine.md#replace-an-administrator",
+    /// A channel has Fabric's default timeouts, or longer ones.
+    SlowDefaults => TUNING,
+    /// The node returns SUCCESS before the commit, so a crash can lose acknowledged transactions.
+    AcknowledgesBeforeCommit => TUNING,
 }

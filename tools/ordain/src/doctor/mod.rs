@@ -2,6 +2,7 @@
 
 mod administrators;
 mod failover;
+mod timeouts;
 mod writers;
 
 use std::time::SystemTime;
@@ -124,6 +125,7 @@ async fn check_channels(
                 findings.extend(failover);
                 findings.extend(config::findings(&config));
                 findings.extend(writers::findings(&config, options));
+                findings.extend(timeouts::finding(&config));
                 findings.extend(administrators::findings(&signers, &config));
                 findings.extend(activity.iter().flatten().find_map(|node| node.finding(&config)));
             }
