@@ -25,6 +25,7 @@ class Load:
     channels: int = 1
     block_envelopes: int = 500
     blocks_in_flight: int = 5
+    tick: str = "500ms"
     batch_timeout: str = "200ms"
     cut_when_idle: bool = False
     short_timeouts: bool = False
@@ -165,10 +166,11 @@ GROWTH = [
     *(
         Row(
             f"channels-{size}",
-            f"{size:,} idle Raft channels; per channel and second",
-            Load(kind="channels", others=(BASELINE,), nodes=3, channels=size),
+            f"{size:,} idle Raft channels, tick {tick}; per channel and second",
+            Load(kind="channels", others=(BASELINE,), nodes=3, channels=size, tick=tick),
         )
-        for size in (100, 1000, 5000)
+        # With the shorter tick, the heartbeats of 5,000 channels on three nodes need more than two cores.
+        for size, tick in ((100, "500ms"), (1000, "500ms"), (5000, "2s"))
     ),
     *(
         Row(
@@ -258,6 +260,7 @@ HEADLINES = {
     "app-busy": Headline("Application, 250 per second, tuned", "p50"),
     "app-raft-kill-leader": Headline("The leader's process crashes, tuned", "stall"),
     "app-raft-freeze-leader": Headline("The leader's machine dies, tuned", "stall"),
+    "app-raft-freeze-source": Headline("The machine that the peer reads from dies, tuned", "stall"),
     "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
     "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
 }
