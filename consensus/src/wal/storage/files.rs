@@ -10,9 +10,9 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Permission};
+use tokio::time::Instant;
 
 use super::error::is_out_of_descriptors;
 use super::{PURGE_INTERVAL, is_log_file};
