@@ -129,7 +129,7 @@ impl Payments {
         self.listed(id, |_| true)
     }
 
-    /// Returns the undecided payments in payment channel `id`, except those of invoices.
+    /// Returns the undecided payments in payment channel `id`, except invoice payments.
     #[deprecated(note = "use `undecided`")]
     pub fn resumed(&self, id: &Id) -> Vec<Pay> {
         self.listed(id, |listed| listed.hash.is_none())

@@ -47,8 +47,8 @@
 //! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Three groups of cases run only with `-- --ignored GROUP::`. The cases of `long` take minutes each. Those of `mixed`
-//! need Fabric's orderer or another release in `ORDAIN_OTHER`, and those of `fabric_only` need Fabric's orderer there.
+//! Three groups of cases run only with `-- --ignored GROUP::`. The cases of `long` take minutes each. The group `mixed`
+//! needs Fabric's orderer or another release in `ORDAIN_OTHER`, and `fabric_only` needs Fabric's orderer there.
 //! Network partitions and throttled network devices are tested in the `root` suite.
 
 mod administrator;

@@ -188,7 +188,8 @@ impl Client {
     /// Reads the blocks since its preparation if the orderers have forgotten them. [`Error::Refused`] means that no copy is
     /// in a block or pending. After [`Error::Unknown`], call it again. Fabric and Ordain 0.2.0 order no prepared transaction.
     ///
-    /// On a channel that was restored to a height below that of the preparation, the outcome is unknown until it has grown again.
+    /// If the channel was restored to an earlier height, the outcome is unknown until the channel regains the height at
+    /// which the transaction was prepared.
     pub async fn submit_prepared(&self, prepared: &Prepared) -> Result<Receipt, Error> {
         Box::pin(self.discovered().await.submit_prepared(prepared)).await
     }

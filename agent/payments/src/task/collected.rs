@@ -44,7 +44,7 @@ impl Payout {
         (state.version == self.version).then_some(state)
     }
 
-    /// Returns the balances that were paid out, including those of sub-channels, unless the event has expired.
+    /// Returns the balances that were paid out, including the sub-channels' balances, unless the event has expired.
     fn paid(&self) -> Option<&Balances> {
         self.events.iter().find_map(|(_, kind)| match kind {
             Kind::Concluded(concluded) => concluded.paid.as_ref(),
@@ -213,7 +213,7 @@ impl ChannelTask {
         Ok(record.open.first().is_none_or(|first| first.number > done))
     }
 
-    /// Whether the events still account for the paid balances. They expire, those of sub-channels first.
+    /// Whether the events still account for the paid balances. A sub-channel's events expire before its parent's.
     fn has_payout_events(&self) -> Result<bool, StoreError> {
         let payout = self.payout(&self.id)?;
         let (Some(paid), Some(ledger)) = (payout.paid(), payout.ledger()) else {

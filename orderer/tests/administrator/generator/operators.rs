@@ -27,7 +27,7 @@ const FIELD_NUMBER_MAX: u32 = 11;
 const FEW: usize = 3;
 /// Exceeds the limits that do not depend on the size of the config.
 const MANY: usize = 130;
-/// The numbers of certificates or lists that are added at once.
+/// The numbers of certificates or lists that one mutation adds.
 const COUNTS: [usize; 4] = [1, FEW, 40, MANY];
 /// An upper bound for the keys and lengths around a field.
 const FRAMING_BYTES: usize = 64;

@@ -15,7 +15,7 @@ use crate::{Failure, consenters};
 /// Allowance for a future signature with its header and certificate. One from a generated CA takes half as much.
 const SIGNATURE_BYTES: usize = 2 << 10;
 
-/// What a command does with an update.
+/// How a command uses an update.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Usage {
     /// The update is submitted on its own, or is a forced recovery.

@@ -31,7 +31,7 @@ const TURN_IDLE_MAX: Duration = Duration::from_secs(2);
 /// The genesis file and its hash, the channel, and the listed orderers, whose number decides what is confirmed.
 type Key = (PathBuf, Hash, String, BTreeSet<String>);
 
-/// What the clients of one command have verified. Not part of the API.
+/// The configs that the clients of one command have verified. Not part of the API.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct SharedHistory {

@@ -205,7 +205,8 @@ pub async fn advance(
     reader: &BlockReader,
     timeout: Duration,
 ) -> Result<Milestones, HistoryError> {
-    // A node calls this for all sources of all its channels at once, so it cannot afford a client's streams and buffers.
+    // A node calls this concurrently for all sources of all its channels, so it cannot afford a client's streams and
+    // buffers.
     let search = Search::new(Wanted::Chain, (chain.next(), last), reader, timeout, None).sequential();
     Box::pin(Milestones::default().pass_all(chain, search, reader, timeout)).await
 }

@@ -200,7 +200,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the first block, and those of the others that arrive and fit into their share of [`BYTES_MAX`].
+    /// Returns the first block, and any further blocks that arrive and fit into their share of [`BYTES_MAX`].
     async fn request(
         &mut self,
         numbers: &[u64],

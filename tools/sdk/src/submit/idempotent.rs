@@ -69,7 +69,7 @@ pub(super) struct IdempotentSubmissions {
     window: Semaphore,
     /// Locked by the submission that requests the config or the height, so that others can use its results.
     query: AsyncMutex<()>,
-    /// The same for `prepare`, which may need `query` meanwhile.
+    /// Lets concurrent `prepare` calls share one query. A separate lock, because its holder may need `query`.
     preparing: AsyncMutex<()>,
     pub(super) searches: Searches,
     recent: Mutex<Recent>,

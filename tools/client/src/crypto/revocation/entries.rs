@@ -61,7 +61,7 @@ impl Entries {
         self.issuer == other.issuer && self.key_id == other.key_id
     }
 
-    /// Returns those of `serials` that no list of this CA among `others` contains.
+    /// Returns the `serials` that no list of this CA among `others` contains.
     pub(crate) fn missing_in<'a>(
         &self,
         serials: &Serials,

@@ -52,7 +52,7 @@ impl Revocation {
         Ok(new)
     }
 
-    /// The check of every update covers only the lists that the update adds, and accepts those of TLS CAs.
+    /// The check of every update covers only the lists that the update adds, and accepts lists from TLS CAs.
     fn require_effect(&self, new: &Bundle, msp_id: &str) -> Result<(), Failure> {
         let refusal = |cause: &str| {
             Failure::new(format!(

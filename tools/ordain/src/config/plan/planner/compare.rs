@@ -133,7 +133,7 @@ fn is_leaving(
         if names(context.added, entry) {
             return Ok(true);
         }
-        return Err(Failure::new(format!("consenter {at} has another key than its node in the file")).hint(format!(
+        return Err(Failure::new(format!("consenter {at} has a different key from its node in the file")).hint(format!(
                 "{OUTDATED}. For new keys of the same node, run ordain config rotate; for another machine at this \
                  address, pass --add {at}"
             )));
