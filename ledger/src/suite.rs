@@ -113,6 +113,8 @@ fn existing_name_is_refused(disk: &Arc<dyn Directory>) {
     disk.create("e").expect("create");
     disk.folder("d").expect("folder");
     disk.sync_dir().expect("sync");
+    let found = ["d", "e", "g"].map(|name| disk.contains(name).expect("look up"));
+    assert_eq!(found, [true, true, false]);
     let names: Vec<_> = disk.list().expect("list");
     let entry = |name: &str, kind| Entry {
         name: name.to_owned(),

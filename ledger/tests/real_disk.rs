@@ -302,3 +302,26 @@ fn empty_channel_folder_has_height_0_despite_index() {
     grow(&mut store, 3);
     assert_eq!(read(&store), 3);
 }
+
+#[test]
+fn removal_fails_while_the_folder_of_all_chains_is_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    let factory = open(folder.path());
+    grow(&mut factory.open_channel(&channel("one")).unwrap(), 3);
+    let (chains, moved) = (folder.path().join("chains"), folder.path().join("moved"));
+    fs::rename(&chains, &moved).unwrap();
+    let removed = factory.remove(&channel("one"));
+    assert!(matches!(removed, Err(RemoveError::Disk { .. })), "{removed:?}");
+    fs::rename(&moved, &chains).unwrap();
+    assert_eq!(read(&factory.open_channel(&channel("one")).unwrap()), 3);
+}
+
+#[test]
+fn lost_channel_with_the_longest_name_is_detected() {
+    let folder = tempfile::tempdir().unwrap();
+    let name = channel(&"a".repeat(protos::id::NAME_BYTES_MAX));
+    let factory = open(folder.path());
+    grow(&mut factory.open_channel(&name).unwrap(), 3);
+    fs::remove_dir_all(folder.path().join("chains").join(name.as_str())).unwrap();
+    assert_eq!(factory.lost_channels(), [(name, Height(3))]);
+}

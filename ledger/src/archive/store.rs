@@ -53,7 +53,7 @@ impl ObjectStore for FolderStore {
     }
 
     fn list(&self, channel: &ChannelId) -> io::Result<Vec<String>> {
-        if self.0.list()?.iter().all(|entry| entry.name != channel.as_str()) {
+        if !self.0.contains(channel.as_str())? {
             return Ok(Vec::new());
         }
         let folder = self.0.folder(channel.as_str())?;

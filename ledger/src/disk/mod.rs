@@ -65,6 +65,12 @@ pub trait Directory: Send + Sync + fmt::Debug {
     /// Everything in the folder, sorted by name.
     fn list(&self) -> io::Result<Vec<Entry>>;
 
+    /// Whether [`list`](Self::list) would include `name`. Override it to avoid the listing, because a node calls it for
+    /// each channel on the folder of all channels.
+    fn contains(&self, name: &str) -> io::Result<bool> {
+        Ok(self.list()?.iter().any(|entry| entry.name == name))
+    }
+
     /// Makes the names in this folder durable.
     fn sync_dir(&self) -> io::Result<()>;
 

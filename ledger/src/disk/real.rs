@@ -110,6 +110,14 @@ impl Directory for RealDisk {
         Ok(entries)
     }
 
+    fn contains(&self, name: &str) -> io::Result<bool> {
+        match fs::symlink_metadata(self.path.join(name)) {
+            // If this folder itself is missing, its disk may only be unmounted.
+            Err(error) if is_absent(&error) => fs::metadata(&self.path).map(|_| false),
+            other => other.map(|_| true),
+        }
+    }
+
     fn sync_dir(&self) -> io::Result<()> {
         sync_folder(&self.path)
     }
@@ -135,6 +143,14 @@ impl Directory for RealDisk {
     fn path(&self) -> PathBuf {
         self.path.clone()
     }
+}
+
+/// No entry can have a name that is too long for the file system.
+fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename
+    )
 }
 
 /// Files that are only read, such as block files to import, need no write permission.

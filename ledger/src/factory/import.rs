@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
-use super::removal::{has_entry, marked_channel, remove_folder};
+use super::removal::{marked_channel, remove_folder};
 use super::{Channel, LedgerFactory};
 use crate::archive::Record;
 use crate::disk::Directory;
@@ -165,7 +165,7 @@ impl ChainImport<'_> {
 
     fn is_empty(&self) -> io::Result<bool> {
         let chains = &self.factory.chains;
-        if !has_entry(&**chains, self.channel.as_str())? {
+        if !chains.contains(self.channel.as_str())? {
             return Ok(true);
         }
         Ok(chains.folder(self.channel.as_str())?.list()?.is_empty())
@@ -173,7 +173,7 @@ impl ChainImport<'_> {
 
     fn remove_empty_folder(&self) -> io::Result<()> {
         let chains = &self.factory.chains;
-        if has_entry(&**chains, self.channel.as_str())? {
+        if chains.contains(self.channel.as_str())? {
             chains.remove_folder(self.channel.as_str())?;
         }
         Ok(())

@@ -2,7 +2,6 @@
 
 use protos::{ChannelId, Height, SealedBlock};
 
-use super::removal::has_entry;
 use super::{Channel, LedgerFactory, UNFINISHED_PREFIX};
 use crate::index::IndexError;
 use crate::segment;
@@ -22,7 +21,7 @@ impl LedgerFactory {
 
     /// Returns the spare copy of the channel's newest config block.
     pub fn config_copy(&self, channel: &ChannelId) -> Option<SealedBlock> {
-        let has_folder = has_entry(&*self.chains, channel.as_str()).is_ok_and(|found| found);
+        let has_folder = self.chains.contains(channel.as_str()).is_ok_and(|found| found);
         let folder = has_folder.then(|| self.chains.folder(channel.as_str()).ok())??;
         spare::read(&*folder)
     }
@@ -32,8 +31,8 @@ impl LedgerFactory {
     fn has_files(&self, channel: &ChannelId) -> bool {
         let unfinished = format!("{UNFINISHED_PREFIX}{channel}");
         let is_removed = matches!(self.lock_channels().get(channel), Some(Channel::HalfRemoved(_)));
-        let is_importing = has_entry(&*self.chains, &unfinished).unwrap_or(true);
-        let has_segments = || match has_entry(&*self.chains, channel.as_str()) {
+        let is_importing = self.chains.contains(&unfinished).unwrap_or(true);
+        let has_segments = || match self.chains.contains(channel.as_str()) {
             Ok(true) => {
                 let folder = self.chains.folder(channel.as_str()).ok();
                 folder.is_none_or(|folder| {

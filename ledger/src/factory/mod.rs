@@ -28,7 +28,7 @@ use crate::reader::{BlockReader, Shared};
 use crate::segment;
 use crate::segment::recover::CorruptRecord;
 use crate::store::{BlockStore, StoreError, StoreLimits, read_before};
-use removal::{has_entry, make_marker, marked_channel, remove_folder, remove_marker};
+use removal::{make_marker, marked_channel, remove_folder, remove_marker};
 
 pub use error::{FactoryError, OpenError, RemoveError};
 pub use import::{ChainImport, ImportError, UNFINISHED_PREFIX};
@@ -290,7 +290,7 @@ impl LedgerFactory {
 
     /// Returns a channel's folder, creating it durably if necessary.
     fn chain_folder(&self, channel: &ChannelId) -> io::Result<Arc<dyn Directory>> {
-        let existed = has_entry(&*self.chains, channel.as_str())?;
+        let existed = self.chains.contains(channel.as_str())?;
         let folder = self.chains.folder(channel.as_str())?;
         if !existed {
             self.chains.sync_dir()?;
@@ -367,7 +367,7 @@ impl LedgerFactory {
 
     /// Refuses to remove a folder that Fabric wrote.
     fn refuse_foreign(&self, channel: &ChannelId) -> Result<(), RemoveError> {
-        let exists = has_entry(&*self.chains, channel.as_str());
+        let exists = self.chains.contains(channel.as_str());
         if !exists.map_err(|source| remove_error(channel, source))? {
             return Ok(());
         }

@@ -13,7 +13,7 @@ const FOLDER_DEPTH_MAX: usize = 8;
 
 /// Durably removes the folder `name` from `parent`, if the folder exists.
 pub(super) fn remove_folder(parent: &Arc<dyn Directory>, name: &str) -> io::Result<()> {
-    if !has_entry(&**parent, name)? {
+    if !parent.contains(name)? {
         return Ok(());
     }
     remove_tree(parent, name, FOLDER_DEPTH_MAX)?;
@@ -58,9 +58,4 @@ pub(super) fn remove_marker(markers: &dyn Directory, channel: &ChannelId) -> io:
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => markers.sync_dir(),
     }
-}
-
-/// Returns true if `folder` has an entry named `name`.
-pub(super) fn has_entry(folder: &dyn Directory, name: &str) -> io::Result<bool> {
-    Ok(folder.list()?.iter().any(|entry| entry.name == name))
 }

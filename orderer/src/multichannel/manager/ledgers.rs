@@ -30,7 +30,7 @@ use crate::multichannel::join_files::JoinFile;
 impl Manager {
     /// Quarantines channels that have lost all their blocks, unless they are being joined.
     pub(super) fn report_lost(&self, joined: &HashSet<ChannelId>) {
-        let known = self.ledgers.channels();
+        let known: HashSet<_> = self.ledgers.channels().into_iter().collect();
         let consenters = self.node.consenters.consenters();
         let in_logs = consenters.flat_map(|consenter| consenter.channels());
         let in_logs = in_logs.filter(|channel| !known.contains(channel));
@@ -39,6 +39,7 @@ impl Manager {
         // The index also records the block count.
         let lost = in_logs.map(|channel| (channel, "blocks".to_owned()));
         let lost: BTreeMap<_, _> = lost.chain(in_index).collect();
+        let mut quarantined = Vec::new();
         for (channel, blocks) in lost {
             if joined.contains(&channel) {
                 continue;
@@ -47,9 +48,10 @@ impl Manager {
                 "the channel's {blocks} are missing from this node's disk{NEXT}rejoin the channel on this \
                  node with any of its config blocks: ordain channel join"
             );
-            self.insert(&ChainSupport::quarantined(channel.clone(), &self.node, &reason));
+            quarantined.push(ChainSupport::quarantined(channel.clone(), &self.node, &reason));
             self.lost.lock().insert(channel);
         }
+        self.insert_all(&quarantined);
     }
 
     /// Opens one ledger. Returns `None` if it is empty.
