@@ -17,8 +17,8 @@
 //! | [`raft_log`] | measures writes to the raft log |
 //!
 //! Metrics are recorded regardless of `Metrics.Provider`. The cost is a few atomic additions per *batch* of a stream,
-//! per submission to a chain and per block, without locks or allocations. Rarely read values are sampled at collection
-//! time instead ([`Metrics::sample_with`]).
+//! per submission to a chain and per block, without exclusive locks or allocations. Rarely read values are sampled at
+//! collection time instead ([`Metrics::sample_with`]).
 
 pub mod channel;
 pub mod disk;
@@ -31,9 +31,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use arc_swap::ArcSwap;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use protos::ChannelId;
 use protos::wire::common::Status;
 
@@ -54,8 +53,7 @@ type Sampler = Box<dyn Fn(&Metrics) + Send + Sync>;
 pub struct Metrics {
     registry: Registry,
     families: Arc<Families>,
-    /// Replaced on each change, so that a look-up takes no lock.
-    channels: ArcSwap<HashMap<ChannelId, Arc<ChannelMetrics>>>,
+    channels: RwLock<HashMap<ChannelId, Arc<ChannelMetrics>>>,
     samplers: Mutex<Vec<Sampler>>,
     pub(crate) open_writes: Arc<OpenWrites>,
     /// Counts the log writes that failed for lack of disk space or file descriptors.
@@ -71,7 +69,7 @@ impl Default for Metrics {
         Self {
             registry,
             families,
-            channels: ArcSwap::default(),
+            channels: RwLock::default(),
             samplers: Mutex::default(),
             open_writes: Arc::default(),
             log_shortages: Arc::default(),
@@ -81,7 +79,7 @@ impl Default for Metrics {
 
 impl std::fmt::Debug for Metrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Metrics({} channels)", self.channels.load().len())
+        write!(f, "Metrics({} channels)", self.channels.read().len())
     }
 }
 
@@ -92,35 +90,18 @@ impl Metrics {
 
     /// Returns the metrics for one of this node's channels, creating them on the first call.
     pub fn open_channel(&self, channel: &ChannelId) -> Arc<ChannelMetrics> {
-        if let Some(known) = self.channel(channel.as_str()) {
-            return known;
-        }
-        self.channels.rcu(|channels| {
-            let mut channels = HashMap::clone(channels);
-            channels.entry(channel.clone()).or_insert_with(|| {
-                Arc::new(ChannelMetrics::new(channel.clone(), Arc::clone(&self.families)))
-            });
-            channels
-        });
-        let channels = self.channels.load();
-        let opened = channels.get(channel).map(Arc::clone);
-        // The channel was removed concurrently, so its metrics are not exposed.
-        opened.unwrap_or_else(|| Arc::new(ChannelMetrics::new(channel.clone(), Arc::clone(&self.families))))
+        let new = || Arc::new(ChannelMetrics::new(channel.clone(), Arc::clone(&self.families)));
+        Arc::clone(self.channels.write().entry(channel.clone()).or_insert_with(new))
     }
 
-    /// Returns the metrics for the named channel, if this node has that channel. Takes no lock.
+    /// Returns the metrics for the named channel, if this node has that channel.
     pub fn channel(&self, channel: &str) -> Option<Arc<ChannelMetrics>> {
-        self.channels.load().get(channel).map(Arc::clone)
+        self.channels.read().get(channel).map(Arc::clone)
     }
 
     /// Permanently deletes the series of a removed channel.
     pub fn forget_channel(&self, channel: &ChannelId) {
-        let forgotten = self.channel(channel.as_str());
-        self.channels.rcu(|channels| {
-            let mut channels = HashMap::clone(channels);
-            channels.remove(channel);
-            channels
-        });
+        let forgotten = self.channels.write().remove(channel);
         if let Some(forgotten) = forgotten {
             forgotten.end(|| self.registry.forget("channel", channel.as_str()));
         }

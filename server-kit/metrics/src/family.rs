@@ -229,11 +229,14 @@ impl<T: Instrument> Collect for Family<T> {
 
     fn forget(&self, name: &str, value: &str) {
         let index = self.0.description.labels.iter().position(|label| *label == name);
-        if let Some(index) = index {
-            self.0
-                .by_labels
-                .write()
-                .retain(|labels, _| labels[index] != value);
+        let Some(index) = index else { return };
+        let mut members = self.0.by_labels.write();
+        if index == 0 {
+            // The members are sorted by this label, so one channel's series are found without visiting the others.
+            let range = vec![value.to_owned()]..vec![format!("{value}\0")];
+            members.extract_if(range, |_, _| true).for_each(drop);
+        } else {
+            members.retain(|labels, _| labels[index] != value);
         }
     }
 }
@@ -272,6 +275,22 @@ mod tests {
             [(vec!["h1".to_owned(), "ch2".to_owned()], Value::Gauge(2.0))]
         );
         assert_eq!(family.description().name(), "a_b_c");
+    }
+
+    #[test]
+    fn forgetting_first_label_keeps_similar_values() {
+        let family = family();
+        for values in [
+            ["h", "ch1"],
+            ["h1", ""],
+            ["h1", "ch2"],
+            ["h10", "ch1"],
+            ["h2", "h1"],
+        ] {
+            family.with(&values).set(1.0);
+        }
+        family.forget("host", "h1");
+        assert_eq!(labels(&family), ["h ch1", "h10 ch1", "h2 h1"]);
     }
 
     #[test]

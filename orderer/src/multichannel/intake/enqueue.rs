@@ -215,7 +215,7 @@ impl Intake {
         }
     }
 
-    /// Records metrics for envelopes that passed validation, with one lock-free lookup per run.
+    /// Records metrics for envelopes that passed validation, with one lookup per run.
     fn count_checks(
         &self,
         channel: &ChannelId,

@@ -1,5 +1,6 @@
 //! The certificates that the running node uses. Its log, metrics and `/readyz` all report from this list.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -75,13 +76,7 @@ impl LoadedCertificates {
         all.extend(files::in_local_msp(&self.config));
         all.extend(in_configs(configs(&manager).iter().map(|config| &**config)));
         all.extend(self.presented.list(&manager));
-        let (mut listed, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.role.is_own());
-        for other in others {
-            if !listed.iter().any(|one| one.is_same(&other)) {
-                listed.push(other);
-            }
-        }
-        listed
+        without_duplicates(all)
     }
 
     /// Returns the node's own certificates on disk that are not in `loaded`. Performs blocking I/O.
@@ -94,6 +89,21 @@ impl LoadedCertificates {
         });
         on_disk
     }
+}
+
+/// The node's own certificates come first, once for each of their roles.
+fn without_duplicates(mut all: Vec<ExpiringCertificate>) -> Vec<ExpiringCertificate> {
+    all.sort_by_key(|certificate| !certificate.role.is_own());
+    let mut by_serial: HashMap<&str, Vec<&ExpiringCertificate>> = HashMap::new();
+    let mut listed = Vec::new();
+    for certificate in &all {
+        let earlier = by_serial.entry(&certificate.serial).or_default();
+        if certificate.role.is_own() || !earlier.iter().any(|other| other.is_same(certificate)) {
+            earlier.push(certificate);
+            listed.push(certificate.clone());
+        }
+    }
+    listed
 }
 
 /// Sorts by channel, so that a shared certificate always has the same location.
