@@ -204,8 +204,12 @@ impl Directory {
         }
         let channels = self.channels.read();
         let callers = channels.values().filter_map(|callers| callers.peers.get(key));
+        // Channels usually share their links.
+        let mut woken = HashSet::new();
         for link in callers.flat_map(|caller| &caller.links) {
-            if let Some(link) = Weak::upgrade(link) {
+            if woken.insert(link.as_ptr())
+                && let Some(link) = Weak::upgrade(link)
+            {
                 link.wake();
             }
         }

@@ -49,7 +49,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_hours(1);
 const FAILURE_TIME_BUDGET: Duration = Duration::from_secs(10);
 /// Delay after no other orderer has sent the blocks that this node must not sign.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// How often the thread checks whether the node has shut down.
+/// How often the thread checks for blocks that this node must not sign, and whether the node has shut down.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Repairs blocks until the channels are dropped, and scans `check_rate` bytes per second for corruption (0 disables
@@ -90,8 +90,14 @@ impl RepairTask {
                     RETRY_DELAY_MAX.min(2 * delay)
                 };
             }
-            if Instant::now() >= fetch_at && !self.fetch_refused() {
-                fetch_at = Instant::now() + REFUSED_RETRY_DELAY;
+            // This visits every channel, so it does not follow each step of the scan.
+            if Instant::now() >= fetch_at {
+                let interval = if self.fetch_refused() {
+                    POLL_INTERVAL
+                } else {
+                    REFUSED_RETRY_DELAY
+                };
+                fetch_at = Instant::now() + interval;
             }
             check.step(&self.manager);
         }

@@ -1,6 +1,6 @@
 //! The thread that archives and prunes all channels of a node, one after another.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,16 @@ struct Schedule {
 
 fn run(manager: &Weak<Manager>, runtime: &Handle, interval: Duration, mut scan: ArchiveScan) {
     let mut schedules: HashMap<ChannelId, Schedule> = HashMap::new();
-    let names = || Some(manager.upgrade()?.channels().keys().cloned().collect::<Vec<_>>());
+    let names = || {
+        Some(
+            manager
+                .upgrade()?
+                .channels()
+                .keys()
+                .cloned()
+                .collect::<HashSet<_>>(),
+        )
+    };
     while let Some(channels) = names() {
         schedules.retain(|channel, _| channels.contains(channel));
         for channel in channels {
