@@ -263,7 +263,7 @@ class Submitter:
 
 
 class Round:
-    """Sends at most one copy to each orderer: in turn if none may be faulty, and otherwise to all at once."""
+    """Sends at most one copy to each orderer: in turn if none may be faulty, and otherwise to all in parallel."""
 
     def __init__(self, call: Call, mode: Mode, faulty: int, is_bft: bool) -> None:
         self._call, self._transaction = call, call.transaction
@@ -272,12 +272,17 @@ class Round:
 
     def run(self, orderers: list[Orderer]) -> dict[Orderer, Answer]:
         """Returns the responses in order of arrival. No copy is sent afterwards."""
-        stagger = 0.0 if self._faulty else SLOW if self._mode is Mode.QUERY else RESEND
+        stagger = self._delay_between_orderers()
         try:
             return gather(orderers, self._send, is_enough=self._is_enough, is_done=self._is_done, stagger=stagger)
         finally:
             with COPIES:
                 self._is_over = True
+
+    def _delay_between_orderers(self) -> float:
+        if self._faulty:
+            return 0.0
+        return SLOW if self._mode is Mode.QUERY else RESEND
 
     def _is_enough(self, answers: list[Answer]) -> bool:
         if self._faulty:
