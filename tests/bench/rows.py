@@ -169,8 +169,8 @@ GROWTH = [
             f"{size:,} idle Raft channels, tick {tick}; per channel and second",
             Load(kind="channels", others=(BASELINE,), nodes=3, channels=size, tick=tick),
         )
-        # With the shorter tick, the heartbeats of 5,000 channels on three nodes need more than two cores.
-        for size, tick in ((100, "500ms"), (1000, "500ms"), (5000, "2s"))
+        # The last size fits an open file limit of 20,000. With the shorter tick, it would need more than two cores.
+        for size, tick in ((100, "500ms"), (1000, "500ms"), (4950, "2s"))
     ),
     *(
         Row(

@@ -96,10 +96,10 @@ class Benchmark:
         output = call(self.programs[system], "--version" if system in (NATS, ETCD) else "version")
         return " ".join([system, *re.findall(r"\sv?(\d+\.\d+\.\d+)", output)[:1]])
 
-    def caption(self, table: Table) -> str:
-        systems = dict.fromkeys(program_name(system) for row in table.rows for system in self.results[row])
+    def caption(self, table: Table, results: Results) -> str:
+        systems = dict.fromkeys(program_name(system) for row in table.rows for system in results[row])
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
-        count = min(len(self.results[row][ORDAIN]) for row in table.rows)
+        count = min(len(results[row][ORDAIN]) for row in table.rows)
         statistics = (
             f"median of at least {count} runs" if table.name == "summary" else f"median and range of {count} runs"
         )
@@ -109,18 +109,19 @@ class Benchmark:
         )
 
     def report(self, table: Table) -> None:
-        content = markdown(table, self.results)
-        print(content, end="\n\n", flush=True)
+        print(markdown(table, self.results), end="\n\n", flush=True)
         if not all(row in self.results for row in table.rows):
             return
+        results = without_baseline(self.results) if self.options.publish else self.results
+        content = markdown(table, results)
         if table.name == "plot":
             path = REPOSITORY / ("docs" if self.options.publish else "target") / PLOT
-            plot(table, self.results, path)
+            plot(table, results, path)
             print(f"wrote {path}", file=sys.stderr)
             content = f"![Median and 99th-percentile latency against offered load]({PLOT})"
         if self.options.publish and table.name not in UNPUBLISHED:
             page = REPOSITORY / ("README.md" if table.name == "summary" else "docs/performance.md")
-            replace_section(page, table.name, f"{content}\n\n{self.caption(table)}")
+            replace_section(page, table.name, f"{content}\n\n{self.caption(table, results)}")
             print(f"published {table.name} in {page}", file=sys.stderr)
 
     def run(self, chosen: set[Row]) -> set[Row]:
@@ -137,6 +138,11 @@ class Benchmark:
             if any(row in self.results for row in table.rows):
                 self.report(table)
         return failed
+
+
+def without_baseline(results: Results) -> Results:
+    """The pages describe only the current version."""
+    return {row: {system: runs[system] for system in runs if system != BASELINE} for row, runs in results.items()}
 
 
 def existing(text: str) -> Path:
@@ -159,7 +165,7 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
     parser.add_argument("--pairs", type=int, help="runs of each system (default: up to 5, depending on the table)")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
-    parser.add_argument("--publish", action="store_true", help="write each complete table into its page")
+    parser.add_argument("--publish", action="store_true", help="rewrite the pages' tables, without the baseline")
     return parser
 
 
