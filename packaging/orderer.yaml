@@ -73,6 +73,7 @@ General:
     # Maximum number of concurrent TLS handshakes. Further connections wait.
     Handshakes: 1024
     # Maximum number of concurrent calls on one connection. Clients queue further calls.
+    # Below the default, it must cover the channels shared with another orderer.
     StreamsPerConnection: 1024
     # Timeout for receiving the headers of a request.
     HeaderTime: 10s

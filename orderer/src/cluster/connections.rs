@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 
 /// A member has one connection for each kind of message.
 const KINDS: usize = 3;
-/// A member needs separate connections for channels that list different addresses or CAs for this node. This many such
-/// variants are allowed for.
+/// A member needs separate connections for channels that list different addresses or CAs for this node, and for
+/// channels that exceed the streams of one connection. This many such sets are allowed for.
 const VARIANTS_MAX: usize = 16;
 /// Only the connections for blocks and for envelopes need large windows.
 const WIDE_MAX: usize = 2;

@@ -16,9 +16,9 @@ use super::client_tls::{ClientTls, PinnedKeyVerifier, ServerCheck};
 use super::tls_key::TlsKey;
 use crate::cause::{Cause, cause};
 
-/// Number of streams that may be opened before the peer's HTTP/2 settings are known. This node accepts 1024 streams per
-/// connection.
-const STREAMS_BEFORE_SETTINGS: usize = 1024;
+/// Maximum number of streams on one connection: the default of `General.Limits.StreamsPerConnection`. It also applies
+/// before the peer has sent its settings.
+pub(super) const STREAMS_MAX: usize = 1024;
 /// Number of bytes per stream that HTTP/2 buffers beyond the peer's window.
 const STREAM_SEND_BUFFER_BYTES: usize = 256 << 10;
 /// Idle connections are probed after this time, so that dead ones are noticed.
@@ -134,7 +134,7 @@ fn http2() -> Builder {
     let mut builder = h2::client::Builder::new();
     builder
         .enable_push(false)
-        .initial_max_send_streams(STREAMS_BEFORE_SETTINGS)
+        .initial_max_send_streams(STREAMS_MAX)
         .max_send_buffer_size(STREAM_SEND_BUFFER_BYTES);
     builder
 }

@@ -110,6 +110,11 @@ pub const NODE_STEP: &str = "/orderer.ClusterNodeService/Step";
 const MESSAGE_INTERVAL: Duration = Duration::from_mins(1);
 /// Interval between warnings that a config lists a different certificate for this node.
 const OTHER_KEY_INTERVAL: Duration = Duration::from_mins(5);
+/// Leaves room for the streams of removed channels, which end only after their last write.
+const CHANNELS_PER_LINK_MAX: usize = dial::STREAMS_MAX - 24;
+
+/// The number distinguishes the links of a peer that shares more channels than one connection can carry.
+type LinkKey = (Target, MessageKind, usize);
 
 /// Separates the problem from the suggested fix in an error message.
 pub const NEXT: &str = "; next: ";
@@ -150,7 +155,7 @@ pub struct Cluster {
     parts: LinkContext,
     directory: Directory,
     presence: Presence,
-    links: Mutex<BTreeMap<(Target, MessageKind), Weak<Link>>>,
+    links: Mutex<BTreeMap<LinkKey, Weak<Link>>>,
     /// A counter that gives each transport a unique token.
     tokens: AtomicU64,
 }
@@ -359,10 +364,15 @@ impl Cluster {
         &self.parts.expiry
     }
 
-    /// The connection to `target` for `kind`, shared by all channels.
+    /// Returns a connection to `target` for `kind` that has a free stream. Each channel holds one reference and keeps
+    /// its stream open, so a stream above the peer's limit would wait indefinitely.
     fn link(&self, target: &Target, kind: MessageKind) -> Arc<Link> {
         let mut links = self.links.lock();
-        let key = (target.clone(), kind);
+        let is_full = |link: &Weak<Link>| link.strong_count() >= CHANNELS_PER_LINK_MAX;
+        let mut key = (target.clone(), kind, 0);
+        while links.get(&key).is_some_and(is_full) {
+            key.2 += 1;
+        }
         if let Some(link) = links.get(&key).and_then(Weak::upgrade) {
             return link;
         }

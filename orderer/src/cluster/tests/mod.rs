@@ -129,10 +129,19 @@ async fn nodes_that_trust_each_others_self_signed_certificates_reach_each_other(
 
 #[tokio::test]
 async fn five_hundred_channels_share_three_connections() {
-    const CHANNELS: usize = 500;
+    assert_eq!(connections_after_using(500).await, 3);
+}
+
+#[tokio::test]
+async fn channels_beyond_the_stream_limit_get_further_connections() {
+    assert_eq!(connections_after_using(1100).await, 6);
+}
+
+/// Uses all streams of this many channels, and returns the number of the sender's connections.
+async fn connections_after_using(channels: usize) -> u64 {
     let world = World::new();
     let (one, mut two) = (world.node(1).await, world.node(2).await);
-    let names: Vec<String> = (0..CHANNELS).map(|number| format!("ch{number}")).collect();
+    let names: Vec<String> = (0..channels).map(|number| format!("ch{number}")).collect();
     let joined: Vec<_> = names
         .iter()
         .map(|name| (two.join(name, &[&one]), one.join(name, &[&two])))
@@ -152,7 +161,7 @@ async fn five_hundred_channels_share_three_connections() {
         let opened = streams.wait_for(|streams| !streams.is_empty());
         until(opened).await.unwrap();
     }
-    assert_eq!(one.cluster.counters().connections(), 3);
+    one.cluster.counters().connections()
 }
 
 #[tokio::test]
