@@ -126,7 +126,7 @@ impl Link {
         let first = Position::Number(first);
         let Some(last) = last else {
             *self.own.lock() = None;
-            let connection = self.puller.connect_shared(&self.endpoint).await?;
+            let connection = self.puller.connect_to_follow(&self.endpoint).await?;
             return Ok(self.stream(&connection, Seek::follow(first)));
         };
         let connection = if is_short {
@@ -307,6 +307,21 @@ mod tests {
         let _held = turn.lock().await;
         let block = in_time(link.block(BlockNumber(1))).await.unwrap();
         assert_eq!(block.hash(), chain.blocks()[1].hash());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn followers_beyond_the_stream_limit_receive_blocks() {
+        let (chain, _orderers) = orderers(2, &[Fault::None]).await;
+        let (puller, config) = (puller(crate::testing::orderer()), chain.bundle());
+        let endpoint = puller.sources(&config).remove(0);
+        let link = Link::new(puller, endpoint, config.channel_id().clone());
+        let mut streams = Vec::new();
+        for _ in 0..1100 {
+            streams.push(link.open(BlockNumber(1), None).await.unwrap());
+        }
+        for block in in_time(futures::future::join_all(streams.iter_mut().map(next))).await {
+            assert_eq!(block.unwrap().unwrap().number(), BlockNumber(1));
+        }
     }
 
     #[test]

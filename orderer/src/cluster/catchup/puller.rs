@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -18,6 +19,7 @@ use sdk::{Connection, Target};
 use super::endpoints::{self, Endpoint};
 use super::plan::{Limits, SourceError};
 use crate::cause::cause;
+use crate::cluster::dial::STREAMS_MAX;
 use crate::cluster::limits::{ANY_CONFIG_BLOCK_BYTES, block_bytes_max};
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
@@ -42,6 +44,8 @@ pub struct Puller {
     /// connection comes first.
     shared: Mutex<VecDeque<(String, Connection)>>,
     shared_max: usize,
+    /// Total number of streams opened to follow a channel.
+    follow_streams: AtomicUsize,
     large_response_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -98,6 +102,7 @@ impl Puller {
             system_config: ArcSwapOption::empty(),
             shared: Mutex::default(),
             shared_max: SHARED_MAX,
+            follow_streams: AtomicUsize::new(0),
             large_response_turns: Mutex::default(),
         }
     }
@@ -198,6 +203,16 @@ impl Puller {
         }
         shared.push_back((key, connection.clone()));
         Ok(connection)
+    }
+
+    /// Returns a shared connection for a stream that stays open. Such streams may fill half of a connection. They
+    /// continue on it, while later requests use a new one.
+    pub(super) async fn connect_to_follow(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
+        let opened = self.follow_streams.fetch_add(1, Ordering::Relaxed) + 1;
+        if opened.is_multiple_of(STREAMS_MAX / 2) {
+            self.reconnect();
+        }
+        self.connect_shared(endpoint).await
     }
 
     fn reuse_shared(&self, key: &str) -> Option<Connection> {

@@ -347,6 +347,7 @@ async fn accept(mut incoming: Incoming, deliver: Deliver, connections: Arc<Mutex
             std::future::ready(Ok::<_, std::convert::Infallible>(response))
         });
         let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+            .max_concurrent_streams(1024)
             .serve_connection(TokioIo::new(socket), service);
         connections.lock().push(tokio::spawn(async move {
             let _ = serving.await;
