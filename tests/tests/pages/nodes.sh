@@ -122,7 +122,7 @@ reuse_address() {
     ordain network add-node --address "$NODE" --replace
     select_node 4 "$NODE"
     systemctl start orderer
-    refused 'has another key' ordain config update-member --yes
+    refused 'has a different key' ordain config update-member --yes
     ordain config update-member --add "$NODE" --yes
     on_node 3
     await_info 'raft member 4'

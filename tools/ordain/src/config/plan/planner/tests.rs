@@ -239,7 +239,7 @@ fn outdated_file_reverses_no_change_unless_named() {
         (
             "10 12@11",
             "+11",
-            "consenter a:11 has another key",
+            "consenter a:11 has a different key",
             "+11",
             &["removes", "adds"],
         ),
