@@ -50,19 +50,13 @@ struct Schedule {
     follows_segments: bool,
 }
 
+fn channel_names(manager: &Weak<Manager>) -> Option<HashSet<ChannelId>> {
+    Some(manager.upgrade()?.channels().keys().cloned().collect())
+}
+
 fn run(manager: &Weak<Manager>, runtime: &Handle, interval: Duration, mut scan: ArchiveScan) {
     let mut schedules: HashMap<ChannelId, Schedule> = HashMap::new();
-    let names = || {
-        Some(
-            manager
-                .upgrade()?
-                .channels()
-                .keys()
-                .cloned()
-                .collect::<HashSet<_>>(),
-        )
-    };
-    while let Some(channels) = names() {
+    while let Some(channels) = channel_names(manager) {
         schedules.retain(|channel, _| channels.contains(channel));
         for channel in channels {
             let schedule = schedules.entry(channel.clone()).or_insert_with(|| Schedule {
