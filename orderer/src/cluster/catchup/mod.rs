@@ -36,6 +36,7 @@ pub mod holder;
 pub mod link;
 mod migration;
 pub mod plan;
+mod pool;
 pub mod puller;
 pub(crate) mod report;
 mod superseded;

@@ -1,9 +1,8 @@
 //! Connects to other orderers to fetch blocks.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -18,8 +17,8 @@ use sdk::{Connection, Target};
 
 use super::endpoints::{self, Endpoint};
 use super::plan::{Limits, SourceError};
+use super::pool::{Pool, Purpose};
 use crate::cause::cause;
-use crate::cluster::dial::STREAMS_MAX;
 use crate::cluster::limits::{ANY_CONFIG_BLOCK_BYTES, block_bytes_max};
 use crate::config::General;
 use crate::tls::{OwnPair, OwnPairs, TlsError, roots};
@@ -40,12 +39,8 @@ pub struct Puller {
     limits: Limits,
     system_config: ArcSwapOption<Bundle>,
     /// Connections shared by height probes, short block ranges and streams that follow a channel. Long ranges use
-    /// dedicated connections, so that a channel with a slow disk does not delay other channels. The least recently used
-    /// connection comes first.
-    shared: Mutex<VecDeque<(String, Connection)>>,
-    shared_max: usize,
-    /// Total number of streams opened to follow a channel.
-    follow_streams: AtomicUsize,
+    /// dedicated connections, so that a channel with a slow disk does not delay other channels.
+    shared: ArcSwap<Mutex<Pool>>,
     large_response_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -90,7 +85,8 @@ impl Puller {
 
     /// Drops all shared connections; they are re-established on next use.
     pub fn reconnect(&self) {
-        self.shared.lock().clear();
+        // Handshakes in progress may use outdated TLS settings, so they must add their connections to the previous pool.
+        self.shared.store(Arc::new(Mutex::new(Pool::new(SHARED_MAX))));
     }
 
     pub(crate) fn plain(identity: Arc<SigningIdentity>, limits: Limits) -> Self {
@@ -100,9 +96,7 @@ impl Puller {
             consenters: Arc::new(consensus::consenters(None)),
             limits,
             system_config: ArcSwapOption::empty(),
-            shared: Mutex::default(),
-            shared_max: SHARED_MAX,
-            follow_streams: AtomicUsize::new(0),
+            shared: ArcSwap::from_pointee(Mutex::new(Pool::new(SHARED_MAX))),
             large_response_turns: Mutex::default(),
         }
     }
@@ -191,36 +185,21 @@ impl Puller {
 
     /// Returns a connection that may be shared with other channels.
     pub(super) async fn connect_shared(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
-        let key = key(endpoint);
-        if let Some(connection) = self.reuse_shared(&key) {
+        self.connect_pooled(endpoint, Purpose::Request).await
+    }
+
+    /// Returns a shared connection for a stream that stays open.
+    pub(super) async fn connect_to_follow(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
+        self.connect_pooled(endpoint, Purpose::Follow).await
+    }
+
+    async fn connect_pooled(&self, endpoint: &Endpoint, purpose: Purpose) -> Result<Connection, SourceError> {
+        let (pool, key) = (self.shared.load_full(), key(endpoint));
+        if let Some(connection) = pool.lock().get(&key, purpose) {
             return Ok(connection);
         }
         let connection = self.connect(endpoint).await?;
-        let mut shared = self.shared.lock();
-        shared.retain(|(known, _)| *known != key);
-        if shared.len() >= self.shared_max {
-            shared.pop_front();
-        }
-        shared.push_back((key, connection.clone()));
-        Ok(connection)
-    }
-
-    /// Returns a shared connection for a stream that stays open. Such streams may fill half of a connection. They
-    /// continue on it, while later requests use a new one.
-    pub(super) async fn connect_to_follow(&self, endpoint: &Endpoint) -> Result<Connection, SourceError> {
-        let opened = self.follow_streams.fetch_add(1, Ordering::Relaxed) + 1;
-        if opened.is_multiple_of(STREAMS_MAX / 2) {
-            self.reconnect();
-        }
-        self.connect_shared(endpoint).await
-    }
-
-    fn reuse_shared(&self, key: &str) -> Option<Connection> {
-        let mut shared = self.shared.lock();
-        let index = shared.iter().position(|(known, _)| known == key)?;
-        let (key, connection) = shared.remove(index)?;
-        shared.push_back((key, connection.clone()));
-        Some(connection)
+        Ok(pool.lock().get_or_insert(key, connection, purpose))
     }
 
     /// Returns the lock under which `channel` receives an unusually large block from a client endpoint.
@@ -233,7 +212,7 @@ impl Puller {
     /// Drops a broken shared connection; it is re-established on next use.
     pub(super) fn forget_shared(&self, endpoint: &Endpoint) {
         let key = key(endpoint);
-        self.shared.lock().retain(|(known, _)| *known != key);
+        self.shared.load().lock().remove(&key);
     }
 }
 
@@ -276,14 +255,58 @@ impl PullTls {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Fault, limits, orderers};
+    use super::super::testing::{Fault, in_time, limits, orderers, puller};
     use super::*;
+    use crate::cluster::dial::STREAMS_MAX;
+
+    fn cached_keys(puller: &Puller) -> Vec<String> {
+        puller.shared.load().lock().keys()
+    }
+
+    #[tokio::test]
+    async fn concurrent_followers_keep_one_connection() {
+        let (chain, orderers) = orderers(1, &[Fault::None]).await;
+        let puller = puller(crate::testing::orderer());
+        let source = puller.sources(&chain.bundle()).remove(0);
+        let followers = (0..20).map(|_| puller.connect_to_follow(&source));
+        let _connections = futures::future::try_join_all(followers).await.unwrap();
+        in_time(async {
+            while orderers[0].accepted_connections() < 20 || orderers[0].open_connections() != 1 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn streams_to_one_source_evict_no_other_connection() {
+        let (chain, _orderers) = orderers(1, &[Fault::None, Fault::None]).await;
+        let puller = puller(crate::testing::orderer());
+        let sources = puller.sources(&chain.bundle());
+        puller.connect_shared(&sources[0]).await.unwrap();
+        for _ in 0..STREAMS_MAX {
+            puller.connect_to_follow(&sources[1]).await.unwrap();
+        }
+        assert!(cached_keys(&puller).contains(&key(&sources[0])));
+    }
+
+    #[tokio::test]
+    async fn connection_started_before_reconnect_is_not_cached() {
+        let (chain, _orderers) = orderers(1, &[Fault::None]).await;
+        let puller = puller(crate::testing::orderer());
+        let source = puller.sources(&chain.bundle()).remove(0);
+        let mut connecting = Box::pin(puller.connect_shared(&source));
+        assert!(futures::FutureExt::now_or_never(&mut connecting).is_none());
+        puller.reconnect();
+        connecting.await.unwrap();
+        assert!(cached_keys(&puller).is_empty());
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn changing_cas_do_not_accumulate_connections() {
         let (chain, _orderers) = orderers(1, &[Fault::None]).await;
         let puller = Puller {
-            shared_max: 2,
+            shared: ArcSwap::from_pointee(Mutex::new(Pool::new(2))),
             ..Puller::plain(Arc::new(crate::testing::orderer()), limits())
         };
         let source = puller.sources(&chain.bundle()).remove(0);
@@ -294,7 +317,6 @@ mod tests {
         for ca in [0, 1, 0, 2, 0, 3] {
             puller.connect_shared(&with_ca(ca)).await.unwrap();
         }
-        let kept: Vec<_> = puller.shared.lock().iter().map(|(key, _)| key.clone()).collect();
-        assert_eq!(kept, [0, 3].map(|ca| key(&with_ca(ca))));
+        assert_eq!(cached_keys(&puller), [0, 3].map(|ca| key(&with_ca(ca))));
     }
 }

@@ -324,6 +324,15 @@ impl TestOrderer {
         }
     }
 
+    pub(crate) fn accepted_connections(&self) -> usize {
+        self.connections.lock().len()
+    }
+
+    pub(crate) fn open_connections(&self) -> usize {
+        let connections = self.connections.lock();
+        connections.iter().filter(|task| !task.is_finished()).count()
+    }
+
     /// Closes the listener and all connections.
     pub(crate) fn kill(&self) {
         self.serving.abort();
