@@ -61,6 +61,7 @@ pub(super) struct RaftOptions {
 pub(super) struct Scenarios {
     pub(super) add_member: bool,
     pub(super) remove_member: bool,
+    pub(super) restart_members: bool,
     pub(super) change_type: bool,
     /// Runs unless the consensus type changes.
     pub(super) force_recovery: bool,
@@ -129,6 +130,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let mut scenarios = Scenarios {
         add_member: membership && rng.chance(400),
         remove_member: membership && rng.chance(500),
+        restart_members: false,
         change_type: rng.chance(300),
         force_recovery: false,
         verify_as_client: rng.chance(200),
@@ -156,6 +158,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let cut_when_idle = std::array::from_fn(|_| side.chance(idle_cutters));
     scenarios.force_recovery = side.chance(300);
     let min_cut_interval = Duration::from_millis(side.pick(&[0, 20, 500]));
+    scenarios.restart_members = side.chance(400);
     let raft = RaftOptions {
         detects_crashes,
         false_alarms,

@@ -50,6 +50,9 @@ impl World<Raft> {
             self.remove_needed_member()?;
             self.settle("after removing a member")?;
         }
+        if scenarios.restart_members {
+            self.restart_with_pending_envelopes()?;
+        }
         if scenarios.change_type {
             self.change_consensus_type()?;
         } else if scenarios.force_recovery {
@@ -69,6 +72,22 @@ impl World<Raft> {
                 }
                 self.settle("before a fresh envelope")?;
             }
+        }
+        Ok(())
+    }
+
+    /// Restarts each member while the leader may still hold its envelope, which must be ordered only once. During the
+    /// fault phase, a leader and its batch rarely outlast a restart.
+    fn restart_with_pending_envelopes(&mut self) -> SimResult {
+        for (node, envelope) in self.members().into_iter().zip(RESERVED_ENVELOPES.skip(NODES)) {
+            self.submit_envelope(node, envelope)?;
+            if let Some(run) = self.run_of(node) {
+                self.halt(run)?;
+                self.poll(&format!("node {node} does not stop"), |world| {
+                    Ok(world.member(run).is_none())
+                })?;
+            }
+            self.settle("after a restart")?;
         }
         Ok(())
     }
