@@ -51,8 +51,9 @@ def cargo_test_commands(code: str) -> Iterator[argparse.Namespace]:
     parser.add_argument("-p", "--package", action="append", default=[])
     for option in ("--test", "--skip", "--test-threads"):
         parser.add_argument(option, action="append", default=[])
-    for flag in ("--lib", "--bins", "--ignored", "--no-run"):
+    for flag in ("--lib", "--bins", "--no-run"):
         parser.add_argument(flag, action="store_true")
+    parser.add_argument("--ignored", "--include-ignored", action="store_true")
     for flag in ("--workspace", "--no-default-features", "--release", "--doc", "--quiet", "--nocapture"):
         parser.add_argument(flag, action="store_true")
     for arguments in re.findall(r"cargo test ([^;|&\n]*)", code):
