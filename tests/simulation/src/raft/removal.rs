@@ -17,10 +17,10 @@ impl World<Raft> {
             return;
         }
         // A removed member leaves after `EvictionSuspicion`, and votes again after a restart. If it has left earlier, the
-        // halt is a violation.
+        // halt is a violation. A node that has been added again needs no restart, only time to fetch the blocks.
         let may_vote_again = |node: &usize| {
             let has_waited = self.state_of(*node).is_some_and(|state| !state.has_left_early);
-            has_waited && self.member_of(*node).is_none() && self.is_removed_voter(*node)
+            has_waited && self.has_left(*node) && self.is_removed_voter(*node)
         };
         if let Some(node) = (0..NODES).find(may_vote_again) {
             self.crash(node);
