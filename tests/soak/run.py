@@ -3,7 +3,8 @@
 
 Each round creates a channel and removes an older one, writes to the new channel and to a permanent channel that is
 archived and pruned, and kills readers in the middle of their streams. Each row of the table has the peak values of its
-period on any node. Caches take about 200 rounds to fill, so a run needs at least twice as many.
+period on any node. Caches take about 200 rounds to fill, so a run needs at least twice as many. The request history of
+BFT would take thousands of rounds, so it is filled before the first.
 
 An overloaded machine causes elections and timeouts. A failed round is always printed, but it ends the run only if the
 machine is not overloaded, or if it is the third in a row. At most 2% of the rounds may fail.
@@ -31,6 +32,9 @@ PERMANENT = "mychannel"
 TEMPORARY_CHANNELS = 3
 PERIODS = 12
 ROUNDS_MIN = 400
+# Twice the size of the history, because its hash table grows once more after the first evictions.
+WARM_UP_ENVELOPES = 400_000
+WARM_UP_BATCH = 20_000
 TIMEOUT_SECONDS = 180
 OVERLOAD_PER_CORE = 2
 CONSECUTIVE_FAILURES_MAX = 2
@@ -51,7 +55,8 @@ class Usage(NamedTuple):
     ledger_mb: float
 
 
-# How far the peak of the last quarter may exceed the earlier peak.
+# How far the peak of the last quarter may exceed the peak of the two quarters before it. The first quarter does not
+# count, because memory that remains from the warm-up could hide growth.
 TOLERANCE = Usage(resident_mb=4, heap_mb=4, descriptors=10, threads=10, ledger_mb=10)
 
 
@@ -101,6 +106,7 @@ class Cluster:
     def __init__(self, binaries: Path, consensus: str, cleanup: ExitStack) -> None:
         self.binaries = binaries
         self.failed_rounds: list[int] = []
+        self.first_read_block = 0
         self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="ordain-soak-")))
         addresses = free_addresses(4 if consensus == "bft" else 3)
         self.ordain("network", "init", ".", "--consensus", consensus, "--nodes", ",".join(addresses))
@@ -136,11 +142,19 @@ class Cluster:
         command += ["--from", start, "--orderer", random.choice(self.orderers)["address"]]
         return subprocess.Popen(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
+    def height(self) -> int:
+        return int(json.loads(self.ordain("channel", "info", PERMANENT, "--json"))["height"])
+
+    def fill_request_history(self) -> None:
+        for _ in range(WARM_UP_ENVELOPES // WARM_UP_BATCH):
+            self.ordain("bench", "--channel", PERMANENT, "--envelopes", str(WARM_UP_BATCH), "--payload", "16")
+        self.first_read_block = self.height() - 1
+
     def churn(self, number: int) -> None:
         channel = f"soak{number}"
         self.ordain("channel", "create", channel)
-        height = json.loads(self.ordain("channel", "info", PERMANENT, "--json"))["height"]
-        starts = [(channel, "oldest"), (PERMANENT, "newest"), (PERMANENT, str(random.randrange(height)))]
+        older_block = random.randrange(self.first_read_block, self.height())
+        starts = [(channel, "oldest"), (PERMANENT, "newest"), (PERMANENT, str(older_block))]
         with ExitStack() as cleanup:
             readers = [cleanup.enter_context(killing(self.reader(*start))) for start in starts]
             for name, envelopes in (channel, 10), (PERMANENT, 30):
@@ -200,7 +214,8 @@ def soak(cluster: Cluster, minutes: float, interval: float) -> tuple[int, list[U
 
 def growth(periods: list[Usage]) -> list[str]:
     quarter = len(periods) // 4
-    columns = zip(Usage._fields, peak(periods[:-quarter]), peak(periods[-quarter:]), TOLERANCE, strict=True)
+    earlier, last = peak(periods[quarter:-quarter]), peak(periods[-quarter:])
+    columns = zip(Usage._fields, earlier, last, TOLERANCE, strict=True)
     return [f"{name} rose from {old:.0f} to {new:.0f}" for name, old, new, margin in columns if new > old + margin]
 
 
@@ -214,6 +229,8 @@ def main() -> None:
     options = parser.parse_args()
     with ExitStack() as cleanup:
         cluster = Cluster(options.binaries.resolve(), options.consensus, cleanup)
+        if options.consensus == "bft" and not options.ignore_growth:
+            cluster.fill_request_history()
         rounds, periods = soak(cluster, options.minutes, options.interval)
     if options.ignore_growth:
         print("passed: the nodes served the rounds; growth was not checked")
