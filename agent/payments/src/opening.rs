@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::task::Command;
 use super::{Family, PaymentError, Payments, record_key};
+use crate::watch::duties::has_ended;
 use crate::wire::payments::{Accept, Decline, Offer, Pair as Record, PairMessage, pair_message};
 use state::account::{Account, Claim};
 use state::fold::{Code, Writes, beats};
@@ -258,7 +259,7 @@ impl Payments {
         let signed = current.and_then(|current| {
             self.validate_offer(from, &organisation, &params, &body, &offer.signature)?;
             if !is_repeated {
-                self.claim_offered(&id)?;
+                self.claim_offered(&id, &params)?;
             }
             Ok(self.sign_open(&body, &current))
         });
@@ -297,12 +298,17 @@ impl Payments {
 
     /// Reserves an offered ID unless it is in use. All protocols sign the same bytes, so a new record at version 0
     /// would let the partner replace the existing states with a final one.
-    fn claim_offered(&self, id: &Id) -> Result<(), String> {
-        let exists = self
-            .0
-            .replica
-            .read(|state| payment_channel(state, id).is_some() || is_closed(state, id));
-        if exists.map_err(|error| error.to_string())? || !self.reserve(id) {
+    fn claim_offered(&self, id: &Id, params: &Params) -> Result<(), String> {
+        let status = self.0.replica.read(|state| {
+            let exists = payment_channel(state, id).is_some() || is_closed(state, id);
+            (exists, has_ended(state, id, params))
+        });
+        let (exists, is_over) = status.map_err(|error| error.to_string())?;
+        // The ordering channel forgets a paid-out ID after its opening deadline.
+        if is_over && !exists {
+            return Err("the opening deadline of the offer has passed; make a new offer".to_owned());
+        }
+        if exists || !self.reserve(id) {
             return Err(ID_IN_USE.to_owned());
         }
         Ok(())
