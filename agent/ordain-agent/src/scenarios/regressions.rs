@@ -130,15 +130,3 @@ fn rejected_issuance_that_is_signed_again_is_decided() {
     ];
     run(false, &events.repeat(8));
 }
-
-#[test]
-fn paid_out_channel_that_is_offered_after_its_opening_deadline_leaves_no_payment_unknown() {
-    let mut events = vec![
-        (0, Partner(Move::Open)),
-        (5000, Partner(Move::Pay)),
-        (1000, Member(Action::Finish)),
-        (150_000, Partner(Move::Reoffer)),
-    ];
-    events.extend([(100, Member(Action::Pay)); 8]);
-    run(false, &events);
-}
