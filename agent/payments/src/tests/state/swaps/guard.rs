@@ -28,12 +28,29 @@ async fn guard_confirms_only_while_both_windows_leave_time() {
         market.chains[ledger_index].wait_until(beat);
         let agent = market.start().await;
         match guard(&agent, 2).await {
-            Ok(_) => assert!(is_confirmed, "beat {beat}"),
+            // In the last beat, the watcher may register the state before the guard responds.
+            Ok(_) => assert!(
+                is_confirmed || agent.is_registered(ledger_index, 2),
+                "beat {beat}"
+            ),
             Err(Refusal::Undefended(Undefended::Ended { .. })) => assert!(!is_confirmed, "beat {beat}"),
             Err(error) => panic!("beat {beat}: {error}"),
         }
         agent.stop().await;
     }
+}
+
+#[tokio::test]
+async fn guard_confirms_a_state_that_it_registered_in_the_last_beat() {
+    let mut market = Market::opened(carol());
+    market.submit(0, market.close_with(market.state(1)));
+    market.chains[0].wait_until(WINDOW);
+    let agent = market.start().await;
+    // The guard stores the state whether or not it confirms it.
+    let _ = guard(&agent, 2).await;
+    agent.until_registered(2).await;
+    assert_eq!(guard(&agent, 2).await.unwrap(), Some(agent.market.state(2)));
+    agent.stop().await;
 }
 
 #[tokio::test]

@@ -183,7 +183,7 @@ fn balances(version: u64) -> Balances {
     }
 }
 
-async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
+pub(super) async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     let member = &payments.0;
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
         life: member.task_group.clone(),
@@ -225,18 +225,16 @@ impl Agent {
         }
     }
 
+    fn is_registered(&self, ledger_index: usize, version: u64) -> bool {
+        let replica = &self.members[ledger_index].payments.0.replica;
+        let channel = replica.read(|state| swap_channel::find(state, &self.market.id()));
+        channel
+            .unwrap()
+            .is_some_and(|channel| channel.registered() == Some(&self.market.state(version)))
+    }
+
     async fn until_registered(&self, version: u64) {
-        let has_it = |member: &Bob| {
-            let channel = member
-                .payments
-                .0
-                .replica
-                .read(|state| swap_channel::find(state, &self.market.id()));
-            channel
-                .unwrap()
-                .is_some_and(|channel| channel.registered() == Some(&self.market.state(version)))
-        };
-        until(|| self.members.iter().all(has_it)).await;
+        until(|| self.is_registered(0, version) && self.is_registered(1, version)).await;
     }
 
     /// Closes the gate of one ledger permanently, with a setup that the agent cannot apply.
