@@ -194,6 +194,9 @@ struct Shared {
     partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
     accepting: Mutex<limits::PendingAcceptances>,
+    /// Held while a record is stored and added, so that an ID never gets two tasks. Acceptances share the lock, because
+    /// their IDs differ.
+    adding: tokio::sync::RwLock<()>,
     /// Held from the check for a duplicate payment until the new payment is listed as undecided.
     duplicate_check: Mutex<()>,
     /// Incremented when a payment channel is added or removed.
@@ -279,6 +282,7 @@ impl Payments {
             partners: parts.partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),
+            adding: tokio::sync::RwLock::default(),
             duplicate_check: Mutex::default(),
             opened: tokio::sync::watch::Sender::new(0),
             is_ready: tokio::sync::watch::Sender::new(false),

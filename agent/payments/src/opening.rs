@@ -282,15 +282,14 @@ impl Payments {
         self.0.accepting.lock().insert(id.clone(), record.clone());
         let payments = self.clone();
         self.0.task_group.spawn(async move {
-            let written = payments.write(&id, &record).await;
-            if written.is_ok() {
-                payments.add(record);
-            } else {
+            let _adding = payments.0.adding.read().await;
+            let written = payments.store_if_new(&id, record).await;
+            if written.is_err() {
                 payments.0.guards.own.set_reserved(&id, false);
             }
             payments.0.accepting.lock().remove(&id);
             match written {
-                Ok(()) => payments.send_to(from, &id, accept),
+                Ok(_) => payments.send_to(from, &id, accept),
                 Err(error) => tracing::error!("{error}"),
             }
         });

@@ -109,6 +109,16 @@ impl Payments {
         }
     }
 
+    /// Stores and adds a record, and returns false if the ID already has one. The caller must hold the `adding` lock.
+    pub(super) async fn store_if_new(&self, id: &Id, record: Record) -> Result<bool, StoreError> {
+        if self.handle(id).is_ok() {
+            return Ok(false);
+        }
+        self.write(id, &record).await?;
+        self.add(record);
+        Ok(true)
+    }
+
     /// Removes a payment channel that is closed and paid out.
     pub(super) fn forget(&self, id: &Id) {
         self.0.guards.own.set_reserved(id, false);

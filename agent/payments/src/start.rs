@@ -102,10 +102,6 @@ impl Payments {
             tracing::info!("ignoring payment channel {id}: the agent has no record of it");
             return Ok(());
         }
-        tracing::warn!(
-            "closing payment channel {}: the agent has no record of it",
-            hex::encode(&id)
-        );
         let partner = params.account(other(part));
         let record = Record {
             part: part.into(),
@@ -116,8 +112,13 @@ impl Payments {
             params: Some(params),
             ..Record::default()
         };
-        self.write(&id, &record).await?;
-        self.add(record);
+        let _adding = self.0.adding.write().await;
+        if self.store_if_new(&id, record).await? {
+            tracing::warn!(
+                "closing payment channel {}: the agent has no record of it",
+                hex::encode(&id)
+            );
+        }
         Ok(())
     }
 }

@@ -155,6 +155,7 @@ impl ChannelArbitrator {
         }
         loop {
             let alarm = self.shared.clock.listen(&self.id, None);
+            let was_forgotten = self.is_forgotten();
             // Boxed to save memory, because thousands of these tasks are idle.
             let rest = match Box::pin(self.advance()).await {
                 Ok(rest) => rest,
@@ -169,7 +170,7 @@ impl ChannelArbitrator {
                 let _ = response.send(Ok(())); // the caller may have stopped waiting
             }
             match rest {
-                Some(rest) => self.wait(alarm, rest).await,
+                Some(rest) => self.wait(alarm, rest, was_forgotten).await,
                 None => return,
             }
         }
@@ -185,11 +186,11 @@ impl ChannelArbitrator {
         Ok(())
     }
 
-    async fn wait(&mut self, alarm: Alarm, rest: WaitFor) {
+    async fn wait(&mut self, alarm: Alarm, rest: WaitFor, was_forgotten: bool) {
         tokio::select! {
             () = alarm.ring(rest.beat, rest.preimages) => {}
             () = until(rest.until) => {}
-            () = other_stakes(self.signals.as_mut(), &rest.stakes) => {}
+            () = other_stakes(self.signals.as_mut(), &rest.stakes), if !was_forgotten => {}
             () = swap_changed(self.swap.as_mut()) => {}
             _ = self.submissions.done() => {}
             Some(_) = self.resolvers.join_next() => {}
@@ -300,6 +301,12 @@ impl ChannelArbitrator {
         Some(Arc::clone(&signals.borrow()))
     }
 
+    /// Returns whether the member has removed its record.
+    fn is_forgotten(&self) -> bool {
+        let signals = self.signals.as_ref();
+        signals.is_some_and(|signals| signals.has_changed().is_err())
+    }
+
     /// Handles the locks of an open payment channel and returns the wake-up conditions.
     fn decide(&mut self, seen: &Findings) -> Result<WaitFor, ArbError> {
         if let Some(swap) = &self.swap {
@@ -332,8 +339,6 @@ impl ChannelArbitrator {
             };
             Decisions::new(&newest, family.part, &times, known)
         })?;
-        let signals = self.signals.as_ref();
-        let is_forgotten = signals.is_some_and(|signals| signals.has_changed().is_err());
         for kind in decisions.due {
             self.submissions.send(kind);
         }
@@ -352,7 +357,7 @@ impl ChannelArbitrator {
                     "closing payment channel {id}: the partner has not settled or cancelled a payment"
                 );
             }
-            self.must_close |= is_overdue || is_forgotten || family.is_over;
+            self.must_close |= is_overdue || self.is_forgotten() || family.is_over;
             rest.until = overdue;
         }
         (rest.beat, rest.preimages) = (decisions.check_at, decisions.wanted);
@@ -388,14 +393,12 @@ async fn swap_changed(swap: Option<&mut Box<dyn SwapHalf>>) {
     }
 }
 
-/// Waits for a relevant change. Never returns after the member has removed the payment channel.
+/// Waits for a relevant change, or until the member has removed the payment channel.
 async fn other_stakes(signals: Option<&mut watch::Receiver<Arc<Family>>>, known: &Stakes) {
     let Some(signals) = signals else {
         return std::future::pending().await;
     };
     let is_other = |family: &Arc<Family>| Stakes::from_family(family) != *known;
-    let changed = signals.wait_for(is_other).await.map(drop);
-    if changed.is_err() {
-        std::future::pending::<()>().await;
-    }
+    // A payment channel that opened during its removal must be closed.
+    let _ = signals.wait_for(is_other).await;
 }

@@ -241,3 +241,67 @@ async fn channel_with_records_of_both_protocols_is_not_signed() {
     assert_eq!(member.payments.newest(&pair.id()).unwrap(), None);
     member.tasks.end().await;
 }
+
+/// After the deadline, the ordering channel no longer shows whether the ID was used.
+#[tokio::test]
+async fn offer_is_accepted_only_until_its_opening_deadline() {
+    for (beats_late, is_accepted) in [(0, true), (1, false)] {
+        let (mut chain, _) = signed();
+        let pair = offered(&chain, alice(), 0, 0);
+        chain.wait_until(pair.params.open_until + beats_late);
+        let (_orderer, address) = orderer(&chain).await;
+        let member = Bob::start(address, chain.sealed(), &[]).await;
+        member.payments.ready().await;
+        let mut sent = member.payments.0.links.stand_in(alice().account());
+        offer(&member, &pair).await;
+        let response = sent.recv().await.unwrap()[0].kind.clone();
+        let is_declined = matches!(response, Some(pair_message::Kind::Decline(_)));
+        assert_eq!(is_declined, !is_accepted, "{response:?}");
+        member.tasks.end().await;
+    }
+}
+
+/// Waits until Bob's full disk delays a write, opens the payment channel, and then lets the write finish.
+async fn open_during_a_write(member: &Bob, pair: &Pair, chain: &mut Chain, orderer: &FakeOrderer) {
+    until(|| member.payments.0.store.trouble().is_some()).await;
+    assert_eq!(pair.open(chain), Code::Ok);
+    orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
+    until(|| member.payments.in_state(&pair.id()).unwrap().is_some()).await;
+    member.own_file.free();
+}
+
+#[tokio::test]
+async fn channel_that_opens_while_its_record_is_deleted_is_closed() {
+    let (mut chain, _) = signed();
+    let pair = offered(&chain, alice(), 0, 0);
+    let (orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    member.payments.ready().await;
+    let arbitrator = swaps::start_arbitrator(&member.payments).await;
+    arbitrator.watch_new_channel(pair.id()).await.unwrap();
+    assert!(member.is_running(&pair.id()).await);
+    member.own_file.fill();
+    member.receive(&alice(), withdrawal(&pair)).await;
+    open_during_a_write(&member, &pair, &mut chain, &orderer).await;
+    let channel = || member.payments.in_state(&pair.id()).unwrap();
+    until(|| channel().is_some_and(|channel| channel.dispute.is_some())).await;
+    member.tasks.end().await;
+}
+
+/// Alice has Bob's signature from an earlier, withdrawn offer. Two tasks could sign a state and close without it.
+#[tokio::test]
+async fn channel_that_opens_while_its_offer_is_stored_gets_one_task() {
+    let (mut chain, _) = signed();
+    let pair = offered(&chain, alice(), 0, 0);
+    let (orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[]).await;
+    member.payments.ready().await;
+    member.own_file.fill();
+    offer(&member, &pair).await;
+    open_during_a_write(&member, &pair, &mut chain, &orderer).await;
+    // Unlike the handler of the event, this call can be awaited.
+    member.payments.adopt_opened(pair.params.clone()).await.unwrap();
+    validated(&member).await;
+    assert_eq!(*member.payments.0.opened.borrow(), 1);
+    member.tasks.end().await;
+}
