@@ -97,6 +97,8 @@ impl Payments {
         if self.handle(&id).is_ok() {
             return Ok(());
         }
+        // A pending acceptance finishes first, so that its task receives the event of the opening.
+        let _adding = self.0.adding.write().await;
         if self.0.unknown_channels == UnknownChannels::Leave || !self.reserve(&id) {
             let id = hex::encode(&id);
             tracing::info!("ignoring payment channel {id}: the agent has no record of it");
@@ -112,7 +114,6 @@ impl Payments {
             params: Some(params),
             ..Record::default()
         };
-        let _adding = self.0.adding.write().await;
         if self.store_if_new(&id, record).await? {
             tracing::warn!(
                 "closing payment channel {}: the agent has no record of it",

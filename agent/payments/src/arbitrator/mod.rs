@@ -264,6 +264,13 @@ impl ChainArbitrator {
         self.0.parts.life.spawn(Box::new(arbitrator).run());
     }
 
+    fn supervise_again(&self, id: &Id) {
+        self.0.channels.lock().remove(id);
+        if self.0.parts.payments.family(id).is_some() {
+            self.supervise(id.clone());
+        }
+    }
+
     /// Supervises this ordering channel's half of a swap channel until it is resolved.
     pub(crate) async fn supervise_swap(&self, swap: Box<dyn SwapHalf>) {
         let id = swap.status().agreement.id().clone();

@@ -13,7 +13,9 @@ use crate::arbitrator::log::CommitSet;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::resolver::{Checkpoint, Resolver, ResolverKit};
 use crate::arbitrator::watcher::{CloseEvent, Findings};
-use crate::arbitrator::{ArbError, ArbitratorState, ContractResolver, DisputedChannel, StateReader};
+use crate::arbitrator::{
+    ArbError, ArbitratorState, ChainArbitrator, ContractResolver, DisputedChannel, StateReader,
+};
 use crate::watch::duties::is_older;
 use state::modules::settlement::states::CLOSE;
 use state::wire::settlement::settlement_message::Kind;
@@ -169,12 +171,16 @@ impl ChannelArbitrator {
         });
     }
 
-    pub(super) async fn finish(&mut self) -> Result<(), ArbError> {
+    pub(super) async fn finish(&mut self, stage: Stage) -> Result<(), ArbError> {
         self.over.cancel();
         self.resolvers.shutdown().await;
         self.log.wipe_history().await?;
         self.emit(CloseEvent::Resolved);
         self.shared.channels.lock().insert(self.id.clone(), None);
+        if stage == Stage::Void && self.signals.is_none() && self.swap.is_none() {
+            // This task never had a record, so a record of this ID belongs to a later offer.
+            ChainArbitrator(Arc::clone(&self.shared)).supervise_again(&self.id);
+        }
         Ok(())
     }
 }

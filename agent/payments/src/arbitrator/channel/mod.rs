@@ -155,6 +155,7 @@ impl ChannelArbitrator {
         }
         loop {
             let alarm = self.shared.clock.listen(&self.id, None);
+            self.follow_new_record();
             let was_forgotten = self.is_forgotten();
             // Boxed to save memory, because thousands of these tasks are idle.
             let rest = match Box::pin(self.advance()).await {
@@ -230,7 +231,7 @@ impl ChannelArbitrator {
                     if !self.record_end(&seen).await? {
                         return Ok(Some(self.wait_for_beat(beat + 1)));
                     }
-                    self.finish().await?;
+                    self.finish(seen.stage).await?;
                     return Ok(None);
                 }
                 None => {
@@ -305,6 +306,16 @@ impl ChannelArbitrator {
     fn is_forgotten(&self) -> bool {
         let signals = self.signals.as_ref();
         signals.is_some_and(|signals| signals.has_changed().is_err())
+    }
+
+    /// A withdrawn offer gets a new record if it is repeated, or if the payment channel opens anyway.
+    fn follow_new_record(&mut self) {
+        if self.swap.is_none()
+            && (self.signals.is_none() || self.is_forgotten())
+            && let Some(signals) = self.shared.parts.payments.family(&self.id)
+        {
+            self.signals = Some(signals);
+        }
     }
 
     /// Handles the locks of an open payment channel and returns the wake-up conditions.

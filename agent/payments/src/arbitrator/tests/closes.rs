@@ -128,3 +128,17 @@ async fn channel_is_supervised_from_creation_until_marked_resolved() {
     let gone = agent.arbitrator.watch_new_channel(id).await;
     assert!(matches!(gone, Err(ArbError::Unknown)), "{gone:?}");
 }
+
+#[tokio::test]
+async fn channel_is_supervised_if_it_is_offered_again_after_its_task_ended() {
+    let mut world = World::new().await;
+    world.pair.params.nonce = b"unopened"[..].into();
+    let books = Books::default();
+    let agent = Agent::start(&world, &books).await;
+    let id = world.pair.id();
+    // The offer was withdrawn just before its task started.
+    agent.arbitrator.supervise(id.clone());
+    all(agent.events(&world.pair)).await;
+    books.publish(&world.pair, &world.pair.params.first_state());
+    agent.arbitrator.watch_new_channel(id).await.unwrap();
+}

@@ -305,3 +305,31 @@ async fn channel_that_opens_while_its_offer_is_stored_gets_one_task() {
     assert_eq!(*member.payments.0.opened.borrow(), 1);
     member.tasks.end().await;
 }
+
+#[tokio::test]
+async fn arbitrator_follows_the_new_record_of_a_repeated_offer() {
+    let (mut chain, _) = signed();
+    let pair = offered(&chain, alice(), 0, 0);
+    let (orderer, address) = orderer(&chain).await;
+    let member = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
+    member.payments.ready().await;
+    let arbitrator = swaps::start_arbitrator(&member.payments).await;
+    member.receive(&alice(), withdrawal(&pair)).await;
+    until(|| member.payments.ids().is_empty()).await;
+    offer(&member, &pair).await;
+    validated(&member).await;
+    assert_eq!(pair.open(&mut chain), Code::Ok);
+    orderer.append(chain.blocks[chain.blocks.len() - 1].clone());
+    until(|| member.payments.in_state(&pair.id()).unwrap().is_some()).await;
+    arbitrator.watch_new_channel(pair.id()).await.unwrap();
+    assert!(
+        !member
+            .payments
+            .handle(&pair.id())
+            .unwrap()
+            .family
+            .borrow()
+            .is_over
+    );
+    member.tasks.end().await;
+}
