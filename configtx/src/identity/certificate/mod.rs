@@ -114,9 +114,9 @@ impl Certificate {
 
     /// Parses DER without trailing bytes.
     pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
-        crate::work::count(|work| &mut work.certificates);
         let der = Bytes::copy_from_slice(der);
         let parts = Parts::split(&der).ok_or(CertificateError::Malformed)?;
+        crate::work::count(|work| &mut work.certificates);
         if parts.inner_algorithm() != Some(parts.algorithm) {
             return Err(CertificateError::AlgorithmMismatch);
         }
