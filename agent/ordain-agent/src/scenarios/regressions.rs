@@ -130,3 +130,14 @@ fn rejected_issuance_that_is_signed_again_is_decided() {
     ];
     run(false, &events.repeat(8));
 }
+
+#[test]
+fn old_state_is_refuted_although_blocks_only_trickle() {
+    let mut events = vec![(0, Partner(Move::Open))];
+    events.extend([(5000, Partner(Move::Pay)); 4]);
+    events.push((1000, OrdererFault(0, Fault::Throttled(Duration::from_secs(9)))));
+    // The throttled orderer needs longer than a dispute window for these blocks.
+    events.extend([(200, Event::MemberEarns); 50]);
+    events.extend([(200, Partner(Move::Close)), (300_000, Event::OrderersRecover)]);
+    run(false, &events);
+}
