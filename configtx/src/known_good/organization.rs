@@ -13,7 +13,6 @@ use super::{Fault, Report, Rule, check_certificate, check_revocation_list};
 use crate::Bundle;
 use crate::decode::decode;
 use crate::identity::msp::List;
-use crate::identity::revocation::RevocationList;
 use crate::identity::{Certificate, Dialect, HashFamily, KeyAlgorithm, Msp, MspLevel, pem};
 use crate::keys::MSP;
 use crate::tree::{Content, Key, Kind};
@@ -37,7 +36,7 @@ pub(super) fn check(config: &Bundle, value: &Bytes, report: &mut Report<'_>) {
         }
     }
     for (index, list) in settings.revocation_list.iter().enumerate() {
-        let result = check_revocation_list(list).and_then(|()| check_list_signature(msp, list));
+        let result = check_revocation_list(list).and_then(|()| check_list_signature(msp, index));
         report.add(&format!("revocation_list[{index}]"), list, result);
     }
     check_certifiers(&settings, msp.level(), report);
@@ -67,8 +66,8 @@ fn check_entry(msp: &Msp, list: List, field: &str, pem: &Bytes, report: &mut Rep
 }
 
 /// A list must take effect on all nodes or on none.
-fn check_list_signature(msp: &Msp, list: &[u8]) -> Result<(), Rule> {
-    let list = RevocationList::read(list).ok_or(Rule::Der("structure"))?;
+fn check_list_signature(msp: &Msp, index: usize) -> Result<(), Rule> {
+    let list = msp.revocation_list(index).ok_or(Rule::Der("structure"))?;
     let mut issuers = msp.all_cas().filter(|ca| list.names(ca, Dialect::Fabric));
     let dissent = issuers.find_map(|ca| {
         Dialect::dissent(|dialect| {

@@ -128,6 +128,11 @@ impl Msp {
             .is_some_and(|list| self.all_cas().any(|ca| list.is_signed_by(ca, Dialect::Fabric)))
     }
 
+    /// The parsed entry of `revocation_list`, which remembers the results of verifying its signature.
+    pub(crate) fn revocation_list(&self, index: usize) -> Option<&RevocationList> {
+        self.0.revocation_lists.get(index)
+    }
+
     /// The listed administrators' certificates, in DER.
     pub fn admins(&self) -> &[Bytes] {
         &self.0.admins
