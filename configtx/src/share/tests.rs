@@ -197,6 +197,21 @@ fn large_honest_msp_is_accepted_and_read_once() {
 }
 
 #[test]
+fn checking_for_faults_does_not_verify_lists_again() {
+    let current = roomy();
+    let root = Issuer::root(&Spec::ca("revoking"), p256());
+    let verifications = |count| {
+        let update = msp_update(&current, |msp| {
+            msp.root_certs.push(root.pem());
+            msp.revocation_list = vec![root.revocation_list(&[9], &root.key, Some(&root)).into(); count];
+        });
+        let next = propose_config_update(&current, update).unwrap().bundle;
+        measure(|| crate::known_good::faults(&next)).1.verifications
+    };
+    assert_eq!(verifications(1), verifications(50));
+}
+
+#[test]
 fn group_above_the_cost_limit_can_still_revoke() {
     let root = Issuer::root(&Spec::ca("large"), ecdsa(Curve::P521));
     let admin = root.issue_pem(&Spec::leaf("admin"), &p256());
