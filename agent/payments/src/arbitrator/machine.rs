@@ -15,7 +15,7 @@ pub use crate::wire::arbitrator::State as ArbitratorState;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Unopened,
-    /// The deadline for opening has passed.
+    /// Unopened, and either the deadline for opening has passed or the member has no record of it.
     Void,
     /// Open without a dispute.
     Open,
@@ -72,7 +72,9 @@ pub(super) fn step(state: ArbitratorState, facts: &Facts) -> Option<Step> {
         S::WaitingFullResolution if facts.contracts == 0 => enter(S::FullyResolved),
         S::WaitingFullResolution => None,
         S::Default | S::BroadcastCommit | S::CommitmentBroadcasted => match facts.stage {
-            Stage::Void | Stage::Agreed => enter(S::FullyResolved),
+            // A stored `FullyResolved` would also apply to a later offer with the same ID.
+            Stage::Void => Some(Step::Finish),
+            Stage::Agreed => enter(S::FullyResolved),
             Stage::Disputed => enter(S::ContractClosed),
             Stage::Open | Stage::Unopened if state == S::Default => {
                 facts.must_close.then_some(Step::Enter(S::BroadcastCommit))
@@ -230,8 +232,8 @@ mod tests {
         assert_eq!(states(S::Default, unwanted), [S::BroadcastCommit]);
         let opened = states(S::BroadcastCommit, facts(Stage::Open));
         assert_eq!(opened, [S::CommitmentBroadcasted]);
-        let void = states(S::BroadcastCommit, facts(Stage::Void));
-        assert_eq!(void, [S::FullyResolved]);
+        let void = step(S::BroadcastCommit, &facts(Stage::Void));
+        assert_eq!(void, Some(Step::Finish));
     }
 
     #[test]

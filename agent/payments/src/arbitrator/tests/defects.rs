@@ -11,6 +11,7 @@ use crate::arbitrator::resolver::Resolver;
 use crate::arbitrator::times::Times;
 use crate::preimages::hash;
 use crate::wire::arbitrator::{Contract, ContractKind};
+use state::account::ChannelTag;
 use state::fold::Writes;
 use state::modules::settlement::testing::W;
 
@@ -62,6 +63,17 @@ struct Failing {
     failures: Mutex<usize>,
 }
 
+impl Failing {
+    fn fail_if_due(&self) -> Result<(), LogError> {
+        let mut failures = self.failures.lock();
+        if *failures == 0 {
+            return Ok(());
+        }
+        *failures -= 1;
+        Err(LogError::Unreadable)
+    }
+}
+
 #[async_trait]
 impl ArbitratorLog for Failing {
     fn current_state(&self) -> Result<ArbitratorState, LogError> {
@@ -93,15 +105,7 @@ impl ArbitratorLog for Failing {
     }
 
     async fn swap_contract(&self, old: &[u8], new: &dyn ContractResolver) -> Result<(), LogError> {
-        let fails = {
-            let mut failures = self.failures.lock();
-            let fails = *failures > 0;
-            *failures = failures.saturating_sub(1);
-            fails
-        };
-        if fails {
-            return Err(LogError::Unreadable);
-        }
+        self.fail_if_due()?;
         self.log.swap_contract(old, new).await
     }
 
@@ -110,8 +114,39 @@ impl ArbitratorLog for Failing {
     }
 
     async fn wipe_history(&self) -> Result<(), LogError> {
+        self.fail_if_due()?;
         self.log.wipe_history().await
     }
+}
+
+impl LogStorage for Arc<Failing> {
+    fn open(&self, _: &ChannelTag, _: &Id) -> Arc<dyn ArbitratorLog> {
+        Self::clone(self)
+    }
+
+    fn ids(&self, _: &ChannelTag) -> Result<BTreeSet<Id>, LogError> {
+        Ok(BTreeSet::new())
+    }
+}
+
+#[tokio::test]
+async fn channel_is_supervised_if_it_is_offered_again_while_its_log_is_deleted() {
+    let mut world = World::new().await;
+    world.pair.params.nonce = b"unopened"[..].into();
+    let (id, books) = (world.pair.id(), Books::default());
+    let log = Arc::new(Failing {
+        log: StoreLog::new(crash::open(&Disk::default()), id.clone()),
+        failures: Mutex::new(usize::MAX),
+    });
+    let extensions = Extensions::default().with_logs(Arc::clone(&log));
+    let agent = Agent::start_with(world.address, Disk::default(), &books, extensions).await;
+    // The offer was withdrawn just before its task started.
+    agent.arbitrator.supervise(id.clone());
+    until(|| *log.failures.lock() < usize::MAX).await;
+    books.publish(&world.pair, &world.pair.params.first_state());
+    *log.failures.lock() = 0;
+    agent.arbitrator.watch_new_channel(id).await.unwrap();
+    assert!(!agent.is_resolved(&world.pair));
 }
 
 #[tokio::test]
