@@ -172,7 +172,8 @@ impl ChannelArbitrator {
     }
 
     pub(super) async fn finish(&mut self, stage: Stage) -> Result<(), ArbError> {
-        self.over.cancel();
+        // If the deletion fails, this task may continue with the record of a later offer, and needs a new token.
+        std::mem::take(&mut self.over).cancel();
         self.resolvers.shutdown().await;
         self.log.wipe_history().await?;
         self.emit(CloseEvent::Resolved);

@@ -310,10 +310,12 @@ impl ChannelArbitrator {
 
     /// A withdrawn offer gets a new record if it is repeated, or if the payment channel opens anyway.
     fn follow_new_record(&mut self) {
+        let payments = &self.shared.parts.payments;
         if self.swap.is_none()
             && (self.signals.is_none() || self.is_forgotten())
-            && let Some(signals) = self.shared.parts.payments.family(&self.id)
+            && let Some(signals) = payments.family(&self.id)
         {
+            self.partner_name = payments.partner_name(&self.id).unwrap_or_default();
             self.signals = Some(signals);
         }
     }
@@ -330,7 +332,12 @@ impl ChannelArbitrator {
             return Ok(rest);
         }
         let Some(family) = self.family() else {
-            return Ok(WaitFor::default());
+            if seen.stage != Stage::Open {
+                return Ok(WaitFor::default());
+            }
+            // The agent is about to adopt the payment channel, which does not wake this task.
+            let beat = self.shared.parts.replica.position().borrow().beat;
+            return Ok(self.wait_for_beat(beat + 1));
         };
         let mut rest = WaitFor {
             stakes: Stakes::from_family(&family),

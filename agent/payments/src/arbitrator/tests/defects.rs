@@ -119,34 +119,58 @@ impl ArbitratorLog for Failing {
     }
 }
 
-impl LogStorage for Arc<Failing> {
+struct SingleLog(Id, Arc<dyn ArbitratorLog>);
+
+impl LogStorage for SingleLog {
     fn open(&self, _: &ChannelTag, _: &Id) -> Arc<dyn ArbitratorLog> {
-        Self::clone(self)
+        Arc::clone(&self.1)
     }
 
     fn ids(&self, _: &ChannelTag) -> Result<BTreeSet<Id>, LogError> {
-        Ok(BTreeSet::new())
+        let is_written = self.1.current_state()? != ArbitratorState::Default;
+        Ok(is_written.then(|| self.0.clone()).into_iter().collect())
     }
 }
 
 #[tokio::test]
 async fn channel_is_supervised_if_it_is_offered_again_while_its_log_is_deleted() {
-    let mut world = World::new().await;
-    world.pair.params.nonce = b"unopened"[..].into();
+    let (mut chain, pair) = opened();
+    let opening = chain.blocks.pop().unwrap();
+    let world = World::on(&chain, pair).await;
     let (id, books) = (world.pair.id(), Books::default());
     let log = Arc::new(Failing {
         log: StoreLog::new(crash::open(&Disk::default()), id.clone()),
         failures: Mutex::new(usize::MAX),
     });
-    let extensions = Extensions::default().with_logs(Arc::clone(&log));
-    let agent = Agent::start_with(world.address, Disk::default(), &books, extensions).await;
+    let extensions = Extensions::default().with_logs(SingleLog(id.clone(), Arc::clone(&log) as _));
+    let mut agent = Agent::start_with(world.address, Disk::default(), &books, extensions).await;
     // The offer was withdrawn just before its task started.
     agent.arbitrator.supervise(id.clone());
     until(|| *log.failures.lock() < usize::MAX).await;
     books.publish(&world.pair, &world.pair.params.first_state());
     *log.failures.lock() = 0;
     agent.arbitrator.watch_new_channel(id).await.unwrap();
-    assert!(!agent.is_resolved(&world.pair));
+    world.orderer.append(opening);
+    books.publish(&world.pair, &world.pair.state(3, 5, 15));
+    world.show(Some(Part::Leader), &world.pair.state(1, 12, 8));
+    world.wait_until(&mut agent, W + 2).await;
+    assert_eq!(agent.balances(), [45, 55]);
+}
+
+#[tokio::test]
+async fn channel_is_closed_if_it_is_adopted_after_its_task_saw_the_opening() {
+    let world = World::new().await;
+    let (id, books) = (world.pair.id(), Books::default());
+    let mut agent = Agent::start(&world, &books).await;
+    world.wait_until(&mut agent, 1).await;
+    agent.arbitrator.supervise(id.clone());
+    agent.arbitrator.watch_new_channel(id.clone()).await.unwrap();
+    books.publish(&world.pair, &world.pair.params.first_state());
+    books.0.lock().families[&id].send_modify(|family| Arc::make_mut(family).is_over = true);
+    world.wait_until(&mut agent, 2).await;
+    let closed = || agent.arbitrator.history().get(&id).unwrap();
+    until(|| closed().is_some()).await;
+    assert_eq!(closed().unwrap().partner_name, "alice");
 }
 
 #[tokio::test]

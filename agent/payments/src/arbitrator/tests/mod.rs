@@ -116,6 +116,10 @@ impl PaymentChannels for Books {
         family.ok_or_else(|| PaymentError::Unknown { id: hex::encode(id) })
     }
 
+    fn partner_name(&self, id: &Id) -> Option<String> {
+        self.family(id).map(|_| "alice".to_owned())
+    }
+
     fn has_incoming(&self, hash: &Hash) -> bool {
         let panics = self.0.lock().panics.remove(hash);
         assert!(!panics, "the test wants a panic");
@@ -133,6 +137,10 @@ struct World {
 impl World {
     async fn new() -> Self {
         let (chain, pair) = opened();
+        Self::on(&chain, pair).await
+    }
+
+    async fn on(chain: &Chain, pair: Pair) -> Self {
         let (orderer, address) =
             FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
         Self {
