@@ -67,7 +67,7 @@ tests:
   - name: a certificate nears expiry
     interval: 1m
     input_series:
-      - { series: 'ordain_agent_certificate_days_left{role="enrolment", instance="a"}', values: "31x3 29x3" }
+      - { series: 'ordain_agent_certificate_days_left{role="enrolment", instance="a"}', values: "31x3 29.0002662x3 -2x3" }
     alert_rule_test:
       - { eval_time: 2m, alertname: AgentCertificateExpires }
       - eval_time: 6m
@@ -75,5 +75,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, role: enrolment, instance: a }
             exp_annotations:
-              summary: The enrolment certificate of a has 29 days left
+              summary: The enrolment certificate of a has 29.0 days left
+              runbook: ../services/operations.md#agentcertificateexpires
+      - eval_time: 10m
+        alertname: AgentCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, role: enrolment, instance: a }
+            exp_annotations:
+              summary: The enrolment certificate of a has expired
               runbook: ../services/operations.md#agentcertificateexpires

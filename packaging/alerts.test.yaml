@@ -19,7 +19,7 @@ tests:
           - exp_labels: { severity: critical, channel: trade }
             exp_annotations:
               summary: If one more member fails, channel trade stops
-              runbook: troubleshoot.md#onemorelossstopsordering
+              runbook: runbooks.md#onemorelossstopsordering
       - { eval_time: 8m, alertname: NoQuorum }
       - { eval_time: 8m, alertname: MemberMissing }
       - eval_time: 15m
@@ -28,14 +28,14 @@ tests:
           - exp_labels: { severity: critical, channel: trade }
             exp_annotations:
               summary: "Channel trade has no quorum"
-              runbook: troubleshoot.md#noquorum
+              runbook: runbooks.md#noquorum
       - eval_time: 8m
         alertname: NodeDown
         exp_alerts:
           - exp_labels: { severity: critical, job: orderers, instance: c }
             exp_annotations:
               summary: c does not respond
-              runbook: troubleshoot.md#nodedown
+              runbook: runbooks.md#nodedown
 
   - name: the leader belongs to another organisation, and is then lost
     interval: 1m
@@ -49,8 +49,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, channel: trade }
             exp_annotations:
-              summary: Channel trade has 0 leaders
-              runbook: troubleshoot.md#noleader
+              summary: Channel trade has no leader
+              runbook: runbooks.md#noleader
 
   - name: of five members one is gone
     interval: 1m
@@ -109,4 +109,36 @@ tests:
           - exp_labels: { severity: critical, role: server_tls, instance: a }
             exp_annotations:
               summary: The server_tls certificate of a has expired
-              runbook: troubleshoot.md#certificateexpired
+              runbook: runbooks.md#certificateexpired
+
+  - name: a restarts with an expired certificate, whereas b and c are down with valid certificates
+    interval: 1m
+    input_series:
+      - { series: 'ordain_certificate_days_left{job="orderers", role="server_tls", instance="a"}', values: "-0.1x5 stale _x60 3649x10" }
+      - { series: 'up{job="orderers", instance="a"}', values: "1x5 0x60 1x10" }
+      - { series: 'ordain_certificate_days_left{job="orderers", role="server_tls", instance="b"}', values: "-0.1x3 3649 3649 stale" }
+      - { series: 'up{job="orderers", instance="b"}', values: "1x5 0x70" }
+      - { series: 'ordain_certificate_days_left{job="orderers", role="server_tls", instance="c"}', values: "90x5 stale" }
+      - { series: 'up{job="orderers", instance="c"}', values: "1x5 0x70" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: CertificateExpired
+        exp_alerts:
+          - exp_labels: { severity: critical, job: orderers, role: server_tls, instance: a }
+            exp_annotations:
+              summary: The server_tls certificate of a has expired
+              runbook: runbooks.md#certificateexpired
+      - { eval_time: 70m, alertname: CertificateExpired }
+
+  - name: a large number of blocks has no exponent
+    interval: 1m
+    input_series:
+      - { series: 'ordain_ledger_archive_missing_blocks{channel="trade", instance="a"}', values: "1234567x20" }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ArchiveIncomplete
+        exp_alerts:
+          - exp_labels: { severity: critical, channel: trade, instance: a }
+            exp_annotations:
+              summary: The archive of a lacks 1234567 pruned blocks of channel trade
+              runbook: runbooks.md#archiveincomplete

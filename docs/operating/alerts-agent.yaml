@@ -53,5 +53,5 @@ groups:
         expr: ordain_agent_certificate_days_left < 30
         labels: { severity: warning }
         annotations:
-          summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} has {{ $value | humanize }} days left"
+          summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} {{ if gt $value 0.0 }}has {{ $value | printf \"%.1f\" }} days left{{ else }}has expired{{ end }}"
           runbook: ../services/operations.md#agentcertificateexpires

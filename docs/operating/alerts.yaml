@@ -1,8 +1,9 @@
 # Prometheus alert rules for the problems that require operator action. Load them with `rule_files`, and adjust the
-# thresholds to your network. Each `runbook` annotation links to the matching entry in troubleshoot.md.
+# thresholds to your network. Each `runbook` annotation links to runbooks.md for a critical alert, and to troubleshoot.md
+# for a warning.
 #
 # Other software exports some of the same metric names, so the rules for those metrics select the job "orderers", as in
-# the scrape configuration in metrics.md.
+# the scrape configuration in monitor.md.
 groups:
   - name: orderers
     rules:
@@ -12,21 +13,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not respond"
-          runbook: troubleshoot.md#nodedown
+          runbook: runbooks.md#nodedown
 
       - alert: ChannelQuarantined
         expr: ordain_channel_quarantined == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has quarantined channel {{ $labels.channel }}"
-          runbook: troubleshoot.md#channelquarantined
+          runbook: runbooks.md#channelquarantined
 
       - alert: IdentityRefused
         expr: ordain_channel_identity_refused == 1
         labels: { severity: critical }
         annotations:
           summary: "channel {{ $labels.channel }} does not accept the MSP ID or the certificate of {{ $labels.instance }}"
-          runbook: troubleshoot.md#identityrefused
+          runbook: runbooks.md#identityrefused
 
       - alert: BlockDamaged
         expr: ordain_channel_damaged == 1
@@ -49,8 +50,8 @@ groups:
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: "The archive of {{ $labels.instance }} lacks {{ $value }} pruned blocks of channel {{ $labels.channel }}"
-          runbook: troubleshoot.md#archiveincomplete
+          summary: "The archive of {{ $labels.instance }} lacks {{ $value | printf \"%.0f\" }} pruned blocks of channel {{ $labels.channel }}"
+          runbook: runbooks.md#archiveincomplete
 
       - alert: NoQuorum
         expr: max by (channel) (ordain_raft_quorum_have) < max by (channel) (ordain_raft_quorum_need)
@@ -58,7 +59,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Channel {{ $labels.channel }} has no quorum"
-          runbook: troubleshoot.md#noquorum
+          runbook: runbooks.md#noquorum
 
       - alert: NoLeader
         # The leader may be another organisation's node, which this Prometheus does not scrape.
@@ -66,8 +67,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Channel {{ $labels.channel }} has {{ $value }} leaders"
-          runbook: troubleshoot.md#noleader
+          summary: "Channel {{ $labels.channel }} has {{ if eq $value 0.0 }}no leader{{ else }}{{ $value }} leaders{{ end }}"
+          runbook: runbooks.md#noleader
 
       - alert: OneMoreLossStopsOrdering
         expr: max by (channel) (ordain_raft_quorum_have) == max by (channel) (ordain_raft_quorum_need) and max by (channel) (consensus_etcdraft_cluster_size) > 2
@@ -75,7 +76,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "If one more member fails, channel {{ $labels.channel }} stops"
-          runbook: troubleshoot.md#onemorelossstopsordering
+          runbook: runbooks.md#onemorelossstopsordering
 
       - alert: MemberMissing
         expr: max by (channel) (consensus_etcdraft_active_nodes) < max by (channel) (consensus_etcdraft_cluster_size) and max by (channel) (ordain_raft_quorum_have) > max by (channel) (ordain_raft_quorum_need)
@@ -113,7 +114,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} lacks {{ $value }} blocks of channel {{ $labels.channel }}"
+          summary: "{{ $labels.instance }} lacks {{ $value | printf \"%.0f\" }} blocks of channel {{ $labels.channel }}"
           runbook: troubleshoot.md#nodefallsbehind
 
       - alert: HeightsDiffer
@@ -121,7 +122,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The nodes of channel {{ $labels.channel }} are {{ $value }} blocks apart"
+          summary: "The nodes of channel {{ $labels.channel }} are {{ $value | printf \"%.0f\" }} blocks apart"
           runbook: troubleshoot.md#heightsdiffer
 
       - alert: IntakePaused
@@ -129,7 +130,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is not accepting envelopes: a disk is full"
-          runbook: troubleshoot.md#intakepaused
+          runbook: runbooks.md#intakepaused
 
       - alert: DescriptorsLow
         expr: process_open_fds{job="orderers"} / process_max_fds{job="orderers"} > 0.7
@@ -152,7 +153,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot write blocks: its HSM is failing"
-          runbook: troubleshoot.md#hsmfailing
+          runbook: runbooks.md#hsmfailing
 
       - alert: DiskLow
         expr: ordain_disk_free_bytes < 1024 ^ 3
@@ -179,11 +180,12 @@ groups:
           runbook: troubleshoot.md#slowlogdisk
 
       - alert: CertificateExpired
-        expr: ordain_certificate_days_left <= 0
+        # A node with an expired TLS certificate cannot be scraped after a restart, so its last value counts while it is down.
+        expr: ordain_certificate_days_left <= 0 or (last_over_time(ordain_certificate_days_left[1d]) <= 0 and on (instance) up{job="orderers"} == 0)
         labels: { severity: critical }
         annotations:
           summary: "The {{ $labels.role }} certificate of {{ $labels.instance }} has expired"
-          runbook: troubleshoot.md#certificateexpired
+          runbook: runbooks.md#certificateexpired
 
       - alert: CertificateExpires
         expr: ordain_certificate_days_left > 0 and ordain_certificate_days_left < 30
@@ -205,7 +207,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A config change made accepted envelopes of channel {{ $labels.channel }} invalid"
-          runbook: troubleshoot.md#envelopeslost
+          runbook: runbooks.md#envelopeslost
 
       - alert: RefusedForThisNode
         expr: sum by (instance, reason) (rate(ordain_refused_count{reason=~"no_leader|disk_full|chain_failed|unavailable"}[5m])) > 0
