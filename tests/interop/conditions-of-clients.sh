@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the table of conditions in docs/applications.md against the SDK, `ordain`, Python and Node.js. Without
+# Runs the table of conditions in docs/spec/clients.md against the SDK, `ordain`, Python and Node.js. Without
 # INTEROP_ALL_CONDITIONS, runs only some of the rows that need no timeouts.
 source lib/check.sh
 

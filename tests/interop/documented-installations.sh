@@ -21,7 +21,8 @@ install() {
     local commands readme
     commands=$(block "$page" "$2 install")
     readme=$(block "ordain/clients/$1/README.md" "$2 install" | sed '$d')
-    equal "the commands in the README for $1" "$readme" "$(head -n -2 <<<"$commands")"
+    equal "the commands in the README for $1" "$readme" "$commands"
+    commands+=$'\n'$(block "$page" "clients/$1/hello")
     commands=${commands//good morning/$text}
     works "the commands for $1" env -C "$1" PATH="$PWD/$1/venv/bin:$PATH" bash -ec "${commands//ordain-quickstart\/connection.json/$connection}"
     matches "the example for $1" "$output" "^block [0-9]+: $text$"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the outbox examples of docs/applications.md in all three languages, with random kills and node restarts. Without
-# INTEROP_LONG_OUTBOX, there are few kills, and only BFT gets more traffic than its history holds.
+# Runs the outbox examples of docs/applications/retries.md in all three languages, with random kills and node restarts.
+# Without INTEROP_LONG_OUTBOX, there are few kills, and only BFT gets more traffic than its history holds.
 source lib/check.sh
 
 python=$(dirname "$(lib/build.sh python)")/python

@@ -1,6 +1,9 @@
-//! Checks that the code in `docs/build-on-ordain.md` appears verbatim in the programs.
+//! Checks that the code in `docs/build-on-ordain.md` and `docs/services/extensions.md` appears verbatim in the programs.
 
-const PAGE: &str = include_str!("../../../docs/build-on-ordain.md");
+const PAGES: &str = concat!(
+    include_str!("../../../docs/build-on-ordain.md"),
+    include_str!("../../../docs/services/extensions.md"),
+);
 const PROGRAMS: &[&str] = &[
     include_str!("../programs/application.rs"),
     include_str!("../programs/arbitrator.rs"),
@@ -18,13 +21,13 @@ const PROGRAMS: &[&str] = &[
 ];
 
 #[test]
-fn the_page_shows_the_programs_that_are_compiled() {
-    let blocks = PAGE.split("```rust\n").skip(1);
+fn the_pages_show_the_programs_that_are_compiled() {
+    let blocks = PAGES.split("```rust\n").skip(1);
     let shown: Vec<_> = blocks.filter_map(|rest| rest.split("```").next()).collect();
     for program in PROGRAMS {
         assert!(
             shown.iter().any(|code| program.contains(code)),
-            "the page has no excerpt of:\n{program}"
+            "the pages have no excerpt of:\n{program}"
         );
     }
     for code in shown {

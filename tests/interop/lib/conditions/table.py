@@ -1,4 +1,4 @@
-"""table.py CONSENSUS [ROW...] : runs the table of conditions in docs/applications.md against every client."""
+"""table.py CONSENSUS [ROW...] : runs the table of conditions in docs/spec/clients.md against every client."""
 
 import http.cookiejar
 import os
