@@ -9,8 +9,9 @@ fn bft_runbooks_survive_a_leader_crash_and_change_members() {
 
     book.run("kill -9 $(cat orderer1.pid)");
     book.run("echo 'without node 1' | ordain broadcast --acknowledge committed");
-    book.run("start_node 1");
-    book.verify("The leader fails", 2);
+    book.follow_failing("The leader fails", 1, 3);
+    book.run("start_node 1; until ordain status --once > status.log 2>&1; do sleep 0.2; done");
+    book.verify("The leader fails", 3);
 
     book.run("NODE4=$(address address 4)");
     book.run(
@@ -20,5 +21,5 @@ fn bft_runbooks_survive_a_leader_crash_and_change_members() {
          echo hello | ordain broadcast --acknowledge committed",
     );
     book.follow("Tuning the options", 0);
-    book.finish();
+    book.finish_except("From Raft to BFT");
 }

@@ -11,7 +11,7 @@ use configtx::Bundle;
 use configtx::compute_update::compute_update;
 use prost::Message as _;
 use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
-use tests::fixture::page::{Shell, Step};
+use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 
 pub(super) const ORDERERS: &str = "crypto/ordererOrganizations/example.com/users/Admin@example.com/msp";
@@ -78,12 +78,12 @@ impl Network {
         self.assert_prints(&format!("if {command}; then false; fi"), expected);
     }
 
-    /// Runs the first `console` block under `heading` in `bft.md`.
+    /// Runs the first block of commands under `heading` in `bft.md`, and compares its output.
     fn follow(&mut self, heading: &str) -> String {
         let page = include_str!("../../../docs/operating/bft.md");
         let (_, section) = page.split_once(&format!("# {heading}\n")).expect("the heading");
-        let (_, block) = section.split_once("```console\n").expect("a block");
-        self.run(block.split_once("```").expect("its end").0)
+        let steps = page::steps(&section.replace("```console\n", "```sh\n"));
+        self.shell.step(&steps[0])
     }
 
     pub(super) fn config(&mut self) -> Bundle {

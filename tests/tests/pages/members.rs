@@ -78,7 +78,9 @@ fn change_members(consensus: &str) {
         book.run("refused 'signatures are missing' config submit $PLAN --yes");
         book.run("with_previous_hash > forged; refused 'not a copy' config sign forged");
         follow_as(book, &[2, 4], SIGN, 0);
-        follow_as(book, &[1, 1, 2, 4], CREATE, 3);
+        follow_as(book, &[1], CREATE, 3);
+        book.repeat(CREATE, 3);
+        follow_as(book, &[2, 4], CREATE, 3);
         book.run("order --channel second");
         book.run("as_member 3; refused 'not a member' config submit $PLAN --yes");
         admit_to_second_channel(book);
@@ -92,14 +94,15 @@ fn change_members(consensus: &str) {
         let tolerated = if consensus == "bft" { 2 } else { 3 };
         let warning = format!("down from {tolerated} of 7");
         assert_eq!(removal.matches(&warning).count(), 1, "{removal}");
-        follow_as(book, &[1], REMOVE, 3);
+        book.run("as_member 1");
+        book.repeat(REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
         book.run(
             "as_member 4; until ordain status --once 2>&1 | grep -q 'if it was removed'; do sleep 0.2; done",
         );
     });
-    book.finish();
+    book.finish_except("Admit a member without nodes");
 }
 
 /// The connection file has no genesis block of this channel, from which to learn the other members' nodes.

@@ -1,13 +1,14 @@
-//! Runs "Change your nodes" of `docs/operating/routine.md`, with two channels.
+//! Runs `docs/operating/nodes.md` with two channels.
 
 use crate::runbook::Runbook;
 
 const ADD: &str = "Add a node";
 const REMOVE: &str = "Remove or replace a node";
+const TAKE_OVER: &str = "Replace a node at the same address";
 const MOVE: &str = "Move or rename a node";
 
 fn open(nodes: usize, commands: &str) -> Runbook {
-    let mut book = Runbook::open("routine.md", nodes);
+    let mut book = Runbook::open("nodes.md", nodes).with_other_members();
     book.run(include_str!("nodes.sh"));
     book.run(commands);
     book
@@ -23,12 +24,12 @@ fn create_node(book: &mut Runbook, number: u32, position: u32) {
     book.follow(ADD, 2);
 }
 
-/// Has shop sign the plan of bank, and returns the review.
-fn sign_and_submit(book: &mut Runbook) -> String {
+/// Has shop sign the plan of bank, submits it with the given step, and returns the review.
+fn sign_and_submit(book: &mut Runbook, heading: &str, number: u32) -> String {
     book.run("as_member shop");
     let review = book.follow(ADD, 4);
     book.run("as_member bank");
-    let submitted = book.follow(ADD, 5);
+    let submitted = book.follow(heading, number);
     assert!(!submitted.contains("== "), "{submitted}");
     review
 }
@@ -49,8 +50,8 @@ fn change_nodes(setup: &str) {
     // The auditor is in one channel.
     book.run("as_member audit");
     assert!(book.follow(ADD, 4).contains("steps for second are skipped"));
-    assert!(sign_and_submit(&mut book).contains("server TLS"));
-    book.follow(ADD, 5);
+    assert!(sign_and_submit(&mut book, REMOVE, 2).contains("server TLS"));
+    book.repeat(REMOVE, 2);
     book.run("select_node 1 $NODE; systemctl stop orderer; check_nodes $(spare 5) $(spare 1)");
     book.run("refused 'may have been added later' ordain config update-member ../outdated.json --dry-run");
 
@@ -58,19 +59,19 @@ fn change_nodes(setup: &str) {
     book.follow(MOVE, 1);
     book.run("install_certificates");
     book.follow(MOVE, 2);
-    book.follow(ADD, 3);
-    sign_and_submit(&mut book);
+    book.follow(MOVE, 3);
+    sign_and_submit(&mut book, MOVE, 4);
     book.run("check_nodes $MOVED $(spare 5)");
 
     book.run("NODE=$MOVED");
     book.follow(REMOVE, 1);
-    sign_and_submit(&mut book);
+    sign_and_submit(&mut book, REMOVE, 2);
     book.run("systemctl stop orderer; order --channel second -c users/alice/connection.json");
     book.run("ordain config fetch | grep -c '\"bank\": {' | grep -x 1");
 
     create_node(&mut book, 3, 7);
     book.follow(ADD, 3);
-    sign_and_submit(&mut book);
+    sign_and_submit(&mut book, ADD, 5);
     book.run("for channel in mychannel second; do lists $channel $NEW_NODE; order --channel $channel; done");
 }
 
@@ -81,7 +82,7 @@ fn replace_dead_node_and_equip_auditor(consensus: &str) {
     create_node(&mut book, 2, 5);
     book.run("NODE=$(spare 1)");
     book.follow(REMOVE, 1);
-    sign_and_submit(&mut book);
+    sign_and_submit(&mut book, REMOVE, 2);
     book.run("check_nodes $(spare 5) $(spare 1); leave_second_channel $(spare 5); as_member audit");
 
     create_node(&mut book, 1, 6);
@@ -97,7 +98,7 @@ fn replace_dead_node_and_equip_auditor(consensus: &str) {
     book.run("as_member bank");
     book.follow(ADD, 4);
     book.run("as_member audit");
-    book.follow(ADD, 5);
+    book.follow(REMOVE, 2);
     book.run("systemctl stop orderer; ordain config fetch | grep -c '\"audit\": {' | grep -x 1");
 }
 
@@ -131,6 +132,22 @@ fn dead_raft_node_is_replaced_and_auditor_gets_one() {
 #[test]
 fn dead_bft_node_is_replaced_and_auditor_gets_one() {
     replace_dead_node_and_equip_auditor("bft");
+}
+
+#[test]
+fn member_replaces_a_node_at_its_address_and_revokes_it() {
+    let mut book = open(
+        4,
+        "found etcdraft; select_node 1 $(spare 1); systemctl stop orderer",
+    );
+    book.follow(TAKE_OVER, 1);
+    book.run("select_node 2 $NODE; systemctl start orderer");
+    book.follow(TAKE_OVER, 2);
+    sign_and_submit(&mut book, REMOVE, 2);
+    book.run("MSP_ID=bank; select_node 1 $NODE");
+    book.follow(REMOVE, 3);
+    book.verify(REMOVE, 4);
+    book.run("echo x | refused revoked ordain broadcast --msp orderer1/msp");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Replaces consenters of running networks, as `docs/operating/config.md` describes.
+//! Replaces consenters of running networks, as "Change one channel" in `docs/operating/nodes.md` describes.
 
 use std::fs;
 use std::time::SystemTime;

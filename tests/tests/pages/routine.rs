@@ -1,16 +1,21 @@
-//! Runs `docs/operating/routine.md` for one member with generated CAs and one with OpenSSL CAs.
+//! Runs `docs/operating/users.md` and `certificates.md` for one member with generated CAs and one with OpenSSL CAs.
 
 use crate::runbook::{Runbook, free_address};
 
 const OWN_KEY: &str = "Keep the key on the user's machine";
 const ADMIT: &str = "Admit a member without nodes";
 const RENEW: &str = "Renew certificates from your own CA";
-const NEW_KEYS: &str = "With new keys";
+const NEW_KEYS: &str = "New keys";
+const OWN_NEW_KEYS: &str = "New keys with your own CA";
+const READ_ONLY: &str = "Make a user read-only";
 const RENEW_GENERATED: &str = "Renew generated certificates";
 const SUCCEED: &str = "Replace an administrator";
 
 fn open(nodes: usize, command: &str) -> Runbook {
-    let mut book = Runbook::open("routine.md", nodes);
+    let mut book = Runbook::open("users.md", nodes)
+        .with_page("certificates.md")
+        .with_page("members.md")
+        .with_other_members();
     book.run(include_str!("routine.sh"));
     book.run(command);
     book
@@ -47,15 +52,16 @@ fn succeed(mut book: Runbook, nodes: &[u32]) {
     book.run("NAME=Admin; keep_copy_of Admin bank.test; rm -r crypto/*/*/users/Admin@bank.test");
     book.follow(SUCCEED, 1);
     book.run("mkdir ../older; cp -a crypto *.json *.block ../older");
-    assert!(book.follow("Revoke a user", 0).contains("--user User1"));
+    assert!(book.follow(SUCCEED, 2).contains("--user User1"));
     book.follow(SUCCEED, 3);
     book.run("for file in ../older/connection*.json; do until refused \"$REVOKED\" write_as $file; do sleep 0.2; done; done");
     restart(&mut book, nodes);
     book.run(&check);
+    book.verify(SUCCEED, 5);
     book.run("refused 'that user is revoked' ordain network add-user Admin --admin");
-    book.follow("Add a user", 0);
+    book.follow("Add a user", 1);
     book.run("follow_as_alice; rm -r users/alice; NAME=alice");
-    book.follow("Revoke a user", 0);
+    book.follow("Revoke a user", 1);
     book.run("check_alice_is_revoked");
 
     book.run("as_member carrier; NAME=Admin; keep_copy_of Admin carrier.test");
@@ -73,6 +79,16 @@ fn restart(book: &mut Runbook, nodes: &[u32]) {
     }
 }
 
+/// Returns the commands that the changelog gives for the node settings of 0.4.0.
+fn conversion_in_changelog() -> &'static str {
+    let changelog = include_str!("../../../CHANGELOG.md");
+    let (_, section) = changelog
+        .split_once("# Admit only administrators\n")
+        .expect("the heading");
+    let (_, block) = section.split_once("```sh\n").expect("a block");
+    block.split_once("```").expect("its end").0
+}
+
 #[test]
 #[ignore = "needs curl"]
 fn sole_operator_converts_nodes_and_replaces_administrators() {
@@ -85,12 +101,12 @@ fn sole_operator_converts_nodes_and_replaces_administrators() {
          systemctl restart orderer; await_ready; NAME=Admin
          ordain network add-user erin --admin; MSP_ID=Org1MSP",
     );
-    book.follow("Revoke a user", 0);
+    book.follow("Revoke a user", 1);
     book.run("ordain config set-anchor-peers Org1MSP peer.test:7051 --yes");
     book.run("MSP_ID=OrdererMSP; keep_copy_of Admin example.com; ordain network add-user carol --admin --org $MSP_ID");
     book.run("ordain config revoke $MSP_ID --user Admin --yes 2> ../warnings; grep admit-only-administrators ../warnings");
     book.run("[ $(admits $ROOT/leaver) = 2 ]");
-    book.follow("Admit only administrators", 0);
+    book.run(conversion_in_changelog());
     restart(&mut book, &[1]);
     book.run("check_succession 1; remote_successor_revokes");
 }
@@ -102,6 +118,39 @@ fn handed_over_users_are_renewed_and_revoked() {
     book.follow("With your own CA", 0);
     book.run("for version in laptop renewed; do refused revoked write_as ../$version/connection.json; done");
     book.run("as_member bank; generated_ca_renews_handed_over_user");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn read_only_user_stays_so_until_it_is_revoked() {
+    let mut book = open(2, "found etcdraft 1 2; create_second_channel");
+    book.follow("Add a user", 1);
+    book.run("cp -r users/alice/ ../writer; write_as ../writer/connection.json");
+    book.follow(READ_ONLY, 1);
+    book.follow(READ_ONLY, 2);
+    book.follow_failing(READ_ONLY, 3, 1);
+    book.run("refused revoked write_as ../writer/connection.json; ordain crypto renew users/alice");
+    book.follow_failing(READ_ONLY, 3, 1);
+    book.run("read_only_user_is_revoked; as_member carrier; own_ca_issues_a_reader");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn member_renews_a_node_and_gives_it_a_new_key() {
+    let mut book = open(3, "found etcdraft 1,2 3; on_node 1; shorten_tls_certificate");
+    book.follow("Renew a node's certificates", 1);
+    book.run(
+        "until ordain doctor > ../doctor.log 2>&1 && ! grep -q expires ../doctor.log; do sleep 0.2; done",
+    );
+    book.follow(NEW_KEYS, 1);
+    book.follow(NEW_KEYS, 2);
+    book.run("ln -s ../bank/updates ../carrier/updates; as_member carrier");
+    book.follow(NEW_KEYS, 3);
+    book.run("as_member bank");
+    book.follow(NEW_KEYS, 4);
+    book.follow(NEW_KEYS, 5);
+    book.run("order; await_ready");
+    book.follow("Refresh a connection file", 0);
 }
 
 #[test]
@@ -130,7 +179,8 @@ fn system_channel_gets_revocations_and_stops_add_node() {
 fn users_are_added_and_revoked_on_every_channel() {
     let mut book = open(2, "found etcdraft 1 2; create_second_channel; mkdir $VAULT");
     book.follow("Keep generated CAs offline", 0);
-    book.follow("Add a user", 0);
+    book.follow("Add a user", 1);
+    book.follow("Add a user", 2);
     for step in 1..=3 {
         book.follow(OWN_KEY, step);
     }
@@ -146,9 +196,10 @@ fn users_are_added_and_revoked_on_every_channel() {
          refused 'stored offline' ordain crypto renew orderer1
          ordain network export; follow_as_alice; mv $VAULT.offline $VAULT",
     );
-    book.follow("Revoke a user", 0);
+    book.follow("Revoke a user", 1);
     book.run("check_alice_is_revoked");
-    assert!(!book.follow("Revoke a user", 0).contains("is in block"));
+    book.follow_failing("Revoke a user", 2, 1);
+    assert!(!book.repeat("Revoke a user", 1).contains("is in block"));
     book.run(&format!("revocation_tolerates_a_stopped_node {}", free_address()));
     book.run("ordain config revoke bank --user User1 --yes; refused 'is revoked' ordain doctor; refused revoked write_as connection.json");
     book.run("(cd users/carol; order)");
@@ -203,28 +254,29 @@ fn renew(mut book: Runbook, bank_nodes: &[u32]) {
     renew_with_old_keys(&mut book);
     book.run("order; move_to_day 400; order; await_ready; on_node 1");
 
-    book.follow(NEW_KEYS, 1);
+    book.follow(OWN_NEW_KEYS, 1);
     book.run("cp orderer1/tls/server.key ../first.key; sign_requests");
-    book.follow(NEW_KEYS, 2);
+    book.follow(OWN_NEW_KEYS, 2);
     rotate(&mut book, 1);
     book.run("refused differ cmp orderer1/tls/server.key ../first.key");
 
     book.run("move_to_day 800; ordain crypto renew --csr --new-key; sign_requests");
-    assert!(book.follow(NEW_KEYS, 2).contains("run this command again"));
+    assert!(book.repeat(OWN_NEW_KEYS, 2).contains("run this command again"));
     book.follow_on(&[1, 2], RENEW, 3);
     book.run("order; await_ready");
-    assert!(book.follow(NEW_KEYS, 2).contains("ordain config rotate"));
+    assert!(book.follow(OWN_NEW_KEYS, 2).contains("ordain config rotate"));
     rotate(&mut book, 1);
-    book.run("on_node 2; ordain config rotate $NODE --output updates");
+    book.follow_on(&[2], NEW_KEYS, 2);
     rotate(&mut book, 2);
 
     book.run("move_to_day 3700");
     renew_with_old_keys(&mut book);
-    book.run("as_member bank");
+    book.run("as_member bank; ORG_MSP=$(echo crypto/*/*/msp)");
     book.follow(RENEW_GENERATED, 1);
     book.follow_on(bank_nodes, RENEW_GENERATED, 2);
     book.run("order; await_ready");
     book.follow(RENEW_GENERATED, 3);
+    book.verify(RENEW_GENERATED, 4);
     book.run("cd users/alice; order");
 }
 
@@ -240,5 +292,6 @@ fn rotate(book: &mut Runbook, node: u32) {
     book.follow(NEW_KEYS, 3);
     book.run(&format!("as_member carrier; on_node {node}"));
     book.follow(NEW_KEYS, 4);
+    book.follow(OWN_NEW_KEYS, 3);
     book.run("order; await_ready");
 }

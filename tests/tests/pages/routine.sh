@@ -532,3 +532,28 @@ revocation_acts_wherever_it_can() {
     ordain config revoke Org1MSP --user bob --yes 2> ../warnings
     grep -x 'channels of Org1MSP: mychannel, second' ../warnings
 }
+
+# The renewal has left the first read-only certificate valid, so it needs its own revocation.
+read_only_user_is_revoked() {
+    refused 'also revoke' ordain config revoke bank --user alice --yes
+    ordain config revoke bank --user "$(sed -n 's/.*also revoke //p' "$ROOT/refused.log")" --yes
+    ordain config revoke bank --user alice --yes
+    until refused FORBIDDEN ordain deliver -c users/alice/connection.json --to 0; do sleep 0.2; done
+}
+
+own_ca_issues_a_reader() {
+    ordain network add-user dana --csr
+    issue ca requests/ca/dana@carrier.test.csr
+    ordain network export --certificates requests/ca/dana*.pem
+    issue ca requests/ca/dana@carrier.test.csr -subj /OU=peer/CN=dana
+    cp requests/ca/dana*.pem users/dana/msp/signcerts/*
+    ordain deliver -c users/dana/connection.json --to 0 > ../blocks
+    refused '(OU=peer) matches none' write_as users/dana/connection.json
+}
+
+# The selected node gets a TLS certificate that expires in 20 days.
+shorten_tls_certificate() {
+    openssl x509 -x509toreq -in "$TLS_CERT" -key "$NODE_DIR/tls/server.key" -copy_extensions copy -out ../short.csr
+    openssl x509 -req -in ../short.csr -copy_extensions copy -CA crypto/*/*/tlsca/*.pem -CAkey crypto/*/*/tlsca/priv_sk -days 20 -out "$TLS_CERT"
+    until ordain doctor 2>&1 | grep 'in 19 days'; do sleep 0.2; done
+}

@@ -11,6 +11,8 @@ use tests::fixture::ports;
 const CONVENTIONS: &str = include_str!("conventions.sh");
 /// The indentation of a code block inside a list item.
 const LIST_INDENT: &str = "   ";
+/// The MSP IDs and domains in the pages' examples.
+const EXAMPLE_NAMES: [&str; 4] = ["BankMSP", "ShopMSP", "bank.example", "shop.example"];
 
 /// A heading and a step number. Commands before the first step have the number 0.
 type StepId = (String, u32);
@@ -38,6 +40,28 @@ impl Runbook {
         runbook
     }
 
+    /// Adds the steps of another page, whose headings must differ from the present ones. `finish` does not require them.
+    pub(crate) fn with_page(mut self, name: &str) -> Self {
+        for (id, blocks) in numbered_steps(&read_page(name)) {
+            assert!(
+                self.steps.insert(id, blocks).is_none(),
+                "{name} repeats a heading"
+            );
+        }
+        self
+    }
+
+    /// Lets any text stand for the organisations in the output that the pages show, for a test with other members.
+    pub(crate) fn with_other_members(mut self) -> Self {
+        let blocks = self.steps.values_mut().flatten();
+        for output in blocks.filter_map(|block| block.output.as_mut()) {
+            for name in EXAMPLE_NAMES {
+                *output = output.replace(name, "...");
+            }
+        }
+        self
+    }
+
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -53,6 +77,12 @@ impl Runbook {
     /// Runs a step from the page, which must succeed.
     pub(crate) fn follow(&mut self, heading: &str, number: u32) -> String {
         self.run_step(heading, number, str::to_owned)
+    }
+
+    /// Runs a step that must succeed, in a case whose output the page does not show, such as a repetition.
+    pub(crate) fn repeat(&mut self, heading: &str, number: u32) -> String {
+        let blocks = self.steps[&(heading.to_owned(), number)].clone();
+        blocks.iter().map(|block| self.run(&block.command)).collect()
     }
 
     /// Runs a step on each of `nodes`.
@@ -81,6 +111,12 @@ impl Runbook {
     /// Asserts that the test has run every command on the page.
     pub(crate) fn finish(self) {
         assert!(self.not_run.is_empty(), "steps not run: {:?}", self.not_run);
+    }
+
+    /// Like `finish`, for a page with a section that another test runs.
+    pub(crate) fn finish_except(mut self, heading: &str) {
+        self.not_run.retain(|(section, _)| section != heading);
+        self.finish();
     }
 
     fn run_step(&mut self, heading: &str, number: u32, wrap: impl Fn(&str) -> String) -> String {

@@ -1,4 +1,4 @@
-//! Renewals, new keys and new CAs, from `crypto.md`, `emergencies.md` and `replace-ca.md`.
+//! Renewals, new keys and new CAs, from `certificates.md`, `emergencies.md` and `replace-ca.md`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Changes of a member's nodes in all channels, from "Change your nodes" in `routine.md`.
+//! Changes of a member's nodes in all channels, from `nodes.md`.
 
 use rand::RngExt as _;
 

@@ -1,4 +1,4 @@
-//! Changes of the consenters, from `cluster.md`, `bft.md` and `system-channel.md`.
+//! Changes of the consenters, from `nodes.md`, `bft.md` and `system-channel.md`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Organisations, from `config.md`, `members.md` and `routine.md`.
+//! Organisations, from `config.md` and `members.md`.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Users and their connection files, from `routine.md`.
+//! Users and their connection files, from `users.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
