@@ -23,6 +23,12 @@ pub(crate) fn activity(report: &Consensus, member: u64) -> Activity {
     }
 }
 
+/// Returns the address at which the reporting node's config lists that node.
+pub(crate) fn own_address(report: &Consensus) -> Option<&str> {
+    let index = report.members.iter().position(|id| *id == report.id)?;
+    report.addresses.get(index).map(String::as_str)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

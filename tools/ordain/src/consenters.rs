@@ -55,23 +55,43 @@ pub(crate) async fn survey(
     let mut addresses: Vec<_> = consenters.iter().map(address).chain(listed).collect();
     addresses.sort();
     addresses.dedup();
-    let tls = match &file.tls {
-        Some(files) => files.load()?,
-        None => ClientTls::for_authorities([], None).map_err(Failure::new)?,
-    };
-    let target = |address: &String| {
-        Some(Target {
-            address: address.parse().ok()?,
-            tls: tls_for(file, new).ok()?,
-        })
-    };
-    detect_silence(file, addresses.iter().filter_map(target).collect()).await;
+    let tls = client_tls(file)?;
+    detect_silent_nodes(file, &addresses, new).await;
     // A running node that is silent at its address must still count as unreachable.
     let running = responsive_listeners(file).await;
     addresses.retain(|address| !is_silent(address) || running.iter().any(|(node, _)| node == address));
     let mut nodes = query_admin_listeners(file).await;
     nodes.dial(&addresses, new, &tls).await;
     Ok(nodes)
+}
+
+/// Returns the addresses in `config` at which a node responds to this host.
+pub(crate) async fn running(file: &ConnectionFile, config: &Bundle) -> Result<Vec<String>, Failure> {
+    let consenters = entries(config);
+    let mut addresses: Vec<_> = consenters.iter().map(address).collect();
+    detect_silent_nodes(file, &addresses, config).await;
+    addresses.retain(|address| !is_silent(address));
+    let mut nodes = RunningNodes::default();
+    nodes.dial(&addresses, config, &client_tls(file)?).await;
+    let found = consenters.iter().filter(|entry| nodes.of(entry).is_some());
+    Ok(found.map(address).collect())
+}
+
+async fn detect_silent_nodes(file: &ConnectionFile, addresses: &[String], config: &Bundle) {
+    let target = |address: &String| {
+        Some(Target {
+            address: address.parse().ok()?,
+            tls: tls_for(file, config).ok()?,
+        })
+    };
+    detect_silence(file, addresses.iter().filter_map(target).collect()).await;
+}
+
+fn client_tls(file: &ConnectionFile) -> Result<ClientTls, Failure> {
+    match &file.tls {
+        Some(files) => Ok(files.load()?),
+        None => ClientTls::for_authorities([], None).map_err(Failure::new),
+    }
 }
 
 /// Queries the nodes in the connection file for their keys. Config commands do not require access to admin listeners,

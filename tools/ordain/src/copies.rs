@@ -12,7 +12,8 @@ use protos::{BlockNumber, ChannelId};
 use sdk::blocks::BlockSource;
 use tokio::time::timeout;
 
-use crate::connect::{is_same_address, lenient_client};
+use crate::activity::own_address;
+use crate::connect::{includes, is_own_node, is_same_address, lenient_client};
 use crate::lookup::channels::responsive_listeners;
 
 /// How long a node may delay a command for the sake of a warning.
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Nodes prune the oldest blocks first, but keep single ones for verification, so a run of headers is requested.
 const HEADERS_MAX: u64 = 1000;
 
-/// Nodes that do not respond are in neither list.
+/// Nodes that do not respond, or whose ledgers end before the blocks do, are in neither list.
 #[derive(Default)]
 pub(crate) struct Copies {
     pub(crate) holders: Vec<String>,
@@ -50,8 +51,8 @@ impl Copies {
             let alias = report.as_ref().and_then(consenter_address);
             let is_excluded = excluded.is_some_and(|one| is_same_address(one.url(), admin.url()))
                 || alias.as_ref().is_some_and(|alias| seen.contains(alias));
-            if let Some(report) = report.filter(|report| !is_excluded && report.height > blocks.start) {
-                copies.add(node.clone(), serves_from(&report) <= blocks.start);
+            if let Some(report) = report.filter(|_| !is_excluded) {
+                copies.add_report(node, &report, &blocks);
             }
             seen.extend(alias);
         }
@@ -73,16 +74,10 @@ impl Copies {
             return;
         };
         let mut targets = client.targets().await;
-        let own = file.orderers.iter().filter(|node| node.admin.is_some());
-        let known = own
-            .map(|node| &node.address)
-            .chain(seen)
-            .chain(&self.holders)
-            .chain(&self.pruned);
+        let known = [seen, &self.holders, &self.pruned].concat();
         targets.retain(|target| {
-            !known
-                .clone()
-                .any(|one| is_same_address(one, &target.address.to_string()))
+            let address = target.address.to_string();
+            !is_own_node(file, &address) && !includes(&known, &address)
         });
         let source = BlockSource::new(&targets, client.signer().clone(), DeliverService::Orderer);
         let requests = source
@@ -95,7 +90,13 @@ impl Copies {
         }
     }
 
-    pub(crate) fn add(&mut self, node: String, is_holder: bool) {
+    pub(crate) fn add_report(&mut self, node: &str, report: &ChannelInfo, blocks: &Range<u64>) {
+        if report.height >= blocks.end {
+            self.add(node.to_owned(), serves_from(report) <= blocks.start);
+        }
+    }
+
+    fn add(&mut self, node: String, is_holder: bool) {
         if is_holder {
             self.holders.push(node);
         } else {
@@ -105,16 +106,15 @@ impl Copies {
 }
 
 fn consenter_address(info: &ChannelInfo) -> Option<String> {
-    let cluster = info.consensus.as_ref()?;
-    let index = cluster.members.iter().position(|id| *id == cluster.id)?;
-    cluster.addresses.get(index).cloned()
+    own_address(info.consensus.as_ref()?).map(str::to_owned)
 }
 
 async fn serves(source: &BlockSource, node: usize, blocks: &Range<u64>) -> Option<bool> {
     let height = source.tip(node).await.ok()?.height;
-    let last = blocks
-        .end
-        .min(height)
+    if height < blocks.end {
+        return None;
+    }
+    let last = height
         .min(blocks.start.saturating_add(HEADERS_MAX))
         .checked_sub(1)?;
     let [first, last] = [blocks.start, last].map(|number| Position::Number(BlockNumber(number)));
@@ -131,5 +131,23 @@ async fn serves(source: &BlockSource, node: usize, blocks: &Range<u64>) -> Optio
             Err(DeliverError::Refused { status: 404 }) => return Some(false),
             Err(_) => return None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn ledger_that_ends_early_is_no_copy() {
+        let mut copies = Copies::default();
+        for (node, height) in [("stale", 9), ("current", 10)] {
+            let info = json!({"name": "ch", "url": "", "consensusRelation": "follower", "status": "active", "height": height});
+            copies.add_report(node, &serde_json::from_value(info).unwrap(), &(1..10));
+        }
+        assert_eq!(copies.holders, ["current"]);
+        assert!(copies.pruned.is_empty());
     }
 }

@@ -15,11 +15,11 @@ use protos::wire::common::Consenter;
 use protos::{BlockNumber, SealedBlock, block};
 use tokio::time::timeout;
 
-use super::votes::{require_active, require_enough_consenters};
-use crate::activity::{Activity, activity};
+use super::votes::{require_enough_consenters, require_quorum};
+use crate::activity::{Activity, activity, own_address};
 use crate::connect::silence::is_silent;
 use crate::connect::{is_same_address, tls_for, wait_for};
-use crate::consenters::{is_same_node, only_in};
+use crate::consenters::is_same_node;
 use crate::lookup::LOOKUP_TIMEOUT;
 use crate::lookup::session::Session;
 use crate::quorum::change::{Callers, check_reached, never_reports_callers};
@@ -90,6 +90,11 @@ impl NodeReport<'_> {
     fn cluster(&self) -> Option<&Consensus> {
         self.info.as_ref()?.consensus.as_ref()
     }
+
+    fn is_consenter(&self, address: &str) -> bool {
+        let own = self.cluster().and_then(own_address);
+        own.is_some_and(|own| is_same_address(own, address))
+    }
 }
 
 /// One of the two nodes of a replacement. It needs no session, because the update can remove the connected node.
@@ -110,9 +115,9 @@ impl Replacement {
         })
     }
 
-    /// Returns the node that must vote after a single `update`, once that node is ready. A consenter that does not use its
-    /// new address or key yet is not returned, because its operator restarts it after the update. A node that
-    /// moves comes with its former address.
+    /// Returns the node that must vote after a single `update`, once that node is ready. A node that moves comes with its
+    /// former address. A consenter that does not use its new key yet, or a sole consenter that does not use its new address
+    /// yet, is not returned, because its operator restarts it after the update.
     pub(super) async fn before_update(
         session: &Session,
         current: &Bundle,
@@ -123,11 +128,10 @@ impl Replacement {
             return Ok(None);
         };
         // Raft nodes check their quorum before any other change of the consenters.
-        if new_address(current, &next).is_some()
-            || (current.orderer().is_bft() && !only_in(current, &next).is_empty())
-        {
+        let is_bft = current.orderer().is_bft();
+        if is_bft || new_address(current, &next).is_some() {
             require_enough_consenters(current, &next)?;
-            require_active(&session.file, (current, &next), Some(send.wait_max)).await?;
+            Box::pin(require_quorum(&session.file, (current, &next), send.wait_max)).await?;
         }
         let Some((old, new)) = changed_entry(current, &next) else {
             return Ok(None);
@@ -136,23 +140,21 @@ impl Replacement {
         let role = node.role(&node.reports().await).await;
         let is_moved = !node.is_at(&address(&old));
         let is_idle = role.is_idle(is_moved);
-        let is_bft = current.orderer().is_bft();
         if !is_bft
             && (matches!(role, Role::NotJoined)
                 || (is_idle && is_moved && votes(session, current, &old).await?))
         {
             return Err(lacks_log(&old, &new));
         }
-        let is_other_node = is_bft && is_moved && old.identity != new.identity;
-        let has_moved = is_moved && matches!(role, Role::Voter);
-        if send.no_wait || !(is_idle || is_other_node || has_moved) {
+        let former = (is_moved && is_same_node(&old, &new)).then(|| address(&old));
+        let moves_later = former.is_some() && matches!(role, Role::Unreachable(_));
+        if send.no_wait || !(is_idle || is_moved) || (moves_later && entries(current).len() == 1) {
             return Ok(None);
         }
-        let former = (is_moved && is_same_node(&old, &new)).then(|| address(&old));
         if let Some(former) = &former {
             node.require_confirmable(former, current).await?;
         }
-        if is_bft {
+        if is_bft && !moves_later {
             node.wait_until_ready(session, send.wait_max).await?;
         }
         Ok(Some((node, former)))
@@ -255,13 +257,7 @@ impl Replacement {
             return Ok(());
         }
         let reports = self.reports().await;
-        let is_former = |cluster: &Consensus| {
-            std::iter::zip(&cluster.members, &cluster.addresses)
-                .any(|(id, address)| *id == cluster.id && is_same_address(address, former))
-        };
-        let by_former = reports
-            .iter()
-            .find(|report| report.cluster().is_some_and(is_former));
+        let by_former = reports.iter().find(|report| report.is_consenter(former));
         match self.own_report(&reports).or(by_former) {
             Some(own) => self.refuse_older_node(own),
             None => Err(self.unconfirmable(
@@ -315,7 +311,8 @@ impl Replacement {
             failure.hint(format!(
                 "check that the other nodes can reach {address} (DNS, firewall), and repeat the command. To go back, run \
                  ordain network add-node --move {address} --address {former}, run the node there, and run ordain config \
-                 update-member --add {former}"
+                 update-member --add {former}. If you have not used --move, run ordain config replace-consenter {address} \
+                 {former} instead"
             ))
         })
     }
@@ -406,10 +403,10 @@ impl Replacement {
 
     fn own_report<'a>(&self, reports: &'a [NodeReport<'a>]) -> Option<&'a NodeReport<'a>> {
         // With a separate cluster listener, the connection file has another address for the node.
-        let is_member = |cluster: &Consensus| self.id_in(cluster) == Some(cluster.id);
-        let is_own =
-            |report: &&NodeReport<'_>| self.is_at(report.node) || report.cluster().is_some_and(is_member);
-        reports.iter().find(is_own)
+        let address = self.target.address.to_string();
+        reports
+            .iter()
+            .find(|report| self.is_at(report.node) || report.is_consenter(&address))
     }
 
     async fn role(&self, reports: &[NodeReport<'_>]) -> Role {

@@ -10,14 +10,16 @@ use protos::ChannelId;
 use protos::wire::common::Consenter;
 
 use crate::connect::{is_same_address, wait_for};
-use crate::consenters::{is_at_same_address, is_same_node, only_in};
+use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
 use crate::failure::within;
 use crate::lookup::channels::responsive_listeners;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
 use crate::quorum::change::Change;
+use crate::warnings::warn_once;
 use crate::{Failure, output};
 
+const QUORUM: &str = "a quorum of the new consenters";
 const REPAIR: &str =
     "start the inactive consenters first, or remove them with ordain config update-member --remove";
 
@@ -34,7 +36,8 @@ pub(super) fn require_enough_consenters(old: &Bundle, new: &Bundle) -> Result<()
     }
 }
 
-/// Fails unless the consenters that stay as they are in `new` are active, within `wait_max` or else now.
+/// For the review of a plan, whose later steps can depend on nodes that do not vote yet. Fails if the consenters that stay
+/// as they are in `new` are reported as inactive, for `wait_max` or else now.
 pub(super) async fn require_active(
     file: &ConnectionFile,
     (old, new): (&Bundle, &Bundle),
@@ -43,12 +46,25 @@ pub(super) async fn require_active(
     let Some(change) = change(old, new) else {
         return Ok(());
     };
-    let check = async || check_activity(file, new.channel_id(), &change).await;
+    let check = async || check_activity(file, new.channel_id(), &change).await.map(drop);
     let checked = match wait_max {
-        Some(timeout) => wait_for("a quorum of the new consenters", timeout, check).await,
+        Some(timeout) => wait_for(QUORUM, timeout, check).await,
         None => check().await.map_err(Failure::new),
     };
     checked.map_err(|failure| failure.hint(REPAIR))
+}
+
+/// Before an update is sent, waits for evidence that the consenters that stay as they are in `new` form a quorum.
+pub(super) async fn require_quorum(
+    file: &ConnectionFile,
+    (old, new): (&Bundle, &Bundle),
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let Some(change) = change(old, new) else {
+        return Ok(());
+    };
+    let waited = wait_for(QUORUM, timeout, async || check_quorum(file, old, &change).await).await;
+    waited.map_err(|failure| failure.hint(REPAIR))
 }
 
 /// Before a removal, waits until the remaining consenters reach the operator's nodes that they need. This covers
@@ -88,6 +104,11 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
             unread.channel, unread.cause
         )]);
     }
+    for cause in &found.unlisted {
+        output::warn(&[format!(
+            "cannot list all channels, so the move may stop one that is not checked: {cause}"
+        )]);
+    }
     for config in &found.configs {
         let (own, others): (Vec<_>, Vec<_>) = entries(config)
             .into_iter()
@@ -101,11 +122,12 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
         let change = Change {
             consenters: others.len() + 1,
             kept: others.iter().map(address).collect(),
+            vacated: vec![address(own)],
             quorum: quorum(config),
         };
         let context = format!("the move would stop channel {}", config.channel_id());
         refuse_dependence(&change, own).map_err(|failure| within(&context, failure))?;
-        let checked = check_activity(file, config.channel_id(), &change).await;
+        let checked = Box::pin(check_quorum(file, config, &change)).await;
         checked.map_err(|cause| within(&context, Failure::new(cause).hint(REPAIR)))?;
     }
     Ok(())
@@ -127,6 +149,7 @@ fn change(old: &Bundle, new: &Bundle) -> Option<Change> {
     (is_same_type && kept.len() < count.max(before.len())).then(|| Change {
         consenters: before.len(),
         kept: kept.iter().map(address).collect(),
+        vacated: only_in(old, new).iter().map(address).collect(),
         quorum: quorum(new),
     })
 }
@@ -148,11 +171,23 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
     )))
 }
 
-async fn check_activity(file: &ConnectionFile, channel: &ChannelId, change: &Change) -> Result<(), String> {
-    for (node, admin) in responsive_listeners(file).await {
-        if let Some(report) = admin.info(channel).await.ok().and_then(|info| info.consensus) {
-            change.check(&node, &report)?;
-        }
+async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), String> {
+    if !check_activity(file, current.channel_id(), change).await? {
+        let running = running(file, current)
+            .await
+            .map_err(|failure| failure.to_string())?;
+        warn_once(current.channel_id(), change.check_running(&running)?.as_slice());
     }
     Ok(())
+}
+
+/// Returns whether one of the operator's nodes confirms the quorum. Fails if one denies it.
+async fn check_activity(file: &ConnectionFile, channel: &ChannelId, change: &Change) -> Result<bool, String> {
+    let mut is_confirmed = false;
+    for (node, admin) in responsive_listeners(file).await {
+        if let Ok(own) = admin.info(channel).await {
+            is_confirmed |= change.check(&node, &own)?;
+        }
+    }
+    Ok(is_confirmed)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use client::connection::Address;
-use client::connection_file::ConnectionFile;
+use client::connection_file::{ConnectionFile, OrdererAddresses};
 
 use crate::Failure;
 
@@ -80,6 +80,15 @@ pub(crate) fn lists(file: &ConnectionFile, address: &str) -> bool {
     let listeners =
         nodes.flat_map(|node| [Some(&node.address), node.admin.as_ref(), node.operations.as_ref()]);
     listeners.flatten().any(|listed| is_same_address(listed, address))
+}
+
+/// Returns the operator's own nodes, which are those with an admin listener.
+pub(crate) fn own_nodes(file: &ConnectionFile) -> impl Iterator<Item = &OrdererAddresses> {
+    file.orderers.iter().filter(|node| node.admin.is_some())
+}
+
+pub(crate) fn is_own_node(file: &ConnectionFile, address: &str) -> bool {
+    own_nodes(file).any(|node| is_same_address(&node.address, address))
 }
 
 /// Ignores the scheme and the case of the host, and treats `localhost` as 127.0.0.1.

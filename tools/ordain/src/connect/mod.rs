@@ -16,7 +16,9 @@ use client::deliver::DeliverService;
 
 use crate::Failure;
 
-pub(super) use file::{connection_file, default_file, includes, is_same_address, lists};
+pub(super) use file::{
+    connection_file, default_file, includes, is_own_node, is_same_address, lists, own_nodes,
+};
 pub(super) use orderers::{
     is_pinned, lenient_client, lenient_client_with, sdk_client, targets, targets_of, tls_for, unless_stalled,
 };

@@ -14,16 +14,22 @@ pub(super) async fn finding(
     status: &ClusterStatus,
 ) -> Option<Finding> {
     let channel = config.channel_id();
+    let reports = status.nodes.iter().filter_map(|node| {
+        let mut infos = node.channels.iter().map(|channel| &channel.said.info);
+        Some((&node.node, infos.find(|info| info.name == channel.as_str())?))
+    });
+    let pruned = 0..reports
+        .clone()
+        .map(|(_, info)| serves_from(info))
+        .max()
+        .unwrap_or(0);
     let (mut copies, mut consenters) = (Copies::default(), 0);
-    for node in &status.nodes {
-        let mut reports = node.channels.iter().map(|channel| &channel.said.info);
-        if let Some(info) = reports.find(|info| info.name == channel.as_str()) {
-            copies.add(node.node.clone(), serves_from(info) == 0);
-            consenters += usize::from(info.consensus_relation == "consenter");
-        }
+    for (node, info) in reports {
+        copies.add_report(node, info, &pruned);
+        consenters += usize::from(info.consensus_relation == "consenter");
     }
     if let Some(file) = file.filter(|_| copies.holders.len() < 2 && consenters < entries(config).len()) {
-        copies.ask_endpoints(file, channel, &(0..u64::MAX), &[]).await;
+        copies.ask_endpoints(file, channel, &pruned, &[]).await;
     }
     let ([holder], [_, ..]) = (&copies.holders[..], &copies.pruned[..]) else {
         return None;

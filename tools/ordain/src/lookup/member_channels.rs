@@ -23,7 +23,7 @@ use super::administrators::associated;
 use super::channels::{SystemChannel, config_on_node, detect_silence, in_time, listeners, on_node};
 use super::session::{self, Login};
 use crate::connect::silence::is_silent;
-use crate::connect::{is_same_address, sdk_client, tls_for};
+use crate::connect::{is_own_node, sdk_client, tls_for};
 use crate::organisation::saved_channels;
 use crate::{Failure, output};
 
@@ -287,9 +287,7 @@ async fn is_refused(file: &ConnectionFile, msp_id: &str, config: &Bundle) -> Opt
         })
         .collect();
     // The nodes of a removed member no longer serve the channel.
-    for own in file.orderers.iter().filter(|node| node.admin.is_some()) {
-        targets.retain(|target| !is_same_address(&target.address.to_string(), &own.address));
-    }
+    targets.retain(|target| !is_own_node(file, &target.address.to_string()));
     if targets.is_empty() {
         return None;
     }

@@ -12,7 +12,7 @@ use protos::wire::common::Consenter;
 
 use super::nodes::{Ports, another, is_derived, is_on_host};
 use crate::config::check_move;
-use crate::connect::is_same_address;
+use crate::connect::{is_same_address, own_nodes};
 use crate::organisation::slots::{Slot, signing_steps, write};
 use crate::organisation::{Directory, PUBLIC_MODE, without_certificates};
 use crate::{Failure, files, organisation, output};
@@ -30,6 +30,7 @@ pub(super) async fn run(
     }
     let (from, listeners) = find(&directory, old)?;
     check_move(&directory.connection, &as_consenter(&directory, &from)?, &new).await?;
+    warn_about_pending_moves(&directory, old)?;
     let to = destination(&directory, &from, &listeners, new)?;
     let request = certify(&directory, &to, csr)?;
     move_settings(&directory, &from, &to)?;
@@ -58,6 +59,21 @@ pub(super) async fn run(
         to.address
     );
     output::result(text, &super::node_json(&directory.root, &to))
+}
+
+/// The check of the quorum counts another moving node for as long as that node runs at its old address.
+fn warn_about_pending_moves(directory: &Directory, node: &Address) -> Result<(), Failure> {
+    for other in directory.moves()? {
+        let is_pending = !other.is_inferred && !directory.leftovers(&other).is_empty();
+        if is_pending && !is_same_address(&other.to, &node.to_string()) {
+            output::warn(&[format!(
+                "the move of another node to {} is not complete, and the channels may stop if both nodes leave their \
+                 old addresses; run ordain config update-member after each node",
+                other.to
+            )]);
+        }
+    }
+    Ok(())
 }
 
 fn as_consenter(directory: &Directory, node: &NodeSpec) -> Result<Consenter, Failure> {
@@ -151,12 +167,10 @@ fn relist(orderers: &mut Vec<OrdererAddresses>, old: &Address, new: &OrdererAddr
 
 /// Describes the own node at `address`, with its admin and operations listeners. Its `name` is its common name.
 fn find(directory: &Directory, address: &Address) -> Result<(NodeSpec, [Address; 2]), Failure> {
-    let own = directory
-        .connection
-        .orderers
-        .iter()
-        .filter(|node| node.admin.is_some());
-    let mut nodes = directory.nodes()?.into_iter().zip(own);
+    let mut nodes = directory
+        .nodes()?
+        .into_iter()
+        .zip(own_nodes(&directory.connection));
     let Some(((name, address), listed)) = nodes.find(|((_, own), _)| own.is_same(address)) else {
         return Err(
             Failure::new(format!("{} has no node at {address}", directory.org.msp_id))

@@ -22,7 +22,7 @@ use configtx::identity::Certificate;
 use devnet::network::connection_file;
 
 use crate::config_block::fingerprint;
-use crate::connect::is_same_address;
+use crate::connect::{is_same_address, own_nodes};
 use crate::{Failure, files, output};
 use issued::Pool;
 use slots::{CaKind, Slot, entries};
@@ -149,12 +149,7 @@ impl Directory {
 
     /// Returns the names and addresses of the organisation's nodes.
     pub(crate) fn nodes(&self) -> Result<Vec<(&str, Address)>, Failure> {
-        let own = self
-            .connection
-            .orderers
-            .iter()
-            .filter(|node| node.admin.is_some());
-        if own.clone().count() != self.org.nodes.len() {
+        if own_nodes(&self.connection).count() != self.org.nodes.len() {
             return Err(Failure::new(
                 "connection.json does not list the admin addresses of exactly your own nodes",
             )
@@ -163,7 +158,7 @@ impl Directory {
                 self.org.nodes.join(", ")
             )));
         }
-        let nodes = self.org.nodes.iter().zip(own);
+        let nodes = self.org.nodes.iter().zip(own_nodes(&self.connection));
         nodes
             .map(|(name, node)| Ok((name.as_str(), node.address.parse()?)))
             .collect()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Directory;
 use super::slots::update;
-use crate::connect::is_same_address;
+use crate::connect::{includes, is_same_address};
 use crate::{Failure, files};
 
 /// Holds a node's last [`Move`], in its directory below `crypto`.
@@ -58,7 +58,7 @@ impl Directory {
     /// Returns the earlier addresses that the connection file still lists, which it does until a move is confirmed.
     pub(crate) fn leftovers(&self, moved: &Move) -> Vec<String> {
         let mut entries = self.entries_without_admin();
-        entries.retain(|entry| moved.from.iter().any(|old| is_same_address(old, entry)));
+        entries.retain(|entry| includes(&moved.from, entry));
         entries
     }
 

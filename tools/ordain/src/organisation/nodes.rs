@@ -9,13 +9,13 @@ use configtx::Bundle;
 use configtx::identity::Certificate;
 
 use super::{Directory, PUBLIC_MODE};
-use crate::connect::is_same_address;
+use crate::connect::includes;
 use crate::{Failure, files, output};
 
 impl Directory {
     /// Leaves the nodes at `addresses` out of this description. No file changes.
     pub(crate) fn omit_nodes(&mut self, addresses: &[String]) {
-        let is_kept = |node: &str| !addresses.iter().any(|one| is_same_address(one, node));
+        let is_kept = |node: &str| !includes(addresses, node);
         // After an interruption, the manifest may already lack the nodes.
         if let Ok(mut nodes) = self.nodes() {
             nodes.retain(|(_, address)| is_kept(&address.to_string()));

@@ -1,9 +1,9 @@
 //! Decides whether a channel keeps ordering if a change of its consenters fails, and whether the change has succeeded.
 
-use client::participation::{ChannelInfo, Consensus};
+use client::participation::ChannelInfo;
 use serde::Deserialize as _;
 
-use crate::activity::{Activity, activity};
+use crate::activity::{Activity, activity, own_address};
 use crate::connect::{includes, is_same_address};
 
 /// One config update. A node that it adds, moves or replaces does not count, because the others may not reach it.
@@ -12,6 +12,8 @@ pub(crate) struct Change {
     pub(crate) consenters: usize,
     /// The addresses of the consenters that the update leaves as they are.
     pub(crate) kept: Vec<String>,
+    /// The addresses that the moved, replaced and removed consenters have before the update.
+    pub(crate) vacated: Vec<String>,
     /// The quorum after the update.
     pub(crate) quorum: usize,
 }
@@ -23,25 +25,56 @@ impl Change {
         self.consenters > 1 && self.kept.len() < self.quorum
     }
 
-    /// Fails if the operator's node at `node` reports too many of the kept consenters as inactive.
-    ///
-    /// Unlike in [`obstacles`](super::obstacles), a member of unknown activity counts. A member's only node knows nothing
-    /// once it has left its old address, and the update then commits only if the others have a quorum.
-    pub(crate) fn check(&self, node: &str, report: &Consensus) -> Result<(), String> {
+    /// Returns whether the operator's node at `node` reports enough of the kept consenters as active. Fails if it reports
+    /// too many as inactive. A node that has left its old address knows neither.
+    pub(crate) fn check(&self, node: &str, own: &ChannelInfo) -> Result<bool, String> {
+        let Some(report) = &own.consensus else {
+            return Ok(false);
+        };
         let is_in_place = includes(&self.kept, node) && includes(&report.addresses, node);
         if !is_in_place && report.active.len() < report.quorum() {
-            return Ok(());
+            return Ok(false);
         }
-        let inactive: Vec<_> = std::iter::zip(&report.members, &report.addresses)
-            .filter(|(id, address)| {
-                activity(report, **id) == Activity::Inactive && includes(&self.kept, address)
+        let kept = |wanted| {
+            std::iter::zip(&report.members, &report.addresses).filter(move |(id, address)| {
+                activity(report, **id) == wanted && includes(&self.kept, address)
             })
+        };
+        let inactive: Vec<_> = kept(Activity::Inactive)
             .map(|(_, address)| address.as_str())
             .collect();
-        if inactive.is_empty() || self.kept.len() >= self.quorum + inactive.len() {
-            return Ok(());
+        if self.kept.len() < self.needed() + inactive.len() {
+            return Err(format!("{} is not active", inactive.join(", ")));
         }
-        Err(format!("{} is not active", inactive.join(", ")))
+        // A stopped BFT member stays active for a heartbeat timeout, which Fabric sets to a minute.
+        let connected = reached_by(own).filter(|_| report.is_bft());
+        let is_current = |id: &u64| *id == report.id || connected.as_ref().is_none_or(|ids| ids.contains(id));
+        Ok(kept(Activity::Active).filter(|(id, _)| is_current(id)).count() >= self.needed())
+    }
+
+    /// Decides without a report, from the consenters that respond at their addresses. The others may only be unreachable
+    /// from this host, so they cause a warning, unless a running node could commit the update and then lose its vote.
+    pub(crate) fn check_running(&self, running: &[String]) -> Result<Option<String>, String> {
+        let mut absent = self.kept.clone();
+        absent.retain(|node| !includes(running, node));
+        if self.kept.len() >= self.needed() + absent.len() {
+            return Ok(None);
+        }
+        let cause = format!(
+            "this host cannot reach {}, and no admin listener in the connection file confirms a quorum",
+            absent.join(", ")
+        );
+        if self.vacated.iter().any(|node| includes(running, node)) {
+            return Err(cause);
+        }
+        Ok(Some(format!(
+            "cannot check that the unchanged consenters form a quorum: {cause}"
+        )))
+    }
+
+    /// Returns how many of the kept consenters must be active. Beside a sole consenter, they cannot form a quorum.
+    fn needed(&self) -> usize {
+        self.quorum.min(self.kept.len())
     }
 
     /// Fails if the new quorum needs the reporting node, but too few of the kept consenters are connected to it. Activity
@@ -98,8 +131,7 @@ pub(crate) fn check_reached(own: &ChannelInfo, address: &str, callers: Callers) 
             }
         };
     };
-    let mut members = std::iter::zip(&report.members, &report.addresses);
-    if !members.any(|(id, listed)| *id == report.id && is_same_address(listed, address)) {
+    if !own_address(report).is_some_and(|listed| is_same_address(listed, address)) {
         return Err("it has not received the config with this address".to_owned());
     }
     let mut absent = report.members.clone();
@@ -135,6 +167,15 @@ mod tests {
         digits.chars().map(|id| format!("o:{id}")).collect()
     }
 
+    fn change(members: &str, kept: &str, quorum: usize) -> Change {
+        Change {
+            consenters: members.len(),
+            kept: addresses(kept),
+            vacated: addresses(&members.replace(|id| kept.contains(id), "")),
+            quorum,
+        }
+    }
+
     /// Returns the report of member 1.
     fn report(kind: &str, members: &str, leader: u64, active: &str, reached_by: &str) -> ChannelInfo {
         let consensus = json!({
@@ -165,8 +206,6 @@ mod tests {
                 2,
                 false,
             ),
-            ("activity is unknown", "etcdraft", "123", "", "23", 2, true),
-            ("the moved node is cut off", "BFT", "1234", "1", "234", 3, true),
             ("dead node is replaced", "BFT", "1234", "123", "123", 3, true),
             ("needed node is replaced", "BFT", "1234", "124", "123", 3, false),
             (
@@ -179,18 +218,43 @@ mod tests {
                 false,
             ),
         ] {
-            let change = Change {
-                consenters: members.len(),
-                kept: addresses(kept),
-                quorum,
-            };
-            let report = report(kind, members, 1, active, "").consensus.unwrap();
+            let change = change(members, kept, quorum);
+            let report = report(kind, members, 1, active, active);
             assert_eq!(
-                !change.depends_on_changed_node() && change.check("o:1", &report).is_ok(),
+                !change.depends_on_changed_node() && change.check("o:1", &report) == Ok(true),
                 is_safe,
                 "{case}"
             );
         }
+    }
+
+    #[test]
+    fn unknown_or_stale_activity_is_no_evidence_of_a_quorum() {
+        for (case, kind, members, leader, active, kept) in [
+            ("no list yet", "etcdraft", "123", 2, "", "12"),
+            ("no leader", "etcdraft", "123", 0, "123", "23"),
+            ("the moved node is cut off", "BFT", "1234", 2, "1", "234"),
+            ("member 4 has just stopped", "BFT", "1234", 2, "1234", "124"),
+        ] {
+            let report = report(kind, members, leader, active, "23");
+            let change = change(members, kept, kept.len());
+            assert_eq!(change.check("o:1", &report), Ok(false), "{case}");
+        }
+    }
+
+    #[test]
+    fn running_node_keeps_its_vote_unless_a_quorum_responds() {
+        for (case, kept, quorum, running, has_warning) in [
+            ("the others respond", "123", 3, "123", Some(false)),
+            ("another is down", "123", 3, "124", None),
+            ("the changed node is down too", "123", 3, "12", Some(true)),
+            ("this host reaches none", "123", 3, "", Some(true)),
+            ("addition beside a dead node", "1234", 4, "123", Some(true)),
+        ] {
+            let checked = change("1234", kept, quorum).check_running(&addresses(running));
+            assert_eq!(checked.ok().map(|text| text.is_some()), has_warning, "{case}");
+        }
+        assert_eq!(change("1", "", 1).check_running(&addresses("1")), Ok(None));
     }
 
     #[test]
@@ -227,11 +291,7 @@ mod tests {
             ("another is down", "1234", "123", "134", "2", false),
             ("this node leaves", "123", "123", "23", "", true),
         ] {
-            let change = Change {
-                consenters: members.len(),
-                kept: addresses(kept),
-                quorum: kept.len() / 2 + 1,
-            };
+            let change = change(members, kept, kept.len() / 2 + 1);
             let mut own = report("etcdraft", members, 2, active, reached_by);
             assert_eq!(change.check_connections(&own).is_ok(), is_safe, "{case}");
             own.more.clear();

@@ -9,12 +9,12 @@ use configtx::validator::consenters::{address, entries};
 
 use super::arrivals::Arrivals;
 use super::checks::observer;
-use super::nodes::is_same_node;
 use super::sequence::{Sequence, Step};
 use crate::config::preflight::Access;
 use crate::config::task::Submission;
 use crate::config::{bft_nodes, votes};
 use crate::connect::{is_same_address, wait_for};
+use crate::consenters::is_same_node;
 use crate::lookup::channels::listeners;
 use crate::lookup::session::{Login, Session, open};
 use crate::{Failure, joining};
@@ -59,7 +59,12 @@ pub(super) async fn apply(
         arrivals.wait_before_step(&current, &step.after, timeout).await?;
     }
     // The config and the nodes may have changed since the plan was checked.
-    votes::require_active(&session.file, (&current, &step.after), Some(timeout)).await?;
+    Box::pin(votes::require_quorum(
+        &session.file,
+        (&current, &step.after),
+        timeout,
+    ))
+    .await?;
     Box::pin(votes::require_connected(
         &session.file,
         (&current, &step.after),

@@ -7,11 +7,12 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 
-use super::nodes::{endpoints, is_at_same_address, is_same_consenter, is_same_node, only_in};
+use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
 use crate::config::replacement::{Replacement, new_address};
-use crate::connect::is_same_address;
+use crate::connect::{is_own_node, is_same_address};
+use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::lookup::session::Session;
 
 #[derive(Default)]
@@ -62,14 +63,13 @@ impl Arrivals {
         }
         let mut nodes = Vec::new();
         for entry in only_in(&end, &start) {
-            let mut own = session.file.orderers.iter().filter(|node| node.admin.is_some());
             let former = entries(&start)
                 .iter()
                 .find(|old| is_same_node(old, &entry))
                 .map(address);
             nodes.push(Arrival {
                 former,
-                is_own: own.any(|node| is_same_address(&node.address, &address(&entry))),
+                is_own: is_own_node(&session.file, &address(&entry)),
                 node: Replacement::new(session, &end, address(&entry).parse()?).await?,
                 entry,
             });

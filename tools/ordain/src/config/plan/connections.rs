@@ -10,8 +10,8 @@ use configtx::validator::consenters::{address, entries};
 use devnet::network::connection_file;
 use sdk::connection_profile::ConnectionProfile;
 
-use super::nodes::{endpoints, includes};
-use crate::connect::{lists, sdk_client};
+use super::nodes::endpoints;
+use crate::connect::{includes, lists, sdk_client};
 use crate::lookup::channels::in_time;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;

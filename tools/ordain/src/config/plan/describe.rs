@@ -8,9 +8,10 @@ use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys, maintenance};
 use protos::wire::common::Consenter;
 
-use super::nodes::{is_read_only, is_same_node, orderer_org};
+use super::nodes::{is_read_only, orderer_org};
 use super::sequence::root;
 use crate::config_block::fingerprint;
+use crate::consenters::is_same_node;
 use crate::shares::{self, owners};
 
 /// Keeps the line readable. The complete review shows the rest.

@@ -5,20 +5,22 @@ use std::sync::Arc;
 
 use client::config_edit::organisation::Part;
 use client::genesis::Member;
+use configtx::validator::consenters::entries;
 use configtx::{Bundle, keys};
 use protos::ChannelId;
 use protos::wire::common::Consenter;
 
-use super::nodes::{application_name, includes, is_read_only, only_in, orderer_org};
+use super::nodes::{application_name, is_read_only, orderer_org};
 use super::planner::{self, Context};
 use super::sequence::Draft;
 use super::updates;
 use crate::config::replacement::recent_configs;
 use crate::config::task::ChangeArgs;
 use crate::config_block::{config_in_block, msp_value, read_block};
-use crate::connect::ConnectionArgs;
+use crate::connect::{ConnectionArgs, includes};
+use crate::consenters::only_in;
 use crate::lookup::channels::SystemChannel;
-use crate::lookup::member_channels::other_memberships;
+use crate::lookup::member_channels::{other_configs, other_memberships};
 use crate::lookup::session::{Login, Session, open_to_edit};
 use crate::organisation::read_member;
 use crate::shares::owners;
@@ -59,8 +61,13 @@ impl Add {
         }
         let (session, config) = open_to_edit(&login, &login.file.channel_id()?).await?;
         let is_resumed = config.msps().contains(&member.msp_id);
+        let mut elsewhere = Vec::new();
+        if !member.nodes.is_empty() {
+            let others = Box::pin(other_configs(&login.file, &[config.channel_id().clone()])).await;
+            elsewhere.extend(others.iter().flat_map(entries));
+        }
         let mut draft = Draft::new(config);
-        add(&mut draft, &member, self.read_only)?;
+        add(&mut draft, &member, self.read_only, &elsewhere)?;
         if is_resumed && !draft.is_empty() {
             Box::pin(check_only_grown(&session, &member.msp_id)).await?;
         }
@@ -147,7 +154,7 @@ impl Remove {
 }
 
 /// Omits the steps that an earlier plan has applied.
-fn add(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failure> {
+fn add(draft: &mut Draft, member: &Member, read_only: bool, elsewhere: &[Consenter]) -> Result<(), Failure> {
     let name = &member.msp_id;
     if read_only && !member.nodes.is_empty() {
         return Err(
@@ -163,6 +170,7 @@ fn add(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Failur
     }
     let context = Context {
         read_only,
+        elsewhere,
         ..Context::default()
     };
     warn(&planner::plan(draft, name, Some(member), &context)?);

@@ -5,8 +5,6 @@ use configtx::{Bundle, keys};
 use protos::wire::common::Consenter;
 
 use super::sequence::root;
-pub(super) use crate::connect::includes;
-pub(super) use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::shares::owners;
 
 /// A Raft consenter whose CA no organisation lists may belong to any of them.

@@ -13,13 +13,14 @@ use protos::wire::common::Consenter;
 use serde_json::json;
 
 use super::connections::{self, Effect};
-use super::nodes::{includes, is_same_node, may_own, only_in, orderer_org};
+use super::nodes::{may_own, orderer_org};
 use super::planner::{self, Context};
 use super::sequence::Draft;
 use super::updates;
 use crate::config::replacement::{Replacement, recent_configs, votes};
 use crate::config::task::ChangeArgs;
-use crate::connect::{ConnectionArgs, is_same_address};
+use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
+use crate::consenters::{is_same_node, only_in};
 use crate::failure::within;
 use crate::lookup::member_channels::{MemberChannels, other_configs};
 use crate::lookup::session::{Login, open};
@@ -205,25 +206,21 @@ impl Channel {
         request: &Context<'_>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let is_listed = |entry: &Consenter, is_own: bool| {
-            let mut listed = login
-                .file
-                .orderers
-                .iter()
-                .filter(|node| node.admin.is_some() == is_own);
-            listed.any(|node| is_same_address(&node.address, &address(entry)))
-        };
-        let earlier = former(std::slice::from_ref(self));
-        for entry in entries(&self.config)
+        let is_own = |entry: &&Consenter| is_own_node(&login.file, &address(entry));
+        let listed: Vec<_> = login
+            .file
+            .orderers
             .iter()
-            .filter(|entry| is_listed(entry, true))
-        {
+            .map(|node| node.address.clone())
+            .collect();
+        let earlier = former(std::slice::from_ref(self));
+        for entry in entries(&self.config).iter().filter(is_own) {
             let new: Address = address(entry).parse()?;
             let is_in = |named: &[Address]| named.iter().any(|one| one.is_same(&new));
             let old = earlier.iter().find(|old| is_same_node(old, entry));
-            if let Some(old) =
-                old.filter(|old| !is_in(request.removed) && (is_listed(old, false) || is_in(request.added)))
-            {
+            let is_pending =
+                |old: &&Consenter| is_in(request.added) || (includes(&listed, &address(old)) && !is_own(old));
+            if let Some(old) = old.filter(|old| !is_in(request.removed) && is_pending(old)) {
                 let (session, _) = open(login, self.config.channel_id()).await?;
                 let node = Replacement::new(&session, &self.config, new).await?;
                 node.confirm_move(&address(old), &self.config, timeout).await?;
@@ -278,8 +275,7 @@ fn check_names(
         names.find(|name| !includes(known, name))
     };
     let mut missing = unknown(added, &known);
-    let own = login.file.orderers.iter().filter(|node| node.admin.is_some());
-    known.extend(own.map(|node| node.address.clone()));
+    known.extend(own_nodes(&login.file).map(|node| node.address.clone()));
     known.extend(former(channels).iter().map(address));
     for Channel { config, .. } in channels {
         let own = entries(config)

@@ -15,10 +15,9 @@ use protos::wire::common::Consenter;
 
 use super::Context;
 use crate::Failure;
-use crate::config::plan::nodes::{
-    endpoints, includes, is_at_same_address, is_same_consenter, is_same_node, may_own,
-};
-use crate::connect::is_same_address;
+use crate::config::plan::nodes::{endpoints, may_own};
+use crate::connect::{includes, is_same_address};
+use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node};
 use crate::shares::owners;
 
 pub(super) const OUTDATED: &str =
@@ -170,7 +169,8 @@ fn check_arrivals(
                 address(&node)
             ))
             .hint(format!(
-                "list the nodes at the addresses that the other nodes use; if {new} is such an address, pass --add {new}"
+                "list the nodes at the addresses that the other nodes use; if {new} is such an address, pass --add {new} \
+                 to ordain config update-member"
             )));
         }
     }

@@ -29,10 +29,12 @@ use configtx::validator::consenters::{address, check_identity, entries, has_same
 use configtx::{Bundle, keys};
 use protos::wire::common::{Config, ConfigGroup, Consenter};
 
-use super::nodes::{application_name, includes, is_at_same_address, is_read_only, is_same_node, orderer_org};
+use super::nodes::{application_name, is_read_only, orderer_org};
 use super::sequence::Draft;
 use crate::Failure;
 use crate::config_block::msp_value;
+use crate::connect::includes;
+use crate::consenters::{is_at_same_address, is_same_node};
 use crate::organisation::moves::Move;
 use crate::shares::owners;
 use compare::{Difference, OUTDATED, compare};

@@ -10,8 +10,8 @@ use protos::ChannelId;
 
 use super::*;
 use crate::config::plan::describe;
-use crate::config::plan::nodes::only_in;
 use crate::config::plan::sequence::Sequence;
+use crate::consenters::only_in;
 use crate::lookup::channels::msp_settings;
 
 const RAFT: ConsensusKind = ConsensusKind::Etcdraft;
