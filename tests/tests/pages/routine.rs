@@ -131,7 +131,9 @@ fn read_only_user_stays_so_until_it_is_revoked() {
     book.follow_failing(READ_ONLY, 3, 1);
     book.run("refused revoked write_as ../writer/connection.json; ordain crypto renew users/alice");
     book.follow_failing(READ_ONLY, 3, 1);
-    book.run("read_only_user_is_revoked; as_member carrier; own_ca_issues_a_reader");
+    book.follow("Revoke a user", 1);
+    book.run("refused FORBIDDEN ordain deliver -c users/alice/connection.json --to 0");
+    book.run("as_member carrier; own_ca_issues_a_reader");
 }
 
 #[test]

@@ -533,14 +533,6 @@ revocation_acts_wherever_it_can() {
     grep -x 'channels of Org1MSP: mychannel, second' ../warnings
 }
 
-# The renewal has left the first read-only certificate valid, so it needs its own revocation.
-read_only_user_is_revoked() {
-    refused 'also revoke' ordain config revoke bank --user alice --yes
-    ordain config revoke bank --user "$(sed -n 's/.*also revoke //p' "$ROOT/refused.log")" --yes
-    ordain config revoke bank --user alice --yes
-    until refused FORBIDDEN ordain deliver -c users/alice/connection.json --to 0; do sleep 0.2; done
-}
-
 own_ca_issues_a_reader() {
     ordain network add-user dana --csr
     issue ca requests/ca/dana@carrier.test.csr

@@ -160,7 +160,8 @@ fn numbered_steps(page: &str) -> BTreeMap<StepId, Vec<Step>> {
             id.1 = number;
         }
         let text = texts.entry(id.clone()).or_default();
-        text.push_str(line.strip_prefix(LIST_INDENT).unwrap_or(line));
+        let indent = if id.1 == 0 { "" } else { LIST_INDENT };
+        text.push_str(line.strip_prefix(indent).unwrap_or(line));
         text.push('\n');
     }
     let steps = texts.into_iter().map(|(id, text)| (id, page::steps(&text)));
