@@ -23,6 +23,7 @@
 //! | `load` | the clients of a channel, and the check of their history |
 //! | `openssl` | an organisation's own CA |
 //! | `shell` | processes and the transcript |
+//! | `regressions` | fixed scenarios for faults that were found earlier |
 
 mod checks;
 mod commands;
@@ -33,6 +34,7 @@ mod network;
 mod openssl;
 mod operator;
 mod procedures;
+mod regressions;
 mod run;
 mod seeds;
 mod shape;
