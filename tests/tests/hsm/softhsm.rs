@@ -13,7 +13,7 @@ use tests::fixture::variables;
 pub(crate) const LABEL: &str = "ForOrdain";
 /// Has a leading zero, which would be lost if the PIN were parsed as a number.
 pub(crate) const PIN: &str = "098765432101";
-const DEBIAN_LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
+pub(crate) const DEBIAN_LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
 pub(crate) struct SoftHsm {
     folder: TempDir,
@@ -22,6 +22,12 @@ pub(crate) struct SoftHsm {
 
 impl SoftHsm {
     pub(crate) fn new() -> Self {
+        let hsm = Self::without_token();
+        hsm.make_token(PIN);
+        hsm
+    }
+
+    pub(crate) fn without_token() -> Self {
         let hsm = Self {
             folder: TempDir::with_prefix("ordain-").unwrap(),
             library: variables::path("ORDAIN_SOFTHSM").unwrap_or_else(|| DEBIAN_LIBRARY.into()),
@@ -30,7 +36,6 @@ impl SoftHsm {
         fs::write(hsm.path("softhsm2.conf"), settings).unwrap();
         fs::create_dir(hsm.path("tokens")).unwrap();
         fs::create_dir(hsm.path("away")).unwrap();
-        hsm.make_token(PIN);
         hsm
     }
 

@@ -36,7 +36,12 @@ for node in 1 2 3; do
     ordain deliver --orderer $NODE --json > chain.json
     for id in $(cat acknowledged); do grep -q $id chain.json; done
 done
-for node in 1 2 3; do on_node $node; systemctl stop orderer; done
+";
+const STOP_THIRD_NODE: &str = r"
+on_node 3
+systemctl stop orderer
+on_node 2
+order --orderer $NODE
 ";
 
 #[test]
@@ -63,6 +68,9 @@ fn rolling_upgrade_and_rollback_lose_no_acknowledged_envelope() {
         book.run("await_progress");
     }
     book.run(CHECK_ACKNOWLEDGED);
+    book.run(STOP_THIRD_NODE);
+    book.follow_failing("Can a node stop?", 0, 3);
+    book.run("for node in 1 2; do on_node $node; systemctl stop orderer; done");
     for node in 1..=3 {
         let log = book.folder().join(format!("net/orderer{node}/orderer.log"));
         let log = std::fs::read_to_string(log).expect("a log");
