@@ -1,6 +1,6 @@
 //! Runs `docs/operating/users.md` and `certificates.md` for one member with generated CAs and one with OpenSSL CAs.
 
-use crate::runbook::{Runbook, free_address};
+use crate::runbook::{Runbook, free_address, read_page};
 
 const OWN_KEY: &str = "Keep the key on the user's machine";
 const ADMIT: &str = "Admit a member without nodes";
@@ -80,13 +80,13 @@ fn restart(book: &mut Runbook, nodes: &[u32]) {
 }
 
 /// Returns the commands that the changelog gives for the node settings of 0.4.0.
-fn conversion_in_changelog() -> &'static str {
-    let changelog = include_str!("../../../CHANGELOG.md");
+fn conversion_in_changelog() -> String {
+    let changelog = read_page("../../CHANGELOG.md");
     let (_, section) = changelog
         .split_once("# Admit only administrators\n")
         .expect("the heading");
     let (_, block) = section.split_once("```sh\n").expect("a block");
-    block.split_once("```").expect("its end").0
+    block.split_once("```").expect("its end").0.to_owned()
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn sole_operator_converts_nodes_and_replaces_administrators() {
     book.run("MSP_ID=OrdererMSP; keep_copy_of Admin example.com; ordain network add-user carol --admin --org $MSP_ID");
     book.run("ordain config revoke $MSP_ID --user Admin --yes 2> ../warnings; grep admit-only-administrators ../warnings");
     book.run("[ $(admits $ROOT/leaver) = 2 ]");
-    book.run(conversion_in_changelog());
+    book.run(&conversion_in_changelog());
     restart(&mut book, &[1]);
     book.run("check_succession 1; remote_successor_revokes");
 }
