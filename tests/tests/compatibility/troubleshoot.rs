@@ -1,11 +1,11 @@
-//! Checks that the messages quoted in `docs/operating/troubleshoot.md` occur in the sources.
+//! Checks that the messages quoted in `docs/operating/troubleshoot.md` and `runbooks.md` occur in the sources.
 //!
 //! `...` in a message stands for a variable part. All fixed parts must occur in one source file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const PAGE: &str = "docs/operating/troubleshoot.md";
+const PAGES: [&str; 2] = ["docs/operating/troubleshoot.md", "docs/operating/runbooks.md"];
 /// Source folders that contain messages.
 const SOURCES: [&str; 7] = [
     "orderer/src",
@@ -24,7 +24,9 @@ fn workspace() -> PathBuf {
 
 /// Returns the first backtick-quoted text in each table row.
 fn texts(page: &str) -> Vec<&str> {
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
+    let rows = page
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("| `"));
     rows.filter_map(|row| row.split('`').next()).collect()
 }
 
@@ -85,14 +87,15 @@ fn is_in(source: &str, text: &str) -> bool {
 
 #[test]
 fn every_quoted_message_occurs_in_the_sources() {
-    let page = fs::read_to_string(workspace().join(PAGE)).expect("the page");
+    let read = |page| fs::read_to_string(workspace().join(page)).expect("the page");
+    let page = PAGES.map(read).concat();
     let (texts, sources) = (texts(&page), sources());
     assert!(texts.len() > 50, "only {} texts were found", texts.len());
     let exists = |text: &str| sources.iter().any(|source| is_in(source, text));
     let absent: Vec<&str> = texts.into_iter().filter(|text| !exists(text)).collect();
     assert!(
         absent.is_empty(),
-        "{PAGE}: these messages do not occur in the sources:\n  {}",
+        "{PAGES:?}: these messages do not occur in the sources:\n  {}",
         absent.join("\n  ")
     );
 }

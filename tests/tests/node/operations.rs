@@ -1,5 +1,5 @@
 //! The operations listener of real nodes, and `ordain status`: access control, responses, and fault reporting
-//! (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`).
+//! (`docs/spec/behaviour.md` §9, `docs/reference/operations-api.md`).
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};

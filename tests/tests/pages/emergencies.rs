@@ -2,21 +2,30 @@
 
 use crate::runbook::{Runbook, free_address};
 
-const EXPIRED: &str = "Everything has expired";
+/// The procedure in `certificates.md` to which "Everything has expired" refers.
+const EXPIRED: &str = "Renew generated certificates";
 const LOST: &str = "A Raft majority is lost";
 const REJOIN: &str = "Bring the other organisations back";
 
 fn open(nodes: usize) -> Runbook {
-    let mut book = Runbook::open("emergencies.md", nodes);
+    let mut book = Runbook::open("emergencies.md", nodes).with_page("certificates.md");
     book.run(include_str!("emergencies.sh"));
     book
+}
+
+/// The page's output is for an organisation with one MSP, whereas these have two.
+fn renew_cas(book: &mut Runbook, orgs: &[u32]) {
+    for org in orgs {
+        book.run(&format!("on_node {org}"));
+        book.repeat(EXPIRED, 1);
+    }
 }
 
 fn recover_from_expiry(consensus: &str, all: &[u32]) -> Runbook {
     let mut book = open(all.len());
     book.run(&format!("long_ago found_consortium {consensus}"));
     book.run("refused expired ordain deliver");
-    book.follow_on(all, EXPIRED, 1);
+    renew_cas(&mut book, all);
     book.follow_on(all, EXPIRED, 2);
     for node in all {
         book.run(&format!("on_node {node}; order"));
@@ -96,7 +105,7 @@ fn majority_is_replaced_while_the_cas_are_expired() {
     let mut book = open(3);
     book.run("long_ago found_consortium etcdraft");
     book.follow_on(&[1, 2, 3], LOST, 1);
-    book.follow_on(&[1, 2], EXPIRED, 1);
+    renew_cas(&mut book, &[1, 2]);
     book.run("orderer ledger export $CHANNEL -o $BACKUP");
     book.follow(LOST, 2);
     book.follow_on(&[1, 2], LOST, 3);

@@ -3,12 +3,17 @@ ROOT=$PWD
 UPDATE=$ROOT/recovery.pb
 BACKUP=$ROOT/mychannel.blocks
 
+msp_id() { echo BankMSP ShopMSP CarrierMSP AuditMSP | cut -d ' ' -f "$1"; }
+
 on_node() {
     cd "$ROOT/org$1"
     NODE_DIR=$PWD/orderer1
     NODE=$(address address 1)
     ADMIN=$(address admin 1)
-    MSP_ID=Orderer$1
+    MSP_ID=$(msp_id "$1")
+    DATA=$NODE_DIR/data
+    TLS_CERT=$NODE_DIR/tls/server.crt
+    GENESIS=$PWD/genesis.block
     ORG_MSP=$PWD/crypto/ordererOrganizations/o$1.test/msp
     ADMIN_MSP=$ORG_MSP/../users/Admin@o$1.test/msp
 }
@@ -25,7 +30,7 @@ found_consortium() {
     for node in $(echo "$NODES" | tr , ' '); do
         count=$((count + 1))
         ordain network init "$ROOT/org$count" --nodes "$node" --key p256 \
-            --orderer-org "Orderer$count:o$count.test" --org "App$count:a$count.test"
+            --orderer-org "$(msp_id $count):o$count.test" --org "App$count:a$count.test"
         on_node $count
         [ $count != 2 ] || [ -z "${FAKETIME:-}" ] || outlive_ca "$NODE_DIR/tls/server" "$ORG_MSP/../tlsca"
         systemctl start orderer
@@ -82,19 +87,19 @@ add_survivor_again() {
     order
 }
 
-# Founds a Raft channel as docs/operating/consortium.md does.
+# found_members [FLAG...]: founds a channel as docs/operating/consortium.md does.
 found_members() {
     count=0
     for node in $(echo "$NODES" | tr , ' '); do
         count=$((count + 1))
-        ordain network init-member "$ROOT/org$count" --org "Orderer$count:o$count.test" --nodes "$node"
+        ordain network init-member "$ROOT/org$count" --org "$(msp_id $count):o$count.test" --nodes "$node"
         on_node $count
         systemctl start orderer
     done
-    ordain network assemble "$ROOT"/org*/Orderer*.json --output "$ROOT/genesis.block"
+    ordain network assemble "$ROOT"/org*/*MSP.json --output "$ROOT/genesis.block" "$@"
     for node in $(seq $count); do
         on_node "$node"
-        ordain network join "$ROOT/genesis.block" "$ROOT"/org*/Orderer*.json
+        ordain network join "$ROOT/genesis.block" "$ROOT"/org*/*MSP.json "$@"
     done
     order
 }

@@ -3,6 +3,7 @@
 //! Run with `cargo suite pages [WORD]`, where the word can be a page name such as `upgrade`. The installation page
 //! needs root and is tested in the `root` suite.
 
+mod alerts;
 mod bft;
 mod cluster;
 mod config;
@@ -17,6 +18,7 @@ mod migrate;
 mod monitor;
 mod nodes;
 mod operations;
+mod recovery;
 mod relay;
 mod replacement;
 mod routine;

@@ -1,5 +1,5 @@
 //! Checks `docs/operating/monitor.md`: the node exports the metrics that the page names, a running node serves the
-//! routes listed in `operations.md`, and the alert rules link to their troubleshooting entries.
+//! routes listed in `operations-api.md`, and the alert rules link to their runbooks or troubleshooting entries.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,8 +12,9 @@ use tests::fixture::http::Caller;
 const PAGE: &str = "docs/operating/monitor.md";
 const ALERTS: &str = "docs/operating/alerts.yaml";
 const TROUBLESHOOTING: &str = "docs/operating/troubleshoot.md";
+const RUNBOOKS: &str = "docs/operating/runbooks.md";
 /// The page that lists the routes and the codes of `/readyz`.
-const OPERATIONS: &str = "docs/operating/operations.md";
+const OPERATIONS: &str = "docs/reference/operations-api.md";
 /// Codes without an alert: the first resolves automatically, and the second has no metric.
 const CODES_WITHOUT_ALERT: [&str; 2] = ["starting", "unreadable"];
 /// Source folders that define the metric names.
@@ -144,7 +145,7 @@ fn in_backticks(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_alert_links_to_its_troubleshooting_entry() {
+fn every_alert_links_to_its_runbook_or_entry() {
     let rules = read(ALERTS);
     let values = |key: &str| -> Vec<String> {
         let values = rules.lines().filter_map(|line| line.trim().strip_prefix(key));
@@ -154,10 +155,34 @@ fn every_alert_links_to_its_troubleshooting_entry() {
     assert!(alerts.len() > 10, "{ALERTS} has only {alerts:?}");
     let with_a_line = alerts_with_a_line().into_iter().map(|(name, _)| name);
     assert_eq!(with_a_line.collect::<Vec<_>>(), alerts, "lines, and rules");
-    let links = alerts
-        .iter()
-        .map(|name| format!("troubleshoot.md#{}", name.to_lowercase()));
-    assert_eq!(values("runbook: "), links.collect::<Vec<_>>());
+    let mut links = Vec::new();
+    for (name, severity) in alerts.iter().zip(values("labels: { severity: ")) {
+        let anchor = name.to_lowercase();
+        if severity.starts_with("critical") {
+            assert_has_runbook(name);
+            links.push(format!("runbooks.md#{anchor}"));
+        } else {
+            links.push(format!("troubleshoot.md#{anchor}"));
+        }
+    }
+    assert_eq!(values("runbook: "), links);
+}
+
+/// A runbook has a warning in bold, a command with its output, and a confirmation.
+fn assert_has_runbook(alert: &str) {
+    let page = read(RUNBOOKS);
+    let mut sections = page.split("\n## ");
+    let runbook = sections.find(|section| section.lines().next() == Some(alert));
+    let runbook = runbook.unwrap_or_else(|| panic!("{RUNBOOKS} lacks {alert}"));
+    let shows_output = runbook.contains("```text") || runbook.contains("```console\n$ ");
+    assert!(
+        runbook.contains("**") && shows_output && runbook.contains("You are done when"),
+        "{runbook}"
+    );
+    // Released rules link to the troubleshooting page.
+    let link = format!("(runbooks.md#{})", alert.to_lowercase());
+    let is_entry = |row: &str| row.contains(&format!("</a>{alert} |")) && row.contains(&link);
+    assert!(read(TROUBLESHOOTING).lines().any(is_entry), "{alert}");
 }
 
 #[test]
