@@ -7,8 +7,9 @@ unavailable=3
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 
-# Each crate is built only once, so incremental compilation would only cost time and several GB.
-export CARGO_INCREMENTAL=0
+# Each crate is built only once, so incremental compilation would only cost time and several GB. Set the variable to 1 to
+# reuse the workspace crates of an ordinary development build.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 names=()
 declare -A commands=() in_background=() background_pids=() results=() durations=()

@@ -4,11 +4,13 @@ import json
 import random
 import signal
 import time
+from contextlib import nullcontext
 from itertools import pairwise
 from pathlib import Path
 from statistics import median, quantiles
 from typing import NamedTuple
 
+from namespace import dropping_packets
 from network import Network, height, write_json
 from peer import Peer
 from rows import Figures
@@ -92,7 +94,9 @@ def inject_fault(network: Network, application: Application, source: Node) -> No
     else:
         victim = leader if fault.endswith("leader") else source
         network.processes[victim].send_signal(signal.SIGKILL if fault.startswith("kill") else signal.SIGSTOP)
-        application.wait_for_commits(RECOVERED_COMMITS, since=now_ms())
+        # The kernel of a frozen process still acknowledges packets.
+        with dropping_packets(victim.port) if fault == "dead source" else nullcontext():
+            application.wait_for_commits(RECOVERED_COMMITS, since=now_ms())
         restart(network, victim, signal.SIGKILL)
 
 

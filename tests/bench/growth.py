@@ -14,6 +14,9 @@ from servers import node_command, wait_for
 BLOCK_ENVELOPES = (400, 500)
 # `ordain bench` keeps all envelopes of a call in memory.
 ENVELOPES_PER_CALL = 100_000
+BUSY_CHANNELS = 20
+# A Raft log keeps its entries for up to this long.
+COMPACTION_SECONDS = 60
 
 
 class Growth:
@@ -57,6 +60,14 @@ class Growth:
         time.sleep(self.seconds)
         return self.cost(before, self.seconds * self.load.channels) | self.start_time()
 
+    def history(self) -> Figures:
+        """Measure idle channels that have ordered blocks."""
+        for first in range(0, self.load.channels, BUSY_CHANNELS):
+            channels = self.network.channels[first : first + BUSY_CHANNELS]
+            self.network.send(self.load.size * len(channels), channels)
+        time.sleep(COMPACTION_SECONDS)
+        return self.channels()
+
     def blocks(self) -> Figures:
         before = self.cpu_seconds()
         while (missing := self.load.size - int(height(self.network.nodes[0]))) > 0:
@@ -77,6 +88,7 @@ DIMENSIONS = {
     "members": Growth.members,
     "readers": Growth.readers,
     "channels": Growth.channels,
+    "history": Growth.history,
     "blocks": Growth.blocks,
     "updates": Growth.updates,
 }

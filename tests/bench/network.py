@@ -169,11 +169,11 @@ class Network:
             str(load.connections),
             "--idempotent" if load.acknowledge == "idempotent" else f"--acknowledge={load.acknowledge}",
             *([f"--rate={load.rate}"] if load.rate else []),
-            *(f"--channel={channel}" for channel in self.channels if load.channels > 1),
         ]
 
-    def send(self, count: int) -> Figures:
+    def send(self, count: int, channels: list[str] | None = None) -> Figures:
         command = [*self.bench_command([node.port for node in self.receivers()]), *self.load_flags(), f"-n{count}"]
+        command += [f"--channel={channel}" for channel in channels or self.channels if self.load.channels > 1]
         result = subprocess.run(command, capture_output=True, text=True, check=False)
         report = json.loads(result.stdout or "{}")
         # Fabric's BFT leader orders an envelope again if a client's copy arrives late.

@@ -9,9 +9,9 @@ from statistics import median
 from rows import (
     DEFAULTS,
     FABRIC,
-    FABRIC_DEFAULTS,
     HEADLINES,
     ORDAIN,
+    TABLES,
     Figures,
     Row,
     Table,
@@ -69,24 +69,35 @@ def listing(runs: list[Figures]) -> Iterator[list[str]]:
         yield [title, spread([run[title] for run in runs])]
 
 
-def summary(table: Table, results: Results) -> Iterator[list[str]]:
-    systems = (ORDAIN, FABRIC, FABRIC_DEFAULTS)
+def published_medians(page: Path, table: Table, row: Row, figure: str) -> dict[str, str]:
+    """Return the median of each system, as the page shows it."""
+    lines = re.findall(r"^\| (.*) \|$", section(page, table.name)[0], re.MULTILINE)
+    column, title, medians = list(table.columns).index(figure), "", {}
+    for load, system, *cells in (line.split(" | ") for line in lines):
+        title = load or title
+        if title == row.title:
+            medians[system] = cells[column].split(" (")[0]
+    return medians
+
+
+def summary(page: Path) -> Iterator[list[str]]:
+    """Copy the headlines from the published tables, so that the two cannot disagree."""
+    systems = (ORDAIN, FABRIC)
+    places = {row.name: (table, row) for table in TABLES for row in table.rows}
     yield ["Load and settings", "Measure", *systems]
     yield ["---", "---", *("--:" for _ in systems)]
-    for row in filter(results.__contains__, table.rows):
-        title, figure = HEADLINES[row.name]
-        medians = {system: number(median(run[figure] for run in runs)) for system, runs in results[row].items()}
+    for name, (title, figure) in HEADLINES.items():
+        table, row = places[name]
+        medians = published_medians(page, table, row, figure)
         yield [title, table.columns[figure], *(medians.get(system, "") for system in systems)]
 
 
-def markdown(table: Table, results: Results) -> str:
-    if table.name == "summary":
-        lines = summary(table, results)
-    elif table.columns:
-        lines = comparison(table, results)
-    else:
-        lines = listing(results[table.rows[0]][ORDAIN])
+def format_table(lines: Iterator[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
+
+
+def markdown(table: Table, results: Results) -> str:
+    return format_table(comparison(table, results) if table.columns else listing(results[table.rows[0]][ORDAIN]))
 
 
 def plot(table: Table, results: Results, path: Path) -> None:
@@ -110,10 +121,14 @@ def plot(table: Table, results: Results, path: Path) -> None:
     path.write_text(subprocess.check_output(["gnuplot"], input="\n".join(script + points), text=True))
 
 
-def replace_section(page: Path, name: str, content: str) -> None:
+def section(page: Path, name: str) -> re.Match[str]:
     marker = f"<!-- bench: {name} -->"
-    section = re.compile(f"{marker}.*?(?=<!-- /bench -->)", re.DOTALL)
-    text, count = section.subn(lambda _: f"{marker}\n\n{content}\n\n", page.read_text())
-    if count != 1:
+    matches = list(re.finditer(f"(?<={marker}).*?(?=<!-- /bench -->)", page.read_text(), re.DOTALL))
+    if len(matches) != 1:
         raise BenchError(f"{page} needs exactly one section between {marker} and <!-- /bench -->")
-    page.write_text(text)
+    return matches[0]
+
+
+def replace_section(page: Path, name: str, content: str) -> None:
+    old = section(page, name)
+    page.write_text(f"{old.string[: old.start()]}\n\n{content}\n\n{old.string[old.end() :]}")

@@ -9,8 +9,8 @@ ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS Jet
 PLAIN = "Ordain without idempotence"
 ORDAIN_DEFAULTS, FABRIC_DEFAULTS = "Ordain, defaults", "Fabric, defaults"
 ORDAIN_50_MS, FABRIC_10_MS = "Ordain, only `BatchTimeout: 50ms`", "Fabric, `BatchTimeout: 10ms`"
-Fault = Literal["", "kill leader", "freeze leader", "kill source", "freeze source", "rolling restart"]
-Dimension = Literal["members", "readers", "channels", "blocks", "updates"]
+Fault = Literal["", "kill leader", "freeze leader", "kill source", "freeze source", "dead source", "rolling restart"]
+Dimension = Literal["members", "readers", "channels", "history", "blocks", "updates"]
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class Load:
     acknowledge: Literal["accepted", "committed", "idempotent"] = "accepted"
     rate: int | None = None
     fault: Fault = ""
-    # The number of readers, blocks or config updates.
+    # The number of readers, blocks per channel or config updates.
     size: int = 0
 
 
@@ -123,6 +123,7 @@ FAULTS: dict[Fault, str] = {
     "freeze leader": "the leader is frozen",
     "kill source": "the peer's source is killed",
     "freeze source": "the peer's source is frozen",
+    "dead source": "the machine of the peer's source dies",
     "rolling restart": "rolling restart",
 }
 SINGLE_BLOCKS = Load(others=(), block_envelopes=1, connections=1)
@@ -136,15 +137,31 @@ APPLICATION_LATENCY = [
     ),
     Row("app-bft", "BFT, 10 per second", BFT_APPLICATION),
 ]
-APPLICATION_FAULTS = [
-    Row(
-        f"app-{name.lower()}-{fault.replace(' ', '-')}",
-        f"{name}, {title}",
-        replace(load, fault=fault, others=(FABRIC, *(DEFAULTS if (name, fault) == ("Raft", "kill leader") else ()))),
-    )
-    for name, load in (("Raft", APPLICATION), ("BFT", BFT_APPLICATION))
-    for fault, title in FAULTS.items()
-]
+
+
+def fault_rows(name: str, load: Load, *faults: Fault) -> list[Row]:
+    return [
+        Row(
+            f"app-{name.lower()}-{fault.replace(' ', '-')}",
+            f"{name}, {FAULTS[fault]}",
+            replace(
+                load, fault=fault, others=(FABRIC, *(DEFAULTS if (name, fault) == ("Raft", "kill leader") else ()))
+            ),
+        )
+        for fault in faults
+    ]
+
+
+NODE_FAULTS: tuple[Fault, ...] = ("kill leader", "freeze leader", "kill source", "rolling restart")
+SOURCE_FAULTS: tuple[Fault, ...] = ("freeze source", "dead source")
+APPLICATION_FAULTS = {
+    "raft-faults": fault_rows("Raft", APPLICATION, *NODE_FAULTS),
+    "bft-faults": fault_rows("BFT", BFT_APPLICATION, *NODE_FAULTS),
+    "silent-sources": [
+        *fault_rows("Raft", APPLICATION, *SOURCE_FAULTS),
+        *fault_rows("BFT", BFT_APPLICATION, *SOURCE_FAULTS),
+    ],
+}
 GROWTH = [
     *(
         Row(
@@ -166,11 +183,16 @@ GROWTH = [
     *(
         Row(
             f"channels-{size}",
-            f"{size:,} idle Raft channels, tick {tick}; per channel and second",
+            f"{size:,} empty Raft channels, tick {tick}; per channel and second",
             Load(kind="channels", others=(BASELINE,), nodes=3, channels=size, tick=tick),
         )
         # The last size fits an open file limit of 20,000. With the shorter tick, it would need more than two cores.
         for size, tick in ((100, "500ms"), (1000, "500ms"), (4950, "2s"))
+    ),
+    Row(
+        "history-1000",
+        "1,000 idle Raft channels that have each ordered 4 MB; per channel and second",
+        replace(SINGLE_BLOCKS, kind="history", nodes=3, channels=1000, size=100, payload=39_000, connections=4),
     ),
     *(
         Row(
@@ -236,10 +258,10 @@ PAUSES = [
     Row(
         "kill-channels",
         "A node is killed, 1,000 channels",
-        replace(ORDAIN_FAILOVER, channels=1000, rate=1000, in_flight=20_000, acknowledge="committed"),
+        replace(ORDAIN_FAILOVER, channels=1000, rate=100, in_flight=20_000, acknowledge="committed"),
     ),
-    Row("kill-bft", "A BFT leader is killed", replace(FAILOVER, consensus="BFT", nodes=4, receivers="leader last")),
 ]
+BFT_FAILOVER = replace(FAILOVER, consensus="BFT", nodes=4, receivers="leader last")
 # With more in flight, envelopes wait longer for a starved node than the client permits.
 OVERLOAD = replace(ORDAIN_FAILOVER, kind="overload", rate=None, connections=4, in_flight=50, receivers="all")
 ELECTIONS = [
@@ -260,37 +282,32 @@ HEADLINES = {
     "app-busy": Headline("Application, 250 per second, tuned", "p50"),
     "app-raft-kill-leader": Headline("The leader's process crashes, tuned", "stall"),
     "app-raft-freeze-leader": Headline("The leader's machine dies, tuned", "stall"),
-    "app-raft-freeze-source": Headline("The machine that the peer reads from dies, tuned", "stall"),
+    "app-bft-kill-leader": Headline("A BFT leader's process crashes, tuned", "stall"),
+    "app-raft-dead-source": Headline("The machine that the peer reads from dies, tuned", "stall"),
     "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
     "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
 }
-SUMMARY = [row for name in HEADLINES for row in APPLICATION_LATENCY + APPLICATION_FAULTS + CLUSTERS if row.name == name]
 
 RATE = {"rate": "Per second"}
 MEDIAN = {"p50": "Median, ms"}
 LATENCY = MEDIAN | {"p99": "99th percentile, ms"}
 CPU = {"cpu": "CPU time, µs"}
 STALL = {"stall": "Longest stall, ms"}
+WAIT = {"max": "Longest wait, ms"}
 UNCONFIRMED = {"failed": "Failed", "lost": "Lost"}
 TABLES = [
     Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY, pairs=3),
-    Table(
-        "application-faults",
-        STALL | UNCONFIRMED,
-        APPLICATION_FAULTS,
-        pairs=3,
-        has_ratios=False,
-    ),
+    *(Table(name, STALL | UNCONFIRMED, rows, pairs=3, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
     Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),
     Table("clusters", RATE | MEDIAN | CPU, CLUSTERS),
     Table("moderate", LATENCY | CPU, MODERATE),
     Table("logs", RATE | LATENCY | CPU | {"client_cpu": "Client's CPU time, µs"}, LOGS),
     Table("transfers", {"megabytes": "MB per second"}, TRANSFERS),
-    Table("pauses", {"max": "Longest wait, ms"}, PAUSES),
+    Table("pauses", WAIT, PAUSES),
+    Table("bft-pause", WAIT, [Row("kill-bft", "A BFT leader is killed", BFT_FAILOVER)], pairs=3),
     Table("plot", RATE | LATENCY, OFFERED),
     Table("growth", CPU | {"memory": "Memory, MB", "start": "Start, ms"}, GROWTH, pairs=1, has_ratios=False),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
-    Table("summary", RATE | MEDIAN | STALL, SUMMARY),
     Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]
 # These tables take hours and belong to no page, so they are measured only if they are named.

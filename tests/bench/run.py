@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Measure the tables and the plot of docs/performance.md and the README.
+"""Measure the tables and the plot of docs/reference/benchmarks.md.
 
 The systems of a row take turns, each run on a new cluster. A system is compared only if its binary is given. Tables go
 to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
 needs Cargo and nginx, measures the source tree, and ignores --seconds. A run of the table `elections` lasts 60 times
---seconds, and that table is measured only if it is named. The tables of the application need --peer. They and the table
-`growth` need Node.js with npm.
+--seconds, and that table is measured only if it is named. The tables of the application need --peer, iproute2, iptables
+and permission to create a network namespace. They and the table `growth` need Node.js with npm.
 
 Exit status: 0 if all rows were measured, 1 if a row failed.
 """
@@ -20,12 +20,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import namespace
 from application import measure_application
 from etcd import Etcd
 from growth import DIMENSIONS, Growth
 from jetstream import JetStream
 from network import Network
-from report import Results, Runs, markdown, number, plot, replace_section
+from report import Results, Runs, format_table, markdown, number, plot, replace_section, summary
 from rows import (
     BASELINE,
     ETCD,
@@ -43,8 +44,10 @@ from rows import (
 )
 from servers import BenchError, Servers, call, install_node_packages
 from services import measure_agent
+from settings import SHORT_TCP_SETTINGS
 
 REPOSITORY = Path(__file__).resolve().parents[2]
+PAGE = REPOSITORY / "docs/reference/benchmarks.md"
 PLOT = "performance/latency.svg"
 # The timeout of the last batch is 2% of such a run.
 SECONDS = 10
@@ -74,6 +77,7 @@ class Benchmark:
                 client = self.options.binaries / "ordain"
                 network = Network(servers, load, program, client, is_fabric=program_name(system) == FABRIC)
                 if load.kind == "application":
+                    cleanup.enter_context(namespace.tcp_settings(SHORT_TCP_SETTINGS if load.short_timeouts else {}))
                     return measure_application(network, self.options.peer, seconds)
                 if load.kind in DIMENSIONS:
                     return DIMENSIONS[load.kind](Growth(network, seconds))
@@ -100,11 +104,9 @@ class Benchmark:
         systems = dict.fromkeys(program_name(system) for row in table.rows for system in results[row])
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
         count = min(len(results[row][ORDAIN]) for row in table.rows)
-        statistics = (
-            f"median of at least {count} runs" if table.name == "summary" else f"median and range of {count} runs"
-        )
+        statistics = f"median and range of {count} runs" if count > 1 else "one run"
         return (
-            f"`{table.name}`: {statistics if count > 1 else 'one run'}; {', '.join(map(self.version, systems))}; "
+            f"`{table.name}`: {statistics}; {', '.join(map(self.version, systems))}; "
             f"{len(os.sched_getaffinity(0))} cores of {model[0]}; {time.strftime('%B %Y')}."
         )
 
@@ -118,18 +120,18 @@ class Benchmark:
             path = REPOSITORY / ("docs" if self.options.publish else "target") / PLOT
             plot(table, results, path)
             print(f"wrote {path}", file=sys.stderr)
-            content = f"![Median and 99th-percentile latency against offered load]({PLOT})"
+            content = f"![Median and 99th-percentile latency against offered load](../{PLOT})"
         if self.options.publish and table.name not in UNPUBLISHED:
-            page = REPOSITORY / ("README.md" if table.name == "summary" else "docs/performance.md")
-            replace_section(page, table.name, f"{content}\n\n{self.caption(table, results)}")
-            print(f"published {table.name} in {page}", file=sys.stderr)
+            replace_section(PAGE, table.name, f"{content}\n\n{self.caption(table, results)}")
+            replace_section(REPOSITORY / "README.md", "summary", format_table(summary(PAGE)))
+            print(f"published {table.name} in {PAGE}", file=sys.stderr)
 
     def run(self, chosen: set[Row]) -> set[Row]:
         """Return the rows that failed."""
         failed: set[Row] = set()
         for table in TABLES:
             for row in table.rows:
-                if row in chosen - failed and row not in self.results:
+                if row in chosen:
                     try:
                         self.results[row] = self.run_pairs(row, self.options.pairs or table.pairs)
                     except BenchError as error:
@@ -188,6 +190,8 @@ def main() -> None:
         parser.error("the application needs Fabric's peer; pass --peer, or select other tables")
     if kinds & {"application", "readers"}:
         install_node_packages()
+    if "application" in kinds:
+        namespace.enter()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if failed := Benchmark(options).run(chosen):
         sys.exit(f"FAILED: {' '.join(row.name for row in failed)}")

@@ -37,6 +37,7 @@ SHORT_BFT_OPTIONS = {
     "ViewChangeTimeout": "5s",
     "LeaderHeartbeatTimeout": "2s",
 }
+SHORT_TCP_SETTINGS = {"tcp_keepalive_time": 1, "tcp_keepalive_intvl": 1}
 
 
 class Node(NamedTuple):
@@ -157,7 +158,7 @@ def peer_settings(load: Load, home: Path, builder: Path, *addresses: str) -> dic
         "deliveryclient": {
             "blockGossipEnabled": False,
             "connTimeout": "1s" if is_short else "3s",
-            "blockCensorshipTimeoutKey": "30s",
+            "blockCensorshipTimeoutKey": "3s" if is_short else "30s",
             "minimalReconnectInterval": "100ms",
             "policy": "cluster",
         },

@@ -1,4 +1,4 @@
-//! The relay server and the session tree of `docs/build-on-ordain.md`.
+//! The relay server and the session tree of `docs/services/extensions.md`.
 
 #[path = "../programs/session_tree.rs"]
 mod session_tree;

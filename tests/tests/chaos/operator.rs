@@ -1,4 +1,4 @@
-//! Runs the procedures in `docs/operating/cluster.md`, `bft.md` and `recover.md`. Each step is retried until it
+//! Runs the procedures in `docs/operating/nodes.md`, `bft.md` and `recover.md`. Each step is retried until it
 //! succeeds, because faults continue in the meantime. The caller sets the timeout.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Checks that `docs/applications.md` shows the programs in `examples`, which `tests/interop` runs.
+//! Checks that the pages on applications show the example programs, which `tests/interop` runs.
 
 use std::fs;
 use std::path::Path;
@@ -19,19 +19,19 @@ fn page_shows_rust_example_verbatim() {
 }
 
 #[test]
-fn page_shows_python_examples_verbatim() {
-    for path in ["clients/python/outbox.py", "clients/python/mirror.py"] {
+fn pages_show_python_examples_verbatim() {
+    for (page, path) in [
+        ("docs/applications/retries.md", "clients/python/outbox.py"),
+        ("docs/applications/reading.md", "clients/python/mirror.py"),
+    ] {
         let shown = format!("```python\n{}```\n", read(path));
-        assert!(
-            read("docs/applications.md").contains(&shown),
-            "copy {path} into docs/applications.md"
-        );
+        assert!(read(page).contains(&shown), "copy {path} into {page}");
     }
 }
 
 #[test]
-fn page_links_examples_in_other_languages() {
-    let page = read("docs/applications.md");
+fn pages_link_examples_in_other_languages() {
+    let pages = read("docs/applications.md") + &read("docs/applications/retries.md");
     for path in [
         "clients/python/hello.py",
         "clients/node/hello.js",
@@ -41,6 +41,6 @@ fn page_links_examples_in_other_languages() {
         "examples/java/Hello.java",
     ] {
         assert!(!read(path).is_empty());
-        assert!(page.contains(&format!("](../{path})")), "no link to {path}");
+        assert!(pages.contains(&format!("../{path})")), "no link to {path}");
     }
 }

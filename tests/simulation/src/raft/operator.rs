@@ -1,4 +1,4 @@
-//! Config updates, and the multi-step procedures of `docs/operating` (`cluster.md`, `upgrade.md`, `recover.md`).
+//! Config updates, and the multi-step procedures of `docs/operating` (`nodes.md`, `upgrade.md`, `recover.md`).
 
 use bytes::Bytes;
 use client::config_edit::batch::{BatchChange, set_batch};

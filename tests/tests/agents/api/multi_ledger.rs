@@ -1,5 +1,5 @@
 //! The bank watches an application's channel on two ledgers, over gRPC and through the example program in
-//! `docs/build-on-ordain.md`.
+//! `docs/services/extensions.md`.
 
 #[path = "../../../released/programs/multi_ledger.rs"]
 #[allow(unreachable_pub, reason = "a standalone program")]
