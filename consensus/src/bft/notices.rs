@@ -122,6 +122,9 @@ impl Notices {
                 log!(self info CONSENSUS in "startView":
                     "Starting view with number {view}, sequence {sequence}, and decisions {decisions}");
             }
+            Notice::LeaderLost { leader } => {
+                log!(self warn CONSENSUS: "Lost all connections, complaining about leader: {leader}");
+            }
             Notice::LeaderSilent { leader, timeout } => {
                 let timeout = GoDuration::from_nanos(i64::try_from(timeout.as_nanos()).unwrap_or(i64::MAX));
                 log!(self warn CONSENSUS:

@@ -50,6 +50,19 @@ pub(crate) async fn killed_leader_of_three_is_replaced_without_a_timeout() {
     killed_leaders_are_replaced_without_a_timeout(3).await;
 }
 
+pub(crate) async fn killed_bft_leader_is_replaced_without_a_timeout() {
+    let (mut cluster, _relays) = start_behind_relays(ClusterSpec::bft(4).without_leader_timeout()).await;
+    let (all, oracle) = (cluster.all(), oracle());
+    // Without pending requests, only the lost connections can cause a complaint.
+    cluster.orders(&all, &oracle).await;
+    cluster.equal_heights(&all, cluster.channel()).await;
+    let leader = cluster.leader().await;
+    cluster.members[leader].node.kill();
+    cluster.leader_other_than(leader).await;
+    cluster.launch(&[leader]);
+    cluster.assert_converged(&all, &oracle).await;
+}
+
 pub(crate) async fn killed_leader_of_five_is_replaced_without_a_timeout() {
     killed_leaders_are_replaced_without_a_timeout(5).await;
 }

@@ -126,6 +126,8 @@ pub enum Notice {
     },
     /// `Heartbeat timeout (T) from N expired; ...`, `Heartbeat timeout expired, complaining about leader: N`.
     LeaderSilent { leader: ConsenterId, timeout: Duration },
+    /// The leader's connections are gone.
+    LeaderLost { leader: ConsenterId },
     /// The leader orders far less than is pending.
     LeaderSlow { leader: ConsenterId, delay: Duration },
     /// `Node N started view change, last view is V`.

@@ -20,6 +20,8 @@ use crate::ticket::{TicketId, TimerToken};
 pub enum Event {
     /// One [`TICK`](super::TICK) has passed.
     Tick,
+    /// The transport's current list of [lost peers](crate::transport::Transport::lost_peers), which may be wrong.
+    PeersLost(Vec<ConsenterId>),
     /// The timer started by [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) has expired.
     BatchTimerFired { token: TimerToken },
     /// A request from a client of this node. Only allowed while `BftCore::accepts` returns true.

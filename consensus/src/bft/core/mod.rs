@@ -34,6 +34,7 @@ mod advance;
 mod batcher;
 pub mod event;
 pub mod evidence;
+mod failover;
 mod forwarder;
 mod history;
 pub mod in_flight;
@@ -79,6 +80,7 @@ use crate::chain::Ended;
 use crate::meter::BftCounts;
 use crate::support::Keys;
 use batcher::Batcher;
+use failover::Failover;
 use forwarder::Forwarder;
 use lag::Lag;
 use ledger::Ledger;
@@ -115,6 +117,7 @@ pub struct BftCore {
     views: ViewChanger,
     new_view: NewViewExchange,
     monitor: Monitor,
+    failover: Failover,
     pace: Pace,
     sync: Synchronizer,
     lag: Lag,
@@ -151,6 +154,7 @@ impl BftCore {
             views: ViewChanger::new(replay.running, replay.current),
             new_view: NewViewExchange::default(),
             monitor: Monitor::default(),
+            failover: Failover::default(),
             pace: Pace::default(),
             sync: Synchronizer::default(),
             lag: Lag::default(),
@@ -225,6 +229,7 @@ impl BftCore {
     fn handle(&mut self, event: Event, ctx: &mut Step<'_>) {
         match event {
             Event::Tick => self.tick(ctx),
+            Event::PeersLost(lost) => self.failover.set_lost(&lost, ctx.now),
             Event::BatchTimerFired { token } => self.batcher.timer_fired(token),
             Event::Submitted { ticket, request } => {
                 let id = request.id;
@@ -347,6 +352,9 @@ impl BftCore {
         let heartbeat_ticks = ticks(self.pace.extend(config.heartbeat_timeout, config));
         let complaints = Complaints {
             is_leader_timed_out: self.monitor.is_leader_timed_out(heartbeat_ticks, ctx.now),
+            // Members that shut down together must not start a view change.
+            is_leader_lost: !self.shutdown.has_deadline()
+                && self.failover.is_leader_lost(state, members, ctx.now),
             has_overdue_request: self.forwarder.has_overdue(),
             is_handing_over: *self.shutdown.state() == RunState::HandingOver,
         };

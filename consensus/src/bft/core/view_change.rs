@@ -21,7 +21,8 @@ use super::view_timeout::ViewTimeout;
 use super::votes::Position;
 use crate::bft::options::BftConfig;
 
-/// A leader resigns for a departed member only after this time in its view, because a faulty member can claim to have left.
+/// A departed member or a lost connection ends a view only after this time, because a faulty member or link can cause either
+/// at will.
 const TENURE_MIN: Duration = Duration::from_secs(30);
 
 /// Times are in ticks.
@@ -50,6 +51,7 @@ pub(super) struct ViewChanger {
 #[derive(Clone, Copy)]
 pub(super) struct Complaints {
     pub(super) is_leader_timed_out: bool,
+    pub(super) is_leader_lost: bool,
     pub(super) has_overdue_request: bool,
     pub(super) is_handing_over: bool,
 }
@@ -188,20 +190,24 @@ impl ViewChanger {
         if joins || !state.is_in_view() {
             return joins;
         }
+        let view_age = self.timeout.view_age(ctx.now);
+        let is_new = view_age.is_some_and(|age| age < ticks(TENURE_MIN));
         if state.is_leader() {
             // A departed member votes again only in a later view. Until then, the quorum may need a faulty member.
-            let view_age = self.timeout.view_age(ctx.now);
-            let is_new = view_age.is_some_and(|age| age < ticks(TENURE_MIN));
             let recalls_member = !is_new && self.departed(config, ctx.now).next().is_some();
             // Stopping the heartbeats is not enough: followers also count the leader's repeated votes as heartbeats.
             return complaints.has_overdue_request || complaints.is_handing_over || recalls_member;
         }
+        let is_leader_lost = complaints.is_leader_lost && !is_new;
         if complaints.is_leader_timed_out && !self.is_requesting {
             let (leader, timeout) = (state.leader, config.heartbeat_timeout);
             ctx.notice(Notice::LeaderSilent { leader, timeout });
+        } else if is_leader_lost && !self.is_requesting {
+            ctx.notice(Notice::LeaderLost { leader: state.leader });
         }
         let max_age = ticks(config.view_change_timeout);
         complaints.is_leader_timed_out
+            || is_leader_lost
             || complaints.has_overdue_request
             || self.resigned_at.is_some_and(|at| ctx.now - at < max_age)
             || self.bad_proposal == Some(state.position())

@@ -110,6 +110,7 @@ impl Driver {
 
     fn tick(&mut self) {
         self.pull.end_if_idle();
+        self.step(Event::PeersLost(self.io.transport.lost_peers()));
         self.step(Event::Tick);
         if self.shared.take_transfer_request() && self.io.exit.is_none() {
             self.resign();

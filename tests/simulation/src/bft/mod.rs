@@ -12,12 +12,14 @@
 //! | `driver`, `blocks` | executing the core's actions; writing and fetching blocks |
 //! | `adversary` | the behaviour of Byzantine members |
 //! | `faults`, `operator` | pruning, long partitions and message filters; config updates |
+//! | `alarms` | true and false reports of lost peers |
 //! | `data_loss` | lost logs and disks, and the non-voting period that follows |
 //! | `quorum`, `clients` | the members that are healed first; SDK clients |
 //! | `invariants` | feeds the checks in [`crate::invariants::bft`] |
 //! | `format` | trace lines |
 
 mod adversary;
+mod alarms;
 mod blocks;
 mod cache;
 mod checks;
@@ -54,6 +56,7 @@ use super::kernel::{
     World, violation,
 };
 use adversary::Adversary;
+use alarms::Alarms;
 use cache::Cache;
 use checks::Checks;
 use config::{MemberEntry, Rules};
@@ -83,6 +86,7 @@ pub struct Bft {
     cut_off: CutOff,
     /// The only node that prunes blocks.
     pruner: Option<usize>,
+    alarms: Alarms,
     adversary: Adversary,
     invariants: BftInvariants,
 }
@@ -194,6 +198,7 @@ impl Protocol for Bft {
             pruner: None,
             minority,
             cut_off: CutOff::default(),
+            alarms: Alarms::new(rng.fork()),
             adversary,
             invariants: BftInvariants::default(),
         };
@@ -286,7 +291,7 @@ impl Protocol for Bft {
 
     fn on_tick(world: &mut World<Self>, run: Run) -> SimResult {
         world.review_loss(run.node);
-        Ok(())
+        world.report_lost(run)
     }
 
     fn on_log_synced(node: &mut NodeState, writes: &[LogWrite]) {
@@ -338,6 +343,7 @@ impl Protocol for Bft {
             world.broadcast_envelope(envelope)?;
         }
         world.settle("after fresh envelopes")?;
+        world.bound_pauses_after_false_alarms()?;
         world.check_ledgers()
     }
 }

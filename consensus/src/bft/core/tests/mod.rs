@@ -5,6 +5,7 @@ mod boundaries;
 mod buffers;
 mod configs;
 mod evidence;
+mod failover;
 mod forging;
 mod forwarding;
 mod late_copies;

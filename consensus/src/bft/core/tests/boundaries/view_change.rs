@@ -7,6 +7,7 @@ use crate::bft::core::votes::Position;
 
 const NO_COMPLAINT: Complaints = Complaints {
     is_leader_timed_out: false,
+    is_leader_lost: false,
     has_overdue_request: false,
     is_handing_over: false,
 };
