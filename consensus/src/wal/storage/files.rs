@@ -2,58 +2,23 @@
 //!
 //! The engine discards the error number of a failed `open`, and panics if it cannot open its directory after creating a
 //! file. A check avoids both, unless the shortage begins after the check.
-//!
-//! It also evicts the full files of a busy log from the page cache.
 
 use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use raft_engine::env::{DefaultFileSystem, FileSystem, Permission};
-use tokio::time::Instant;
 
 use super::error::is_out_of_descriptors;
-use super::{PURGE_INTERVAL, is_log_file};
 
 /// One for the file, one for its directory, and a margin for other threads.
 const DESCRIPTORS_NEEDED: usize = 6;
 
 pub(super) type Engine = raft_engine::Engine<CheckedFiles>;
 
-#[derive(Default)]
-pub(super) struct CheckedFiles {
-    /// The file that the engine appends to, and since when.
-    active: Mutex<Option<(PathBuf, Instant)>>,
-}
-
-impl CheckedFiles {
-    /// A busy log needs new files faster than purging recycles them. Its full files are rarely read, so their memory
-    /// serves the next file. Other logs stay cached, because a small write to an uncached recycled file must read first.
-    fn record_new_file(&self, path: &Path) {
-        NEW_FILE.set(Some(path.to_owned()));
-        if !is_log_file(path) {
-            return;
-        }
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
-        let previous = active.replace((path.to_owned(), Instant::now()));
-        if let Some((full, _)) = previous.filter(|(_, since)| since.elapsed() < PURGE_INTERVAL) {
-            evict(&full);
-        }
-    }
-}
-
-/// Only a hint to the operating system, so errors are ignored.
-#[cfg(target_os = "linux")]
-fn evict(path: &Path) {
-    if let Ok(file) = File::open(path) {
-        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn evict(_: &Path) {}
+pub(super) struct CheckedFiles;
 
 thread_local! {
     /// The file that the engine has most recently created or recycled on this thread.
@@ -89,7 +54,7 @@ impl FileSystem for CheckedFiles {
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<Self::Handle> {
         check_descriptors(path.as_ref())?;
-        self.record_new_file(path.as_ref());
+        NEW_FILE.set(Some(path.as_ref().to_owned()));
         DefaultFileSystem.create(path).map_err(restore_error_number)
     }
 
@@ -111,7 +76,7 @@ impl FileSystem for CheckedFiles {
     /// A recycled file must not become the newest file unless it can be opened and given a header.
     fn reuse<P: AsRef<Path>>(&self, from: P, to: P) -> io::Result<()> {
         check_descriptors(to.as_ref())?;
-        self.record_new_file(to.as_ref());
+        NEW_FILE.set(Some(to.as_ref().to_owned()));
         DefaultFileSystem.reuse(from, to)
     }
 

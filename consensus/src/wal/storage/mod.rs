@@ -185,7 +185,7 @@ impl EngineLog {
             ..Config::default()
         };
         let engine = guarded(&folder, || {
-            Engine::open_with_file_system(config, Arc::new(CheckedFiles::default()))
+            Engine::open_with_file_system(config, Arc::new(CheckedFiles))
         })?;
         let engine = Arc::new(engine);
         let state = read_table(&engine, &folder)?;
