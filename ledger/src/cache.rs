@@ -20,6 +20,8 @@ pub(crate) struct RecentBlocks {
 struct CachedBlocks {
     blocks: VecDeque<SealedBlock>,
     bytes: usize,
+    /// The newest block at the last sweep.
+    swept: Option<BlockNumber>,
 }
 
 impl CachedBlocks {
@@ -30,6 +32,10 @@ impl CachedBlocks {
             _ => bytes_max,
         };
         self.bytes > bytes_max
+    }
+
+    fn drop_oldest(&mut self) {
+        self.bytes -= self.blocks.pop_front().map_or(0, |block| block.bytes().len());
     }
 }
 
@@ -49,9 +55,18 @@ impl RecentBlocks {
             cached.blocks.push_back(block);
         }
         while cached.exceeds(self.bytes_max) {
-            let oldest = cached.blocks.pop_front();
-            cached.bytes -= oldest.map_or(0, |block| block.bytes().len());
+            cached.drop_oldest();
         }
+    }
+
+    /// Drops the blocks that the previous sweep saw, except the newest block.
+    pub(crate) fn sweep(&self) {
+        let mut cached = self.cached.write().unwrap_or_else(PoisonError::into_inner);
+        while cached.blocks.len() > 1 && cached.blocks.front().map(SealedBlock::number) <= cached.swept {
+            cached.drop_oldest();
+        }
+        cached.swept = cached.blocks.back().map(SealedBlock::number);
+        cached.blocks.shrink_to_fit();
     }
 
     pub(crate) fn clear(&self) {
@@ -72,18 +87,31 @@ mod tests {
 
     use super::*;
 
+    fn block(number: u64, entry_bytes: usize) -> SealedBlock {
+        let entry = Bytes::from(vec![1; entry_bytes]);
+        let block = protos::block::next(BlockNumber(number), &[0; 32], vec![entry]);
+        SealedBlock::seal(&block).unwrap()
+    }
+
     /// Returns how many of 20 blocks with this entry size are cached, and the size of each.
     fn cached(entry_bytes: usize) -> (usize, usize) {
         let recent = RecentBlocks::new(1000);
-        let block = |number| {
-            let entry = Bytes::from(vec![1; entry_bytes]);
-            let block = protos::block::next(BlockNumber(number), &[0; 32], vec![entry]);
-            SealedBlock::seal(&block).unwrap()
-        };
+        let block = |number| block(number, entry_bytes);
         recent.extend((100..120).map(block));
         let count = (100..120).filter(|number| recent.get(BlockNumber(*number)).is_some());
         assert!(recent.get(BlockNumber(119)).is_some());
         (count.count(), block(100).bytes().len())
+    }
+
+    #[test]
+    fn second_sweep_drops_a_block_unless_it_is_the_newest() {
+        let recent = RecentBlocks::new(1000);
+        for (added, expected) in [(1..4, 1..4), (4..6, 4..6), (6..6, 5..6), (6..7, 6..7)] {
+            recent.extend(added.map(|number| block(number, 1)));
+            recent.sweep();
+            let cached = (0..10).filter(|number| recent.get(BlockNumber(*number)).is_some());
+            assert_eq!(cached.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+        }
     }
 
     #[test]

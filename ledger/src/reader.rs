@@ -339,6 +339,11 @@ impl BlockReader {
         }
     }
 
+    /// Releases the blocks that were already cached at the previous call, except the newest block.
+    pub fn sweep_cache(&self) {
+        self.0.cache.sweep();
+    }
+
     pub fn path_of(&self, segment: Segment) -> PathBuf {
         self.0.files.folder.path().join(file_name(segment.first))
     }

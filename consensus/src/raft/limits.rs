@@ -38,9 +38,13 @@ pub struct Limits {
     pub pending_timeout: Duration,
     /// The checkpoint interval if the config sets none.
     pub checkpoint_bytes: usize,
-    /// Minimum number of entries retained before a checkpoint. Fabric's orderer writes a block without consenter
+    /// Minimum number of blocks retained before a checkpoint. Fabric's orderer writes a block without consenter
     /// metadata if a snapshot is only one block ahead of it.
-    pub kept_entries: u64,
+    pub kept_blocks: u64,
+    /// Entries stay in the log for one or two of these intervals, so that a follower needs no snapshot after a restart.
+    pub sweep_interval: Duration,
+    /// Bytes of old entries that justify a checkpoint.
+    pub sweep_bytes: usize,
     /// A leader retains up to this many times more bytes for an active follower. Under load, the follower would
     /// otherwise need a new snapshot each time it had fetched the blocks of the previous one.
     pub catch_up_factor: usize,
@@ -69,7 +73,9 @@ impl Default for Limits {
             pending_bytes: 16 << 20,
             pending_timeout: Duration::from_mins(1),
             checkpoint_bytes: 16 << 20,
-            kept_entries: 4,
+            kept_blocks: 4,
+            sweep_interval: Duration::from_secs(30),
+            sweep_bytes: 256 << 10,
             catch_up_factor: 32,
             checks: 256,
             history_requests: crate::history::REQUESTS_MAX,

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::node_context::NodeContext;
+use crate::processor::cpu_budget::CORES;
 use crate::processor::cpu_budget::CpuBudget;
 use crate::processor::verify_pool::{VerifyPool, Work};
 use crate::processor::{ProcessError, Rules};
@@ -86,13 +87,12 @@ impl ProposalChecks {
 
 /// Returns `None` if a thread cannot be spawned; checks then run on the caller's thread.
 fn start() -> Option<VerifyPool<Check>> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let run = |checks: Vec<Check>| {
         for check in checks {
             check.run();
         }
     };
-    VerifyPool::start(threads, run).ok()
+    VerifyPool::start(*CORES, run).ok()
 }
 
 impl NodeContext {

@@ -17,8 +17,15 @@ const BURST: Duration = Duration::from_secs(2);
 /// A budget runs one job at a time for each this many cores.
 const CORES_PER_JOB: usize = 4;
 
-pub(crate) static CORES: LazyLock<usize> =
-    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+/// Each thread retains about 2 MiB, and this many verify more envelopes than one channel's task can order.
+const CORES_MAX: usize = 16;
+
+/// The number of cores for which the node sizes each of its thread pools.
+pub(crate) static CORES: LazyLock<usize> = LazyLock::new(|| {
+    std::thread::available_parallelism()
+        .map_or(1, NonZero::get)
+        .min(CORES_MAX)
+});
 
 /// A token bucket of CPU time. Work is charged afterwards, and a debt delays the next work.
 #[derive(Debug)]

@@ -32,6 +32,7 @@ use crate::config::{Config, General, Listen, ServerTls};
 use crate::metrics::{Counter, Metrics};
 use crate::multichannel::Manager;
 use crate::multichannel::intake::Intake;
+use crate::processor::cpu_budget::CORES;
 use crate::tasks::Tasks;
 use crate::telemetry::Telemetry;
 use crate::tls::{self, Acceptor, Bounds, Incoming, OwnPair, OwnPairs, TlsError};
@@ -73,8 +74,7 @@ pub(super) async fn start_grpc(
     front: ListenerContext,
 ) -> Result<RunningListener, RunError> {
     let general = &config.general;
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let intake = Intake::start(threads, Arc::clone(manager) as _, Arc::clone(manager.node()));
+    let intake = Intake::start(*CORES, Arc::clone(manager) as _, Arc::clone(manager.node()));
     let broadcast = Broadcast {
         intake: Arc::new(intake.map_err(RunError::Runtime)?),
         acknowledge: general.acknowledge,

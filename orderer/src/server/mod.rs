@@ -23,6 +23,7 @@
 //! | `reload`, [`tls_files`] | TLS files: reloading, and warnings |
 //! | `key_rotation` | detects new keys in the files and switches to them |
 //! | [`disk_guard`] | stops intake before a disk is full |
+//! | `cache_sweep` | releases the cached blocks of quiet channels |
 //! | `write_monitor` | transfers leadership while the node cannot write blocks |
 //! | [`expiry`] | warns about expiring certificates |
 //! | [`local_msp`], [`foreign`] | this node's identity; rejects the folders of a Fabric orderer |
@@ -33,6 +34,7 @@
 
 pub mod archive;
 mod authorities;
+mod cache_sweep;
 mod consenter_keys;
 pub mod disk_guard;
 pub mod expiry;
@@ -69,6 +71,7 @@ use crate::metrics::Metrics;
 use crate::multichannel::NodeContext;
 use crate::multichannel::consenters::OpenLogError;
 use crate::multichannel::manager::OpenError;
+use crate::processor::cpu_budget::CORES;
 use crate::tls::TlsError;
 use foreign::ForeignError;
 use local_msp::LocalMspError;
@@ -162,6 +165,7 @@ pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, convert: Convert) 
     let files_max = open_files::raise_bound();
     tracing::debug!(target: LOGGER, "the open file limit is {files_max:?}");
     let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(*CORES)
         .enable_all()
         .build()
         .map_err(RunError::Runtime)?;

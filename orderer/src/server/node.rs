@@ -33,6 +33,7 @@ use crate::multichannel::manager::system::SystemChannel;
 use crate::multichannel::refused::Reports;
 use crate::multichannel::repair;
 use crate::multichannel::retention::{self, Retention};
+use crate::server::cache_sweep;
 use crate::server::disk_guard;
 use crate::server::expiry::{self, LoadedCertificates};
 use crate::server::foreign;
@@ -290,6 +291,7 @@ fn start_maintenance(config: &Config, manager: &Arc<Manager>) {
     }
     disk_guard::start(config, manager);
     write_monitor::start(manager);
+    cache_sweep::start(manager);
     manager.start_reopening();
     repair::start(manager, config.ledger.check_rate);
     retention::start(manager, config.ledger.check_rate);

@@ -65,20 +65,24 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
     assert!(chain.len() > BLOCKS);
 }
 
-/// The third member joins after the log has been compacted, and the quorum needs it immediately. The members in
-/// `fabric` run Fabric's orderer.
-async fn snapshot_restores_quorum(fabric: &[usize]) {
+/// Starts three nodes, of which those in `fabric` run Fabric's orderer. None has joined the channel.
+fn launch_mixed(fabric: &[usize], snapshot_interval_bytes: u32) -> Cluster {
     let mut spec = ClusterSpec::with_members(3).for_fabric();
     spec.key = client::crypto::KeyType::P256;
     spec.batch.max_message_count = 1;
-    spec.options.snapshot_interval_size = 1 << 20;
+    spec.options.snapshot_interval_size = snapshot_interval_bytes;
     let mut cluster = Cluster::new(&spec);
     for node in fabric {
         let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
         cluster.members[*node].node.set_program(program.path);
     }
-    let oracle = oracle();
     cluster.launch(&cluster.all());
+    cluster
+}
+
+/// The third member joins after the log has been compacted, and the quorum needs it immediately.
+async fn snapshot_restores_quorum(fabric: &[usize]) {
+    let (mut cluster, oracle) = (launch_mixed(fabric, 1 << 20), oracle());
     cluster.join(&[0, 1]).await;
     cluster
         .grow_by(cluster.leader().await, 20, 1 << 18, &oracle)
@@ -101,6 +105,37 @@ pub(crate) async fn member_restores_quorum_after_a_snapshot() {
 pub(crate) async fn snapshots_are_exchanged_with_fabric() {
     snapshot_restores_quorum(&[0, 1]).await;
     snapshot_restores_quorum(&[2]).await;
+}
+
+/// A follower that has missed one block gets it from the log, and one that has missed ten needs a snapshot.
+async fn follower_returns_after_an_idle_checkpoint(missed: usize) {
+    let (mut cluster, oracle) = (launch_mixed(&[2], 16 << 20), oracle());
+    let all = cluster.all();
+    cluster.join(&[0, 1]).await;
+    let leader = cluster.leader().await;
+    cluster.join(&[2]).await;
+    cluster.grow_by(leader, 12 - missed, 100_000, &oracle).await;
+    cluster.equal_heights(&all, cluster.channel()).await;
+    cluster.members[2].node.kill();
+    cluster.grow_by(leader, missed, 100_000, &oracle).await;
+    let height = cluster.equal_heights(&[0, 1], cluster.channel()).await;
+    // Two sweeps must pass, which is longer than the timeout of one wait.
+    tokio::time::sleep(consensus::raft::Limits::default().sweep_interval).await;
+    let node = &cluster.members[leader].node;
+    let is_compacted = async || node.log().contains("Created a checkpoint").then_some(());
+    cluster.wait_for_some("an idle checkpoint", is_compacted).await;
+    cluster.launch(&[2]);
+    cluster.until_height(2, height).await;
+    cluster.members[1 - leader].node.kill();
+    cluster.orders(&[leader], &oracle).await;
+    cluster.agree(&[leader, 2], &oracle).await;
+}
+
+pub(crate) async fn other_follower_returns_after_an_idle_checkpoint() {
+    tokio::join!(
+        follower_returns_after_an_idle_checkpoint(1),
+        follower_returns_after_an_idle_checkpoint(10)
+    );
 }
 
 pub(crate) async fn node_added_later_joins_with_config_block_and_votes() {

@@ -114,6 +114,7 @@ fn main() -> ExitCode {
         bft_fabric::mixed_cluster_removes_and_readds_members_under_load,
         bft_fabric::mixed_cluster_migrates_from_raft_to_bft,
         behind::snapshots_are_exchanged_with_fabric,
+        behind::other_follower_returns_after_an_idle_checkpoint,
         pruned::fabrics_orderer_catches_up_past_pruned_members,
     ];
     let mixed = mixed.map(|case| case.in_group("mixed"));
@@ -226,6 +227,7 @@ fn main() -> ExitCode {
         failing_disk::bft_leader_hands_over_with_a_read_only_ledger,
         failing_disk::bft_leader_hands_over_after_an_io_error_in_its_log,
         links::killed_leader_of_three_is_replaced_without_a_timeout,
+        links::killed_bft_leader_is_replaced_without_a_timeout,
         links::killed_leader_of_five_is_replaced_without_a_timeout,
         links::early_election_keeps_strict_deliver_streams_open,
         failing_disk::low_disks_do_not_pass_leadership_around,

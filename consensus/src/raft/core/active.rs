@@ -174,6 +174,11 @@ impl ActiveList {
         }
     }
 
+    /// Whether the leader reports that it receives nothing from `id`.
+    pub(super) fn omits(&self, id: ConsenterId) -> bool {
+        !self.received.is_empty() && !self.received.contains(&id)
+    }
+
     /// Known active members. Members that the config has removed may still respond, or be in the leader's last list;
     /// they are filtered out.
     pub(super) fn members(&self, view: View<'_>, tracker: &PeerTracker) -> Vec<ConsenterId> {

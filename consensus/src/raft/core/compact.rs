@@ -1,12 +1,13 @@
-//! Checkpoints and log compaction.
+//! Checkpoints and log compaction: by size while a channel is busy, and by age otherwise.
 
-use protos::ConsenterId;
+use protos::{BlockNumber, ConsenterId};
 
 use super::apply::{ApplyState, OpenWrite};
-use super::event::ActiveConfig;
+use super::context::Clock;
+use super::event::{ActiveConfig, Start};
 use crate::raft::Limits;
 use crate::raft::node::Node;
-use crate::raft::node::window::Window;
+use crate::raft::node::window::{Window, block_number};
 use crate::wal::{Checkpoint, LogWrite, MembersAt};
 
 /// Maximum checkpoint interval in bytes. This bounds memory use, because the log since the last checkpoint is held in
@@ -15,18 +16,30 @@ const INTERVAL_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(super) struct Checkpoints {
-    /// Bytes of blocks written since the last checkpoint.
+    /// Bytes of blocks that count towards the checkpoint interval.
     bytes: usize,
     retained_bytes: usize,
+    /// The index of the last checkpoint that this member has created or loaded.
+    covered: u64,
+    /// The tick of the last sweep, and the last index of the log at that time.
+    swept_at: u64,
+    swept_index: u64,
     limits: Limits,
 }
 
 impl Checkpoints {
-    pub(super) fn new(retained_bytes: usize, limits: Limits) -> Self {
+    /// Counts the entries of earlier runs, so that restarts do not postpone compaction.
+    pub(super) fn new(start: &Start) -> Self {
+        let log = &start.log;
+        let covered = log.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
+        let uncovered = log.entries.iter().filter(|entry| entry.index > covered);
         Self {
-            bytes: 0,
-            retained_bytes,
-            limits,
+            bytes: uncovered.map(|entry| entry.data.len()).sum(),
+            retained_bytes: start.retained_log_bytes,
+            covered,
+            swept_at: 0,
+            swept_index: log.entries.last().map_or(0, |entry| entry.index),
+            limits: start.limits,
         }
     }
 
@@ -40,14 +53,7 @@ impl Checkpoints {
         config: &ActiveConfig,
         active: &[ConsenterId],
     ) -> Option<LogWrite> {
-        let OpenWrite {
-            number,
-            index,
-            term,
-            entry: block,
-            ..
-        } = written;
-        self.bytes += block.len();
+        self.bytes += written.entry.len();
         let interval = match config.options.snapshot_interval_bytes as usize {
             0 => self.limits.checkpoint_bytes,
             interval => interval.min(INTERVAL_MAX),
@@ -59,47 +65,103 @@ impl Checkpoints {
             return None;
         }
         self.bytes = 0;
-        let voters = node.voters().to_vec();
         let checkpoint = Checkpoint {
-            index,
-            term,
-            voters: voters.clone(),
-            block_number: number,
-            block,
+            index: written.index,
+            term: written.term,
+            voters: node.voters().to_vec(),
+            block_number: written.number,
+            block: written.entry,
         };
-        let base = self.compact(node, index, active);
-        Some(LogWrite {
-            members: Some(MembersAt { index, voters }),
-            checkpoint: Some(checkpoint),
-            compact_below: Some(base),
-            ..LogWrite::default()
-        })
+        let base = self.base(node, &checkpoint, self.retained_bytes, active);
+        Some(self.compact(node, checkpoint, base))
     }
 
-    /// Evicts all but the most recent entries before a checkpoint at `index` from memory. Returns the first index that
-    /// the log must keep.
-    fn compact(&self, node: &mut Node, index: u64, active: &[ConsenterId]) -> u64 {
-        let base = |bytes| base_that_retains(node.window(), index, self.limits.kept_entries, bytes);
+    pub(super) fn is_sweep_due(&self, clock: &Clock) -> bool {
+        clock.now - self.swept_at >= clock.to_ticks(self.limits.sweep_interval)
+    }
+
+    /// Drops the entries that the previous sweep saw, if they are worth a write, and returns that write. `newest` is a
+    /// checkpoint at the last durable entry.
+    pub(super) fn sweep(
+        &mut self,
+        newest: Checkpoint,
+        node: &mut Node,
+        active: &[ConsenterId],
+        now: u64,
+    ) -> Option<LogWrite> {
+        self.swept_at = now;
+        let old = std::mem::replace(&mut self.swept_index, node.window().last());
+        let base = self.base(node, &newest, 0, active).min(old);
+        if node.window().bytes_through(base) < self.limits.sweep_bytes {
+            return None;
+        }
+        if base <= self.covered {
+            return Some(evict(node, base));
+        }
+        // Only the blocks after a checkpoint can repair the ledger, and only they are handed back to Fabric.
+        let checkpoint = earlier_checkpoint(node.window(), &newest, base).unwrap_or(newest);
+        Some(self.compact(node, checkpoint, base))
+    }
+
+    /// Returns the write that records `checkpoint` and drops the entries before `base`.
+    fn compact(&mut self, node: &mut Node, checkpoint: Checkpoint, base: u64) -> LogWrite {
+        self.covered = checkpoint.index;
+        let (index, voters) = (checkpoint.index, checkpoint.voters.clone());
+        LogWrite {
+            members: Some(MembersAt { index, voters }),
+            checkpoint: Some(checkpoint),
+            ..evict(node, base)
+        }
+    }
+
+    /// Returns the first index that the log must keep in order to retain `bytes` before the checkpoint. A leader
+    /// retains more for an active follower that needs it.
+    fn base(&self, node: &Node, checkpoint: &Checkpoint, bytes: usize, active: &[ConsenterId]) -> u64 {
+        let base = |bytes| base_that_retains(node.window(), checkpoint, self.limits.kept_blocks, bytes);
         let lowest = base(self.limits.catch_up_factor * self.retained_bytes);
-        let highest = base(self.retained_bytes);
+        let highest = base(bytes);
         let slowest = active
             .iter()
             .map(|id| node.matched(*id))
             .min()
             .filter(|_| node.leads());
-        let base = slowest.map_or(highest, |matched| matched.clamp(lowest, highest));
-        node.window_mut().compact(base);
-        base
+        slowest.map_or(highest, |matched| matched.clamp(lowest, highest))
     }
 }
 
-fn base_that_retains(window: &Window, index: u64, entries: u64, retained_bytes: usize) -> u64 {
-    let ahead: usize = (index + 1..=window.last())
-        .map(|index| window.bytes_at(index))
-        .sum();
-    let mut behind = window.bytes() - ahead;
+/// Evicts the entries through `base` from memory, and returns the corresponding write.
+fn evict(node: &mut Node, base: u64) -> LogWrite {
+    node.window_mut().compact(base);
+    LogWrite {
+        compact_below: Some(base),
+        ..LogWrite::default()
+    }
+}
+
+/// Returns a checkpoint at `index`, unless the voters have changed since then or the window lacks its block.
+fn earlier_checkpoint(window: &Window, newest: &Checkpoint, index: u64) -> Option<Checkpoint> {
+    if (index + 1..=newest.index).any(|later| window.change(later).is_some()) {
+        return None;
+    }
+    let mut entries = (0..=index).rev().map_while(|at| window.data(at));
+    let (number, block) = entries.find_map(|data| Some((block_number(data)?, data)))?;
+    Some(Checkpoint {
+        index,
+        term: window.position(index)?.term,
+        voters: newest.voters.clone(),
+        block_number: BlockNumber(number),
+        block: block.clone(),
+    })
+}
+
+fn base_that_retains(window: &Window, checkpoint: &Checkpoint, blocks: u64, retained_bytes: usize) -> u64 {
+    let leaves_enough_blocks = |index| {
+        let position = window.position(index).filter(|_| index < checkpoint.index);
+        position.is_some_and(|at| at.number.saturating_add(blocks) <= checkpoint.block_number.0)
+    };
+    let mut behind = window.bytes_through(checkpoint.index);
     let mut base = window.base().index;
-    while base + entries < index && behind > retained_bytes {
+    while behind > retained_bytes && leaves_enough_blocks(base + 1) {
         base += 1;
         behind -= window.bytes_at(base);
     }

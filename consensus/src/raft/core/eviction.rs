@@ -14,9 +14,12 @@
 //! election timeouts, and immediately if it has no log or a peer uses a newer id. A member that was removed while it
 //! was down is not notified. A member with a log acts on a config that excludes it only after `EvictionSuspicion` has
 //! elapsed (`docs/spec/behaviour.md` §5.7).
+//!
+//! A member that hears its leader but is not heard also fetches the newest config, which may have the leader's new address.
 
 use protos::{BlockNumber, Height};
 
+use super::active::ActiveList;
 use super::context::{StepContext, View};
 use super::peer_tracker::PeerTracker;
 use super::voting::VotingState;
@@ -32,6 +35,8 @@ pub(super) struct Eviction {
     fetched_at: Option<u64>,
     /// Tick of the last config fetch that was not triggered by eviction suspicion.
     refreshed_at: Option<u64>,
+    /// Ticks for which the leader has reported this member as inactive.
+    unheard: u64,
     /// The newest config does not list this member. From then on, the member ignores all messages and writes nothing.
     is_evicted: bool,
     /// Tick at which the core stops after a change of consensus type.
@@ -48,6 +53,7 @@ impl Eviction {
             suspicion_after: suspicion_after.max(2 * election_ticks),
             fetched_at: None,
             refreshed_at: None,
+            unheard: 0,
             is_evicted: false,
             ends_at: None,
             released_at: u64::MAX,
@@ -128,8 +134,24 @@ impl Eviction {
         }
     }
 
-    /// Handles the newest config block from other orderers, unless a leader has been found. Returns whether to fetch
-    /// the blocks up to that config block.
+    /// Called on each tick. Fetches the newest config every two election timeouts while the leader does not hear this member.
+    pub(super) fn refresh_config_if_unheard(
+        &mut self,
+        view: View<'_>,
+        active: &ActiveList,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if !active.omits(view.node.id()) {
+            self.unheard = 0;
+            return;
+        }
+        self.unheard += 1;
+        if self.unheard.is_multiple_of(2 * view.clock.election) && !view.apply.is_pulling() {
+            ctx.push(Action::FetchNewestConfig);
+        }
+    }
+
+    /// Handles the newest config block from other orderers. Returns whether to fetch the blocks up to that config block.
     pub(super) fn compare_with_newest_config(
         &mut self,
         view: View<'_>,
@@ -139,8 +161,10 @@ impl Eviction {
         lists_this_node: Result<bool, StateError>,
         ctx: &mut StepContext<'_>,
     ) -> bool {
-        if tracker.has_leader() || self.is_evicted {
+        if self.is_evicted {
             return false;
+        } else if tracker.has_leader() {
+            return self.unheard > 0 && matches!(lists_this_node, Ok(true));
         }
         let is_suspecting = tracker.leaderless_for(view.clock.now) >= self.suspicion_after;
         match lists_this_node {

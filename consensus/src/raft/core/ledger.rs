@@ -112,7 +112,31 @@ impl RaftCore {
             self.checkpoints
                 .count_block(open, &mut self.node, &self.apply, &self.config, &active)
         {
-            self.persist(write, ctx);
+            self.persist_compaction(write, ctx);
+        }
+    }
+
+    /// Called on each tick to compact the log of a quiet channel.
+    pub(super) fn sweep_log(&mut self, ctx: &mut StepContext<'_>) {
+        if !self.checkpoints.is_sweep_due(&self.clock) || self.eviction.is_evicted() {
+            return;
+        }
+        let Some(newest) = self.apply.checkpoint(self.node.voters()) else {
+            return;
+        };
+        let (active, now) = (self.active.members(view!(self), &self.tracker), self.clock.now);
+        if let Some(write) = self.checkpoints.sweep(newest, &mut self.node, &active, now) {
+            self.persist_compaction(write, ctx);
+        }
+    }
+
+    fn persist_compaction(&mut self, write: LogWrite, ctx: &mut StepContext<'_>) {
+        let block = write
+            .checkpoint
+            .as_ref()
+            .map(|checkpoint| checkpoint.block_number);
+        self.persist(write, ctx);
+        if let Some(block) = block {
             ctx.notice(Notice::CheckpointCreated { block });
         }
     }

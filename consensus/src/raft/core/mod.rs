@@ -271,6 +271,9 @@ impl RaftCore {
             self.node.campaign();
         }
         self.tick_failover();
+        self.sweep_log(ctx);
+        self.eviction
+            .refresh_config_if_unheard(view!(self), &self.active, ctx);
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
         self.forwarding
             .retransmit_if_late(view!(self), &mut self.pending, ctx);

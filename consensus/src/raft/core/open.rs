@@ -175,6 +175,7 @@ impl RaftCore {
             eviction_suspicion: start.eviction_suspicion,
         };
         let suspicion_after = clock.to_ticks(start.eviction_suspicion);
+        let checkpoints = Checkpoints::new(&start);
         let mut core = Self {
             channel: start.channel,
             settings,
@@ -182,7 +183,7 @@ impl RaftCore {
             halt: HaltProgress::new(clock.to_ticks(start.halt_time)),
             eviction: Eviction::new(suspicion_after, clock.election),
             seen,
-            checkpoints: Checkpoints::new(start.retained_log_bytes, start.limits),
+            checkpoints,
             active: ActiveList::default(),
             refusals: Refusals::default(),
             clock,

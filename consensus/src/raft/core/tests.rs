@@ -27,6 +27,7 @@ mod search;
 mod seeds;
 mod seen_members;
 mod slow_links;
+mod sweeps;
 mod wiped;
 
 use crate::wal::LogState;

@@ -32,7 +32,6 @@ pub(in crate::raft) struct LogPosition {
 pub(in crate::raft) struct Window {
     base: LogPosition,
     slots: VecDeque<Slot>,
-    bytes: usize,
     initial: RaftState,
     applied: SnapshotContent,
 }
@@ -86,9 +85,10 @@ impl Window {
         self.base.index + self.slots.len() as u64
     }
 
-    /// Returns the total size of the entries' data in bytes.
-    pub(in crate::raft) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns the total size of the entries' data through `last`, in bytes.
+    pub(in crate::raft) fn bytes_through(&self, last: u64) -> usize {
+        let slots = self.slots.iter().take_while(|slot| slot.entry.index <= last);
+        slots.map(|slot| slot.entry.data.len()).sum()
     }
 
     /// None if `index` is neither in the window nor its base.
@@ -138,14 +138,13 @@ impl Window {
             self.last()
         );
         while self.last() >= first.index {
-            self.bytes -= self.slots.pop_back().map_or(0, |slot| slot.entry.data.len());
+            self.slots.pop_back();
         }
         let mut number = self.slots.back().map_or(self.base.number, |slot| slot.number);
         for entry in entries {
             if entry.get_entry_type() == EntryType::EntryNormal {
                 number = block_number(&entry.data).unwrap_or(number);
             }
-            self.bytes += entry.data.len();
             self.slots.push_back(Slot { entry, number });
         }
     }
@@ -153,7 +152,6 @@ impl Window {
     /// Replaces the window's contents with a snapshot.
     pub(in crate::raft) fn restart_at(&mut self, snapshot: &Checkpoint) {
         self.slots.clear();
-        self.bytes = 0;
         self.base = LogPosition {
             index: snapshot.index,
             term: snapshot.term,
@@ -167,13 +165,13 @@ impl Window {
             let Some(slot) = self.slots.pop_front() else {
                 return;
             };
-            self.bytes -= slot.entry.data.len();
             self.base = LogPosition {
                 index: slot.entry.index,
                 term: slot.entry.term,
                 number: slot.number,
             };
         }
+        self.slots.shrink_to(2 * self.slots.len());
     }
 
     /// Sets the content of snapshots: the last applied entry, and the newest block as of that entry.

@@ -218,7 +218,10 @@ fn draw_limits(rng: &mut Rng) -> Limits {
     if rng.chance(200) {
         limits.pending_timeout = Duration::from_millis(rng.pick(&[1, 3_000]));
     }
-    limits.kept_entries = rng.between(1, limits.kept_entries);
+    limits.kept_blocks = rng.between(1, limits.kept_blocks);
+    let mut sweeps = rng.fork();
+    limits.sweep_interval = Duration::from_millis(sweeps.pick(&[1, 500, 3_000, 30_000]));
+    limits.sweep_bytes = sweeps.pick(&[1, 5_000, limits.sweep_bytes]);
     limits.large_append_bytes = rng.fork().pick(&[1, 5_000, limits.large_append_bytes]);
     limits.stable_ticks = rng.between_u32(1, limits.stable_ticks);
     limits

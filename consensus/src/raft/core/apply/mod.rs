@@ -13,14 +13,14 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use protos::BlockNumber;
 use protos::block::Hash;
+use protos::{BlockNumber, ConsenterId};
 
 use super::catch_up::CatchUp;
 use super::event::Tip;
 use super::member::Membership;
 use crate::raft::Limits;
-use crate::raft::node::window::LogPosition;
+use crate::raft::node::window::{LogPosition, block_number};
 use crate::ticket::TicketId;
 use crate::wal::{Checkpoint, EntryKind, LogEntry};
 
@@ -253,6 +253,21 @@ impl ApplyState {
     /// Continues searching after the last block of an earlier run, which may be below the tip.
     pub(super) fn was_seen(&mut self, number: BlockNumber) {
         self.seen = number;
+    }
+
+    /// Returns a checkpoint at the last durable entry, unless the ledger is waiting for fetched blocks.
+    pub(super) fn checkpoint(&self, voters: &[ConsenterId]) -> Option<Checkpoint> {
+        if self.is_pulling() || self.has_snapshot() {
+            return None;
+        }
+        let (index, term) = self.durable;
+        Some(Checkpoint {
+            index,
+            term,
+            voters: voters.to_vec(),
+            block_number: BlockNumber(block_number(&self.durable_block)?),
+            block: self.durable_block.clone(),
+        })
     }
 
     /// Continues after a snapshot.

@@ -114,7 +114,7 @@ fn leader_retains_the_entries_that_follow_a_delayed_snapshot() {
     (0..5).for_each(|_| tick(&mut world));
     assert_eq!(world.names(slow).len(), 21, "a single fetch should suffice");
     world.order_large(leader, "caught up", 100);
-    assert!(world.core(leader).node.window().bytes() <= 2 << 20);
+    assert!(world.core(leader).node.window().bytes_through(u64::MAX) <= 2 << 20);
 }
 
 #[test]
@@ -176,4 +176,18 @@ fn blocks_from_a_join_do_not_commit_stale_entries_at_restart() {
     world.crash(5);
     world.start(5).unwrap();
     assert_eq!(world.core(5).node.commit(), commit);
+}
+
+#[test]
+fn member_that_its_leader_does_not_hear_fetches_the_newest_config() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, unheard) = (world.elect(), world.follower());
+    world.crash(unheard);
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "move");
+    world.tick(1);
+    world.cut.insert((unheard, leader));
+    world.start(unheard).unwrap();
+    world.tick(5 * world.core(leader).clock.election);
+    assert_eq!(world.core(unheard).status().leader, Some(ConsenterId(leader)));
+    assert_eq!(world.nodes[&unheard].config.sequence, ConfigSeq(1));
 }

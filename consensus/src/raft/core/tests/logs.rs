@@ -36,7 +36,7 @@ fn checkpoints_bound_the_log_on_disk_and_in_memory() {
     let log = &world.nodes[&leader].log;
     let bytes: usize = log.entries.iter().map(|entry| entry.data.len()).sum();
     assert!(bytes < 3 << 20, "{bytes}");
-    assert!(world.core(leader).node.window().bytes() < 3 << 20);
+    assert!(world.core(leader).node.window().bytes_through(u64::MAX) < 3 << 20);
     let checkpoint = log.checkpoint.as_ref().unwrap();
     assert_eq!(checkpoint.block_number, BlockNumber(30));
     assert!(log.entries[0].index <= checkpoint.index);
