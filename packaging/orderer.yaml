@@ -127,7 +127,7 @@ General:
     ServerPrivateKey:
     # CAs to trust for other orderers, in addition to the TLS CAs in the channel configs.
     RootCAs: []
-    # Timeout for establishing a connection.
+    # Timeout for establishing a connection to one address, after the name lookup.
     DialTimeout: 5s
     # Timeout for a call.
     RPCTimeout: 7s

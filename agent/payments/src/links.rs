@@ -384,7 +384,7 @@ impl Links {
 
     async fn open(&self, address: &sdk::Address) -> io::Result<Transport> {
         let tls = self.0.tls.as_ref().map(|tls| tls.client(&self.0.config.borrow()));
-        timeout(HANDSHAKE_TIMEOUT, Transport::dial(address, tls.transpose()?)).await?
+        Transport::dial(address, tls.transpose()?, HANDSHAKE_TIMEOUT).await
     }
 
     /// Returns when the connection has closed. Fails if it could not be established.

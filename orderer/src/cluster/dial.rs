@@ -8,6 +8,7 @@ use bytes::Bytes;
 use h2::client::{Builder, Connection, SendRequest};
 use rustls::pki_types::CertificateDer;
 use sdk::HostPort;
+use sdk::connection::dial as host;
 use sdk::tls::{TlsConnection, TlsSession, server_name};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
@@ -40,7 +41,7 @@ impl fmt::Display for Target {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// Total timeout for the TCP, TLS and HTTP/2 handshakes.
+    /// Total timeout for the TCP, TLS and HTTP/2 handshakes with one address.
     pub(super) dial: Duration,
     /// How long sent bytes may remain unacknowledged.
     pub(super) unacknowledged: Duration,
@@ -86,16 +87,22 @@ pub(super) async fn dial(
     tls: &ClientTls,
     bounds: Bounds,
 ) -> Result<NewConnection, DialError> {
-    match tokio::time::timeout(bounds.dial, connect(target, tls, bounds)).await {
-        Ok(dialled) => dialled,
-        Err(_) => Err(DialError::Timeout {
-            target: target.clone(),
-            within: bounds.dial,
-        }),
-    }
+    let handshake = |tcp| handshake(tcp, target, tls, bounds);
+    let dialled = host::dial((&target.host, target.port), bounds.dial, handshake).await;
+    let (target, within) = (target.clone(), bounds.dial);
+    dialled.map_err(|error| match error {
+        host::DialError::Tcp(source) => DialError::Tcp { target, source },
+        host::DialError::Handshake(error) => error,
+        host::DialError::Timeout => DialError::Timeout { target, within },
+    })
 }
 
-async fn connect(target: &Target, tls: &ClientTls, bounds: Bounds) -> Result<NewConnection, DialError> {
+async fn handshake(
+    tcp: TcpStream,
+    target: &Target,
+    tls: &ClientTls,
+    bounds: Bounds,
+) -> Result<NewConnection, DialError> {
     let unverifiable = |source| DialError::Unverifiable {
         target: target.clone(),
         source,
@@ -104,13 +111,10 @@ async fn connect(target: &Target, tls: &ClientTls, bounds: Bounds) -> Result<New
     let (config, presented) = tls
         .expecting(&target.server)
         .map_err(|error| unverifiable(cause(error)))?;
-    let tcp = TcpStream::connect((target.host.as_str(), target.port))
-        .await
-        .and_then(|stream| prepare(&stream, bounds).map(|()| stream))
-        .map_err(|source| DialError::Tcp {
-            target: target.clone(),
-            source,
-        })?;
+    prepare(&tcp, bounds).map_err(|source| DialError::Tcp {
+        target: target.clone(),
+        source,
+    })?;
     let stream = TlsConnection::open(config, name, tcp)
         .await
         .map_err(|source| tls_error(target, &presented, source))?;
@@ -143,7 +147,6 @@ fn http2() -> Builder {
 /// length of the outage, and HTTP/2 pings may be too infrequent (Fabric disconnects callers that ping more than once a
 /// minute).
 fn prepare(stream: &TcpStream, bounds: Bounds) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(bounds.unacknowledged))?;

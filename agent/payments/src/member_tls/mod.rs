@@ -8,6 +8,7 @@ use std::time::Duration;
 use configtx::Bundle;
 use http_server::tls::Connection;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use sdk::connection::dial::dial;
 use sdk::tls::authorities::OrganisationCas;
 use sdk::tls::{ClientCertificate, ClientTls, TlsConnection, TlsSession};
 use settings::listener::ServerTls;
@@ -33,13 +34,20 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    pub(super) async fn dial(address: &sdk::Address, tls: Option<ClientTls>) -> io::Result<Self> {
+    pub(super) async fn dial(
+        address: &sdk::Address,
+        tls: Option<ClientTls>,
+        limit: Duration,
+    ) -> io::Result<Self> {
         #[cfg(feature = "simulation")]
         if let Some(host) = sdk::connection::simulation::host() {
-            return Self::simulated(host.dial(address)?).await;
+            return tokio::time::timeout(limit, Self::simulated(host.dial(address)?)).await?;
         }
-        let tcp = TcpStream::connect((address.host(), address.port())).await?;
-        tcp.set_nodelay(true)?;
+        let handshake = |tcp| Self::handshake(tcp, address, tls.as_ref());
+        Ok(dial((address.host(), address.port()), limit, handshake).await?)
+    }
+
+    async fn handshake(tcp: TcpStream, address: &sdk::Address, tls: Option<&ClientTls>) -> io::Result<Self> {
         let Some(tls) = tls else {
             return Ok(Self {
                 stream: Box::new(tcp),

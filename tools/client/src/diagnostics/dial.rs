@@ -7,10 +7,9 @@ use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::TcpStream;
 
 use super::Code;
-use crate::connection::Address;
+use crate::connection::{Address, dial as host};
 use crate::tls::fault::certificate_fault;
 use crate::tls::{Authorities, ClientTls, ServerInspector, TlsConnection, server_name};
 
@@ -98,11 +97,13 @@ async fn shake_hands(
     protocol: &str,
 ) -> Result<(ServerCertificate, Result<TlsConnection, String>), DialError> {
     let no_tls = |error: &dyn std::fmt::Display| DialError::Tls(error.to_string());
-    let connecting = TcpStream::connect((address.host(), address.port()));
-    let tcp = match tokio::time::timeout(STEP_TIMEOUT, connecting).await {
-        Ok(connected) => connected.map_err(|error| DialError::Tcp(error.to_string()))?,
-        Err(_) => return Err(DialError::Tcp(format!("no response within {STEP_TIMEOUT:?}"))),
-    };
+    let connecting = host::dial((address.host(), address.port()), STEP_TIMEOUT, |tcp| async {
+        Ok(tcp)
+    });
+    let tcp = connecting.await.map_err(|error| match error {
+        host::DialError::Timeout => DialError::Tcp(format!("no response within {STEP_TIMEOUT:?}")),
+        error => DialError::Tcp(std::io::Error::from(error).to_string()),
+    })?;
     let name = server_name(address.host()).map_err(|error| no_tls(&error))?;
     let trusted: Vec<_> = cas.iter().map(|der| CertificateDer::from(&der[..])).collect();
     let witness = Arc::new(Witness::default());

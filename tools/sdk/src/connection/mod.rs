@@ -1,5 +1,7 @@
 //! Connects to orderers over TCP, TLS and HTTP/2, with flow control windows sized for large blocks.
 
+#[doc(hidden)]
+pub mod dial;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
@@ -29,9 +31,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::codec::RawCodec;
 use crate::tls::fault::connection_fault;
 use crate::tls::{ClientTls, TlsConnection, TlsError};
+use dial::DialError;
 use transport::Transport;
 
-/// Timeout for the TCP and TLS handshakes combined.
+/// Timeout for the TCP and TLS handshakes with one address.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the first byte from a plaintext server.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -231,7 +234,7 @@ impl Target {
         if let Some(host) = simulation::host() {
             return simulation::connect(&*host, &self.address);
         }
-        let mut first = self.dial_in_time().await?;
+        let mut first = self.dial().await?;
         let server_certificate = first.inner().server_certificate();
         let response = first.inner_mut().first_byte();
         let channel = self.channel(first).await;
@@ -277,7 +280,7 @@ impl Target {
                 let ready = first.lock().unwrap_or_else(PoisonError::into_inner).take();
                 match ready {
                     Some(stream) => Ok(stream),
-                    None => target.dial_in_time().await,
+                    None => target.dial().await,
                 }
             }
         });
@@ -299,47 +302,41 @@ impl Target {
 
     /// Connects, and returns the stream to callers that speak HTTP/2 themselves.
     pub async fn open(&self) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, ConnectError> {
-        self.dial_in_time().await.map(TokioIo::into_inner)
+        self.dial().await.map(TokioIo::into_inner)
     }
 
     /// Like [`open`](Self::open), but also returns the server's DER certificate, or `None` without TLS.
     pub async fn open_with_certificate(
         &self,
     ) -> Result<(Option<Bytes>, impl AsyncRead + AsyncWrite + Send + Unpin + use<>), ConnectError> {
-        let stream = self.dial_in_time().await?.into_inner();
+        let stream = self.dial().await?.into_inner();
         Ok((stream.server_certificate(), stream))
     }
 
-    async fn dial_in_time(&self) -> Result<TokioIo<Transport>, ConnectError> {
-        match tokio::time::timeout(CONNECT_TIMEOUT, self.dial()).await {
-            Ok(dialled) => dialled.map(TokioIo::new),
-            Err(_) => Err(ConnectError::Timeout {
-                address: self.address.clone(),
-            }),
-        }
-    }
-
-    async fn dial(&self) -> Result<Transport, ConnectError> {
+    async fn dial(&self) -> Result<TokioIo<Transport>, ConnectError> {
         #[cfg(feature = "simulation")]
         if let Some(host) = simulation::host() {
-            let peer = host.dial(&self.address).map(Transport::from);
+            let peer = host.dial(&self.address).map(|peer| TokioIo::new(peer.into()));
             return peer.map_err(|source| simulation::unreachable(&self.address, source));
         }
-        let address = || self.address.clone();
-        let tcp = TcpStream::connect((self.address.host(), self.address.port()))
-            .await
-            .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
-            .map_err(|source| ConnectError::Tcp {
-                address: address(),
-                source,
-            })?;
+        let address = self.address.clone();
+        let handshake = |tcp| self.handshake(tcp);
+        let dialled = dial::dial((address.host(), address.port()), CONNECT_TIMEOUT, handshake).await;
+        dialled.map(TokioIo::new).map_err(|error| match error {
+            DialError::Tcp(source) => ConnectError::Tcp { address, source },
+            DialError::Handshake(error) => error,
+            DialError::Timeout => ConnectError::Timeout { address },
+        })
+    }
+
+    async fn handshake(&self, tcp: TcpStream) -> Result<Transport, ConnectError> {
         let Some(tls) = &self.tls else {
             return Ok(tcp.into());
         };
         let name = tls.name_for(self.address.host())?;
         let opened = TlsConnection::open(Arc::new(tls.config_for("h2")), name, tcp).await;
         let stream = opened.map_err(|source| ConnectError::Tls {
-            address: address(),
+            address: self.address.clone(),
             source,
         })?;
         Ok(stream.into())

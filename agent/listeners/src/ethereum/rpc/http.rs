@@ -12,9 +12,8 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use tower::Service;
 
-use super::RESPONSE_BYTES_MAX;
+use super::{CONNECT_TIMEOUT, RESPONSE_BYTES_MAX};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 
 /// The client for one URL. Cheap to clone.

@@ -32,6 +32,8 @@ use websocket::Websocket;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Timeout for a call, including the time to open a new connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Includes the name lookup, in which each silent name server costs 5 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 /// Minimum backoff after a rate limit.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// Maximum length of a provider's error text when it is quoted.

@@ -1,18 +1,12 @@
 //! JSON-RPC over a websocket, with reconnects.
 
-use std::time::Duration;
-
 use alloy_pubsub::{ConnectionHandle, PubSubConnect};
 use alloy_rpc_client::{WebSocketConfig, WsConnect};
 use alloy_transport::{TransportErrorKind, TransportResult};
 use reqwest::Url;
 use tokio::time::timeout;
 
-use super::RESPONSE_BYTES_MAX;
-
-/// Timeout for reconnecting. The caller may be gone by then, so nothing else would cancel the attempt. Without the
-/// timeout, each attempt to reach a provider that accepts connections but stays silent would leak a connection.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+use super::{CONNECT_TIMEOUT, RESPONSE_BYTES_MAX};
 
 /// The URL to connect to.
 pub(super) struct Websocket(WsConnect);
@@ -36,8 +30,10 @@ impl PubSubConnect for Websocket {
         self.0.connect().await
     }
 
+    /// The caller may be gone, so nothing else would cancel the attempt. Without the timeout, each attempt to reach a
+    /// provider that accepts connections but stays silent would leak a connection.
     async fn try_reconnect(&self) -> TransportResult<ConnectionHandle> {
-        let opened = timeout(RECONNECT_TIMEOUT, self.0.connect()).await;
+        let opened = timeout(CONNECT_TIMEOUT, self.0.connect()).await;
         opened.unwrap_or_else(|_| Err(TransportErrorKind::backend_gone()))
     }
 }
