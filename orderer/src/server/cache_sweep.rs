@@ -1,4 +1,4 @@
-//! Releases the cached blocks of quiet channels.
+//! Releases the cached blocks of quiet channels, and returns free memory to the operating system.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,4 +25,6 @@ fn sweep(manager: &Manager) {
     for view in manager.channels().values().filter_map(|channel| channel.view()) {
         view.reader().sweep_cache();
     }
+    // The allocator otherwise returns memory only during later allocations, of which an idle node makes too few.
+    mimalloc::collect(false);
 }

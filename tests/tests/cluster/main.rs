@@ -32,7 +32,7 @@
 //! | `behind` | late joiners, followers, joins with a later block |
 //! | `recent` | joins at a recent block |
 //! | `channels` | removing and recreating channels, crashes during joins and removals |
-//! | `many` | 500 channels |
+//! | `many` | 500 channels, the memory of an idle channel |
 //! | `migration` | migration from Raft to BFT |
 //! | `shortages` | no file descriptors, no memory |
 //! | `shutdown` | graceful shutdown |
@@ -149,6 +149,7 @@ fn main() -> ExitCode {
         bft_clients::clients_need_a_quorum_but_no_specific_member,
         bft_clients::config_update_to_all_members_succeeds_until_resubmitted,
         many::one_node_orders_500_channels_with_bounded_resources,
+        many::idle_channel_returns_its_memory,
         membership::all_certificates_are_rotated_sequentially_under_load,
         membership::nodes_are_added_and_removed_under_load,
         faults::killed_leader_is_replaced_among_three,

@@ -1,4 +1,4 @@
-//! Tests nodes with 500 channels.
+//! Tests the resource use of nodes with 500 channels, and of an idle channel.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use futures::StreamExt as _;
 use protos::ChannelId;
-use tests::fixture::cluster::check::TIMEOUT;
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::memory;
 
@@ -140,4 +140,22 @@ fn assert_spread(cluster: &Cluster) {
             "node {node} leads {count} of {CHANNELS}: {leads:?}"
         );
     }
+}
+
+pub(crate) async fn idle_channel_returns_its_memory() {
+    const BLOCKS: usize = 200;
+    const BLOCK_BYTES: usize = 250_000;
+    const LOG_BYTES: u64 = (BLOCKS * BLOCK_BYTES) as u64;
+    let mut spec = ClusterSpec::with_members(1);
+    spec.batch.max_message_count = 1;
+    spec.options.snapshot_interval_size = 64 << 20;
+    let (cluster, oracle) = (Cluster::start(&spec).await, oracle());
+    cluster.orders(&[0], &oracle).await;
+    let resident = || memory::resident_bytes(cluster.members[0].node.id());
+    let before = resident();
+    cluster.grow_by(0, BLOCKS, BLOCK_BYTES, &oracle).await;
+    // Two sweeps must pass, which is longer than the timeout of one wait.
+    tokio::time::sleep(consensus::raft::Limits::default().sweep_interval).await;
+    let is_returned = async || (resident() < before + LOG_BYTES / 2).then_some(());
+    cluster.wait_for_some("the memory is returned", is_returned).await;
 }

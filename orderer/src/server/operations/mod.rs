@@ -1,4 +1,4 @@
-//! The operations listener (`docs/spec/behaviour.md` §9, `docs/operating/operations.md`). The `http-server` crate
+//! The operations listener (`docs/spec/behaviour.md` §9, `docs/reference/operations-api.md`). The `http-server` crate
 //! provides the listener and routes; this module provides the node's responses.
 //!
 //! | module | contents |

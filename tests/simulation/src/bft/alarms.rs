@@ -130,7 +130,7 @@ impl World<Bft> {
         };
         let leaders = voters().filter(|(_, id, status)| status.leader == *id);
         let (view, leader) = leaders.map(|(node, _, status)| (status.view, node)).max()?;
-        let votes = voters().filter(|(_, _, status)| status.view == view).count();
-        (votes >= self.newest_rules().core().quorum()).then_some((view, leader))
+        let count = voters().filter(|(_, _, status)| status.view == view).count();
+        (count >= self.newest_rules().core().quorum()).then_some((view, leader))
     }
 }
