@@ -385,7 +385,10 @@ async fn unjoined_channel_is_reported_with_join_command() {
         shown.ends_with("degraded: 1 of 1 node ready, 1 problem\n"),
         "{shown}"
     );
-    let expected = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
+    let expected = format!(
+        "PROBLEM  channel fixture: no node has joined the channel; if a node has lost its data, do not join it again, \
+         but follow docs/operating/recover.md#a-lost-disk\n   {join}"
+    );
     until(&connection, "doctor", 3, &[&expected]);
 }
 
