@@ -26,7 +26,16 @@ from etcd import Etcd
 from growth import DIMENSIONS, Growth
 from jetstream import JetStream
 from network import Network
-from report import Results, Runs, format_table, markdown, number, plot, replace_section, summary
+from report import (
+    Results,
+    Runs,
+    format_table,
+    markdown,
+    number,
+    plot,
+    replace_section,
+    summary,
+)
 from rows import (
     BASELINE,
     ETCD,

@@ -41,7 +41,9 @@ def compare(command: str, shown: str, printed: str) -> None:
 
 def serve(command: str, last_line: str, project: str, nodes: ExitStack) -> str:
     """Starts a command that the reader leaves running, and returns its output up to that line."""
-    node = subprocess.Popen(shlex.split(command), cwd=project, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    node = subprocess.Popen(
+        shlex.split(command), cwd=project, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
     nodes.enter_context(node)
     nodes.callback(node.terminate)
     printed = ""
@@ -56,6 +58,7 @@ def run(command: str, project: str) -> str:
     result = subprocess.run(
         ["bash", "-ec", command],
         cwd=project,
+        check=False,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
