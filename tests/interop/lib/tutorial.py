@@ -46,6 +46,7 @@ def serve(command: str, last_line: str, project: str, nodes: ExitStack) -> str:
     )
     nodes.enter_context(node)
     nodes.callback(node.terminate)
+    assert node.stdout
     printed = ""
     for line in node.stdout:
         printed += line
@@ -76,7 +77,7 @@ def main(docs: str, project: str) -> None:
         for name in PAGES:
             compared = 0
             for command, shown in examples(Path(docs, name).read_text()):
-                if command.startswith("orderer quickstart"):
+                if shown and command.startswith("orderer quickstart"):
                     printed = serve(command, shown.splitlines()[-1], project, nodes)
                 else:
                     printed = run(activation + command, project)
