@@ -19,6 +19,8 @@ def enter() -> None:
         command = ["unshare", "--net", *user, sys.executable, "-B", *sys.argv]
         os.execvpe(command[0], command, os.environ | {MARKER: str(os.getpid())})
     call("ip", "link", "set", "lo", "up")
+    # A peer refuses to start on a host that has only loopback addresses. Nothing is sent to this one.
+    call("ip", "address", "add", "192.0.2.1/32", "dev", "lo")
 
 
 @contextmanager

@@ -282,7 +282,6 @@ HEADLINES = {
     "app-busy": Headline("Application, 250 per second, tuned", "p50"),
     "app-raft-kill-leader": Headline("The leader's process crashes, tuned", "stall"),
     "app-raft-freeze-leader": Headline("The leader's machine dies, tuned", "stall"),
-    "app-bft-kill-leader": Headline("A BFT leader's process crashes, tuned", "stall"),
     "app-raft-freeze-source": Headline("The node that the peer reads from freezes, tuned", "stall"),
     "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
     "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
