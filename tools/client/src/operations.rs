@@ -1,4 +1,4 @@
-//! Client for the operations listener of an orderer: its readiness (`docs/operating/operations.md`) and version
+//! Client for the operations listener of an orderer: its readiness (`docs/reference/operations-api.md`) and version
 //! (`docs/spec/behaviour.md` §9).
 
 use std::time::Duration;

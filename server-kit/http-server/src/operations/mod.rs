@@ -1,5 +1,5 @@
 //! The operations listener: health, readiness, logging spec, metrics, version (`docs/spec/behaviour.md` §9,
-//! `docs/operating/operations.md`).
+//! `docs/reference/operations-api.md`).
 //!
 //! ```text
 //! own thread: TLS Incoming ─► http1 ─► routes ─┬─ /healthz  health: is a restart needed?

@@ -71,7 +71,7 @@ codes! {
     /// A data directory holds the files of another implementation.
     ForeignData => "import the data as the message describes, or use another directory",
     /// A file system has little free space.
-    DiskLow => "free some space or enlarge the file system; docs/operating/operations.md lists what may be deleted",
+    DiskLow => "free some space or enlarge the file system; docs/operating/runbooks.md lists what may be deleted",
     /// The block archive is misconfigured, unreachable or incomplete.
     ArchiveUnusable => "see docs/operating/retention.md",
     /// The host of a listener cannot be resolved.

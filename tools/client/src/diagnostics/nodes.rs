@@ -149,7 +149,7 @@ fn next_step(code: &str) -> &'static str {
         "stopping" => "restart the node if the shutdown was unintended",
         "disk_full" | "disk_low" => {
             "free some space or enlarge the file system: the node then resumes automatically. For files that \
-             may be deleted, see docs/operating/operations.md"
+             may be deleted, see docs/operating/runbooks.md"
         }
         "out_of_descriptors" => "raise the open file limit; the node resumes automatically",
         "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
