@@ -193,19 +193,29 @@ async fn late_joining_peer_gets_messages_once_it_calls() {
     let (one, mut two) = (world.node(1).await, world.node(2).await);
     let sender = one.join("ch", &[&two]);
     let beat = || sender.send(TWO, MessageKind::Heartbeat, consensus(b"beat", b""));
-    // Long enough for the stream backoff to exceed the timeout below.
-    let started_at = tokio::time::Instant::now();
-    while started_at.elapsed() < Duration::from_secs(4) {
-        beat().unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(two.cluster.counters().refused(RefusalReason::UnknownChannel) >= 3);
-    beat().unwrap();
-    let joined = tokio::time::Instant::now();
+    // The sixth refusal starts a backoff of over three seconds.
+    until(async {
+        while two.cluster.counters().refused(RefusalReason::UnknownChannel) < 6 {
+            beat().unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+    tokio::time::pause();
     let _receiver = two.join("ch", &[&one]);
-    two.next("ch").await;
-    let elapsed = joined.elapsed();
-    assert!(elapsed < Duration::from_secs(1), "it took {elapsed:?}");
+    let one_simulated_second = async {
+        for _ in 0..100 {
+            beat().unwrap();
+            // A blocking task keeps the paused clock from advancing while the sockets make progress.
+            let waiting = tokio::task::spawn_blocking(|| std::thread::sleep(Duration::from_millis(50)));
+            waiting.await.unwrap();
+            tokio::time::advance(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        _ = two.next("ch") => {}
+        () = one_simulated_second => panic!("the peer's call did not end the backoff"),
+    }
 }
 
 #[tokio::test]
