@@ -280,9 +280,11 @@ OFFERED = [
 HEADLINES = {
     "app-10": Headline("Application, 10 per second, tuned", "p50"),
     "app-busy": Headline("Application, 250 per second, tuned", "p50"),
-    "app-raft-kill-leader": Headline("The leader's process crashes, tuned", "stall"),
-    "app-raft-freeze-leader": Headline("The leader's machine dies, tuned", "stall"),
-    "app-raft-freeze-source": Headline("The node that the peer reads from freezes, tuned", "stall"),
+    "app-raft-kill-leader": Headline("A Raft leader crashes, tuned", "stall"),
+    "app-bft-kill-leader": Headline("A BFT leader crashes, tuned", "stall"),
+    "app-raft-freeze-leader": Headline("A Raft leader freezes, tuned", "stall"),
+    "app-raft-dead-source": Headline("The machine that the peer reads from dies, tuned", "stall"),
+    "app-raft-freeze-source": Headline("The Raft node that the peer reads from freezes, tuned", "stall"),
     "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
     "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
 }
