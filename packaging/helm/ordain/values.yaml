@@ -81,7 +81,8 @@ resources:
     cpu: 500m
     memory: 512Mi
   limits:
-    memory: 2Gi
+    # Covers 1,000 idle Raft channels with small blocks, or 32 busy BFT channels; see docs/operating/production.md.
+    memory: 4Gi
 
 # Each node has its own Service, because clients select nodes themselves.
 service:
