@@ -13,7 +13,7 @@ pub struct Limits {
     pub open_bytes: usize,
     /// Backlog (committed bytes that are not in the ledger yet) at which a leader stops proposing.
     pub leader_backlog_bytes: usize,
-    /// Backlog at which a follower drops appends. The leader retransmits them.
+    /// Backlog at which a follower drops appends. It requests them again at half of this backlog.
     pub backlog_bytes: usize,
     /// Bytes of entries that are not durable yet, at which a follower drops appends. A leader pauses at half of it.
     pub unsynced_bytes: usize,

@@ -315,6 +315,16 @@ impl Node {
         self.raw.raft.msgs.pop_if(is_response);
     }
 
+    /// Sends an unsolicited heartbeat response, on which a leader resumes replication to this follower. Large entries
+    /// may still wait for later heartbeats; see [`probe`].
+    pub(super) fn request_entries(&mut self) {
+        if let Some(leader) = self.leader().filter(|_| !self.leads()) {
+            let mut response = self.message(MessageType::MsgHeartbeatResponse, leader.0);
+            response.commit = self.commit();
+            self.raw.raft.msgs.push(response);
+        }
+    }
+
     /// Proposes a block. Returns its index, or `None` if this node cannot propose now.
     pub(super) fn propose(&mut self, data: Bytes) -> Option<u64> {
         self.propose_entry(EntryType::EntryNormal, data)

@@ -139,10 +139,14 @@ impl RaftCore {
             MessageClass::Append | MessageClass::Snapshot if !self.log.accepts_entries() => false,
             // Raft would reject each append, and the leader would respond with another snapshot.
             MessageClass::Append | MessageClass::Snapshot if self.delays_snapshot_of(incoming.term) => false,
+            MessageClass::Append | MessageClass::Snapshot
+                if self.apply.backlog() >= self.settings.limits.backlog_bytes =>
+            {
+                self.has_dropped_appends = true;
+                false
+            }
             MessageClass::Append | MessageClass::Heartbeat | MessageClass::Snapshot => {
-                let has_capacity = incoming.class == MessageClass::Heartbeat
-                    || self.apply.backlog() < self.settings.limits.backlog_bytes;
-                has_capacity && self.may_follow(incoming, ctx)
+                self.may_follow(incoming, ctx)
             }
             // A member that may have forgotten a vote must not vote.
             MessageClass::VoteRequest => {
@@ -156,6 +160,16 @@ impl RaftCore {
             MessageClass::VoteResponse => self.log.is_synced() && self.node.is_all_persisted(),
             MessageClass::TimeoutNow => self.voting.may_campaign(view!(self)),
             MessageClass::Response => true,
+        }
+    }
+
+    /// The leader may need this member to commit, but would retransmit only after its next heartbeat. Half of the backlog
+    /// must be free, or most of the retransmitted entries would be dropped again.
+    pub(super) fn request_dropped_appends(&mut self) {
+        let has_capacity = self.apply.backlog() <= self.settings.limits.backlog_bytes / 2;
+        if self.has_dropped_appends && has_capacity && !self.log.is_full() {
+            self.has_dropped_appends = false;
+            self.node.request_entries();
         }
     }
 

@@ -113,6 +113,8 @@ pub struct RaftCore {
     log: LogWrites,
     checkpoints: Checkpoints,
     apply: ApplyState,
+    /// Whether appends were dropped because of the backlog, and have not been requested yet.
+    has_dropped_appends: bool,
     delayed_snapshot: Option<DelayedSnapshot>,
     config: ActiveConfig,
     /// Members of `config`.
@@ -215,6 +217,7 @@ impl RaftCore {
             if !self.state.is_active() {
                 break;
             }
+            self.request_dropped_appends();
             self.advance_delayed_snapshot(ctx);
             // Voters must be up to date before an election.
             self.become_voter(ctx);

@@ -191,6 +191,7 @@ impl RaftCore {
             node: initial.node,
             log: LogWrites::new(initial.hard_state, initial.is_foreign, start.limits),
             apply,
+            has_dropped_appends: false,
             delayed_snapshot: None,
             config: start.config,
             members,
