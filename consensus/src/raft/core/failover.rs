@@ -7,7 +7,8 @@
 //! All members start at the same time. To avoid a split vote, each grants a pre-vote only to a candidate that precedes it.
 //!
 //! If the leader returns between the pre-vote and the vote, the candidate cannot win, but its term deposes the leader.
-//! That leader has the newest log, so it campaigns in turn, and its followers release it from its own lease.
+//! That leader has the newest log, so it campaigns in turn, and its followers release it from its own lease. It also
+//! campaigns if it loses its quorum, which can happen before it learns of that term.
 
 use protos::ConsenterId;
 
@@ -22,7 +23,7 @@ pub(super) struct Failover {
     /// The peers that the transport last reported as lost.
     lost: Vec<ConsenterId>,
     suspicion: Option<Suspicion>,
-    /// The tick at which a higher term deposed this member, until it learns of a leader.
+    /// The tick at which a higher term or a lost quorum deposed this member, until it learns of a leader.
     deposed_at: Option<u64>,
 }
 
@@ -42,6 +43,10 @@ impl Failover {
         if message.is_from_leader() && message.term >= node.term() {
             self.suspicion = None;
         }
+    }
+
+    pub(super) fn note_deposed(&mut self, tick: u64) {
+        self.deposed_at = Some(tick);
     }
 
     pub(super) fn leader_found(&mut self) {
@@ -123,7 +128,7 @@ impl RaftCore {
         let wants_to_lead = self.node.leads() && self.node.transferee().is_none();
         self.node.step(response);
         if wants_to_lead && !self.node.leads() {
-            self.failover.deposed_at = Some(self.clock.now);
+            self.failover.note_deposed(self.clock.now);
         }
     }
 

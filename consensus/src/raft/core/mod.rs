@@ -268,6 +268,7 @@ impl RaftCore {
         let may_campaign = self.may_campaign();
         if self.node.tick(may_campaign) == TickResult::LostQuorum {
             self.tracker.lose_quorum(ctx);
+            self.failover.note_deposed(self.clock.now);
         }
         // A running election is not restarted: with high latency it takes longer than two heartbeats.
         if may_campaign && !self.node.is_candidate() && self.is_campaign_due() {

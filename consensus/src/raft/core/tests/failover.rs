@@ -195,6 +195,38 @@ fn leader_deposed_by_a_false_alarm_is_reelected_at_the_next_tick() {
 }
 
 #[test]
+fn leader_that_loses_its_quorum_to_a_false_alarm_is_reelected_in_two_ticks() {
+    let (mut world, leader, followers) = running(4);
+    world.cut_off(leader);
+    for id in &followers {
+        world.report_lost(*id, &[leader]);
+        world.nodes.get_mut(id).unwrap().is_log_slow = true;
+    }
+    world.run();
+    // One follower returns to the leader and gets a newer log, so the candidate cannot win.
+    let is_follower = |id: &&u64| !world.core(**id).node.is_candidate();
+    let returning = *followers.iter().find(is_follower).unwrap();
+    world
+        .cut
+        .retain(|(from, to)| *from != returning && *to != returning);
+    world.submit(leader, "a");
+    world.run();
+    for id in &followers {
+        world.report_lost(*id, &[]);
+        world.nodes.get_mut(id).unwrap().is_log_slow = false;
+    }
+    while world.core(leader).node.leads() {
+        world.run();
+        world.step(leader, Event::Tick);
+    }
+    assert!(followers.iter().all(|id| !world.core(*id).node.leads()));
+    world.cut.clear();
+    world.tick(2);
+    assert_eq!(world.leader(), Some(leader));
+    assert_orders_immediately(&mut world, leader);
+}
+
+#[test]
 fn deposed_leader_repeats_lost_pre_votes_without_an_outage() {
     let (mut world, leader) = abandoned_early_election(5);
     world.cut_off(leader);
