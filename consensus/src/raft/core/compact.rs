@@ -8,7 +8,7 @@ use super::event::{ActiveConfig, Start};
 use crate::raft::Limits;
 use crate::raft::node::Node;
 use crate::raft::node::window::{Window, block_number};
-use crate::wal::{Checkpoint, LogWrite, MembersAt};
+use crate::wal::{Checkpoint, LogState, LogWrite, MembersAt};
 
 /// Maximum checkpoint interval in bytes. This bounds memory use, because the log since the last checkpoint is held in
 /// memory.
@@ -28,19 +28,25 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Counts the entries of earlier runs, so that restarts do not postpone compaction.
+    /// Returns the state for an empty log.
     pub(super) fn new(start: &Start) -> Self {
-        let log = &start.log;
-        let covered = log.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
-        let uncovered = log.entries.iter().filter(|entry| entry.index > covered);
         Self {
-            bytes: uncovered.map(|entry| entry.data.len()).sum(),
+            bytes: 0,
             retained_bytes: start.retained_log_bytes,
-            covered,
+            covered: 0,
             swept_at: 0,
-            swept_index: log.entries.last().map_or(0, |entry| entry.index),
+            swept_index: 0,
             limits: start.limits,
         }
+    }
+
+    /// Counts the entries of earlier runs, so that restarts do not postpone compaction. `log` must remain on disk: a sweep
+    /// relies on its checkpoint.
+    pub(super) fn resume(&mut self, log: &LogState) {
+        self.covered = log.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
+        let uncovered = log.entries.iter().filter(|entry| entry.index > self.covered);
+        self.bytes = uncovered.map(|entry| entry.data.len()).sum();
+        self.swept_index = log.entries.last().map_or(0, |entry| entry.index);
     }
 
     /// Counts a durable block, and creates a checkpoint if enough bytes have been written since the last one. Returns

@@ -141,7 +141,7 @@ pub struct Tip {
     /// The consenter ids, next id and Raft index from the newest block that has consenter metadata. For a genesis
     /// block, the ids are 1 to n, the next id is n + 1, and the index is 0.
     pub metadata: BlockMetadata,
-    /// The block as stored in a log entry, without metadata. Used for checkpoints.
+    /// The block as stored in a log entry, without metadata. A log that starts after this block has it as its checkpoint.
     pub entry: Bytes,
 }
 

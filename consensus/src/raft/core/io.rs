@@ -54,6 +54,8 @@ impl RaftCore {
                 let submission = Submission::forwarded(envelope, config_seq);
                 match mark {
                     Some(mark) => self.leadership.forwarded(view!(self), from, submission, mark),
+                    // The envelope may be meant for another chain, and must not be saved in the retained log.
+                    None if self.voting.status() == VotingStatus::CheckingIfRemoved => {}
                     // Other implementations do not retransmit, so this node becomes responsible for their envelopes.
                     None => self.pending.take_in(view!(self), None, submission, ctx),
                 }
@@ -69,7 +71,7 @@ impl RaftCore {
         vote: &VoteMetadata,
         ctx: &mut StepContext<'_>,
     ) {
-        let read = wire::read(from, payload, &self.node);
+        let read = wire::read(from, payload, &self.node, self.apply.tip().number);
         // A node that was added again may still use its former id. If it counted as active, it would no longer be known
         // to be new, and would withhold its vote.
         if !matches!(read, Err(Refusal::WrongSender { claimed, .. }) if claimed < from.0) {

@@ -156,11 +156,16 @@ impl RaftCore {
         let mut apply = ApplyState::new(&start.tip);
         apply.resume(initial.applied, initial.block, initial.item);
         let was_retired = start.log.retired.is_some();
-        let left = start.log.saved.clone();
         // Envelopes saved in an old copy of the log have since been ordered.
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
         let (is_other_id, is_lost) = (initial.is_foreign, is_copied || initial.lost.is_some());
         let voting = VotingState::new(initial.status, initial.identity, &start);
+        // Restoring the envelopes takes a write, which would replace the log of the later id.
+        let left = if voting.has_log_of_later_id() {
+            SavedEnvelopes::default()
+        } else {
+            start.log.saved.clone()
+        };
         let seen = if initial.is_foreign {
             SeenMembers::default()
         } else {
@@ -175,7 +180,10 @@ impl RaftCore {
             eviction_suspicion: start.eviction_suspicion,
         };
         let suspicion_after = clock.to_ticks(start.eviction_suspicion);
-        let checkpoints = Checkpoints::new(&start);
+        let mut checkpoints = Checkpoints::new(&start);
+        if !initial.is_foreign {
+            checkpoints.resume(&start.log);
+        }
         let mut core = Self {
             channel: start.channel,
             settings,
@@ -347,6 +355,7 @@ impl RaftCore {
         self.node.window_mut().set_voters(&voters);
         self.voting.resume(initial.status, self.voting.identity().clone());
         self.seen = SeenMembers::from_log(&start.log);
+        self.checkpoints.resume(&start.log);
         self.log.resume(initial.hard_state);
         self.apply.resume(initial.applied, initial.block, initial.item);
         let write = LogWrite {

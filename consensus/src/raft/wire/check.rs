@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::ConsenterId;
 use protos::limits::{LIST_ELEMENTS_FLOOR, LimitError, check_elements, contents, list_limit};
 use protos::wire::common::Block;
 use protos::wire::raftpb::{self, ConfChange, ConfChangeType, EntryType};
+use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::MessageType;
 
 use super::{Incoming, MessageClass, from_wire};
@@ -98,8 +98,14 @@ impl Refusal {
 
 type CheckResult = Result<(), Refusal>;
 
-/// Decodes a message from the authenticated sender `from`, and checks it against the state of `node`.
-pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> Result<Incoming, Refusal> {
+/// Decodes a message from the authenticated sender `from`, and checks it against the state of `node` and the ledger's
+/// newest block `tip`.
+pub(in crate::raft) fn read(
+    from: ConsenterId,
+    payload: &Bytes,
+    node: &Node,
+    tip: BlockNumber,
+) -> Result<Incoming, Refusal> {
     if payload.len() > MESSAGE_BYTES_MAX {
         let bytes = payload.len();
         return Err(Refusal::TooLarge { bytes });
@@ -110,7 +116,7 @@ pub(in crate::raft) fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> 
     let (kind, class) = classify(message.r#type)?;
     check_ranges(&message, node)?;
     match class {
-        MessageClass::Append => check_append(&message, node)?,
+        MessageClass::Append => check_append(&message, node, tip)?,
         MessageClass::Snapshot => check_snapshot(&message)?,
         _ if !message.entries.is_empty() || state_index(&message) != 0 => return Err(Refusal::Surplus),
         MessageClass::Heartbeat => check_heartbeat(&message, node)?,
@@ -269,7 +275,7 @@ fn check_leader(from: ConsenterId, incoming: &Incoming, node: &Node) -> CheckRes
     }
 }
 
-fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
+fn check_append(message: &raftpb::Message, node: &Node, tip: BlockNumber) -> CheckResult {
     if state_index(message) != 0 {
         return Err(Refusal::Surplus);
     }
@@ -301,20 +307,25 @@ fn check_append(message: &raftpb::Message, node: &Node) -> CheckResult {
             });
         }
         before = entry.term;
-        check_entry(entry, &mut number)?;
+        check_entry(entry, &mut number, tip)?;
     }
     Ok(())
 }
 
 /// `number` is the latest block number before the entry, if known.
-fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>) -> CheckResult {
+fn check_entry(entry: &raftpb::Entry, number: &mut Option<u64>, tip: BlockNumber) -> CheckResult {
     let index = entry.index;
     let data = entry.data.clone().unwrap_or_default();
     match EntryType::try_from(entry.r#type) {
         Ok(EntryType::Normal) if data.is_empty() => Ok(()),
         Ok(EntryType::Normal) => {
             let found = block_of(data).ok_or(Refusal::NoBlock { index })?;
-            let expected = number.map_or(found, |number| number + 1);
+            let expected = match *number {
+                None => found,
+                // After Fabric has migrated a channel to Raft, the log's first block follows blocks that were never in it.
+                Some(0) => found.clamp(1, tip.0 + 1),
+                Some(number) => number + 1,
+            };
             *number = Some(found);
             if found == expected {
                 return Ok(());

@@ -17,6 +17,10 @@ const OWN: ConsenterId = ConsenterId(1);
 const PEER: ConsenterId = ConsenterId(2);
 const OTHER: ConsenterId = ConsenterId(3);
 
+fn read(from: ConsenterId, payload: &Bytes, node: &Node) -> Result<Incoming, Refusal> {
+    super::read(from, payload, node, BlockNumber::GENESIS)
+}
+
 fn block_bytes(number: u64) -> Bytes {
     let entries = vec![Bytes::from_static(b"envelope")];
     block::next(BlockNumber(number), &[7; 32], entries)

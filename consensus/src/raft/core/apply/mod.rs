@@ -81,8 +81,8 @@ pub(super) struct ApplyState {
     seen: BlockNumber,
     /// Index and term of the last entry whose block is durable.
     durable: (u64, u64),
-    /// The newest block as of the `durable` entry, without metadata. The ledger may contain later blocks that were
-    /// fetched.
+    /// The newest block as of the `durable` entry, without metadata; empty before the log's first block. The ledger's
+    /// tip cannot replace it, because the ledger may contain later blocks that were fetched.
     durable_block: Bytes,
 }
 
@@ -106,16 +106,14 @@ impl ApplyState {
             passed: None,
             seen: tip.number,
             durable: (0, 0),
-            durable_block: tip.entry.clone(),
+            durable_block: Bytes::new(),
         }
     }
 
-    /// Continues after `applied`. `block` is the newest block at that entry, if it is not the ledger's tip.
+    /// Continues after `applied`. `block` is the newest block at that entry, if the log has one.
     pub(super) fn resume(&mut self, applied: LogPosition, block: Option<Bytes>, item: Option<ApplyItem>) {
         self.restart(applied.index, applied.term);
-        if let Some(block) = block {
-            self.durable_block = block;
-        }
+        self.durable_block = block.unwrap_or_default();
         self.queue.extend(item);
     }
 
@@ -255,7 +253,8 @@ impl ApplyState {
         self.seen = number;
     }
 
-    /// Returns a checkpoint at the last durable entry, unless the ledger is waiting for fetched blocks.
+    /// Returns a checkpoint at the last durable entry, unless no block precedes that entry or the ledger is waiting for
+    /// fetched blocks.
     pub(super) fn checkpoint(&self, voters: &[ConsenterId]) -> Option<Checkpoint> {
         if self.is_pulling() || self.has_snapshot() {
             return None;

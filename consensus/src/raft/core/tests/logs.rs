@@ -367,14 +367,14 @@ fn copied_log_blocks_startup_until_accepted() {
 fn saved_envelopes_of_copied_log_are_not_reordered() {
     for is_copied in [false, true] {
         let mut world = World::running(&[1, 2, 3]);
-        let node = world.follower();
+        let node = if world.leader() == Some(3) { 2 } else { 3 };
         world.cut_off(node);
         world.submit(node, "left");
         assert_eq!(world.leave(node), 1);
         let log = &mut world.nodes.get_mut(&node).unwrap().log;
         let identity = log.identity.take().unwrap();
         let former = Identity {
-            id: ConsenterId(9),
+            id: ConsenterId(1),
             ..identity
         };
         log.identity = if is_copied { former.copied() } else { Some(former) };

@@ -133,3 +133,23 @@ fn leader_accepts_envelopes_after_64_restarts_of_a_follower() {
         assert!(matches!(outcome, Some(Ok(_))), "run {run}: {outcome:?}");
     }
 }
+
+/// Fabric starts such a log when it migrates a channel from Kafka or solo.
+#[test]
+fn first_block_of_a_log_may_follow_older_blocks() {
+    let mut solo = World::running(&[1, 2, 3]);
+    let leader = solo.elect();
+    solo.order_large(leader, "before the migration", 100);
+    let (block, _) = solo.nodes[&leader].ledger[1].clone();
+    let mut world = World::running(&[1, 2, 3]);
+    for id in 1..=3 {
+        world.crash(id);
+        let ledger = &mut world.nodes.get_mut(&id).unwrap().ledger;
+        ledger.push((block.clone(), ledger[0].1.clone()));
+    }
+    world.start_all();
+    let leader = world.elect();
+    world.submit(leader, "after the migration");
+    world.tick(3);
+    assert_eq!([1, 2, 3].map(|id| world.names(id).len()), [2; 3]);
+}

@@ -263,3 +263,30 @@ fn member_evicted_during_removal_check_leaves_without_fetching() {
     assert_eq!(world.nodes[&node].catch_up, None);
     assert_eq!(world.nodes[&node].ended, Some(Action::End(Ended::NotMember)));
 }
+
+#[test]
+fn envelope_from_fabric_does_not_replace_the_retained_log() {
+    let mut world = ordered();
+    let (leader, node) = (world.leader().unwrap(), world.follower());
+    world.remove(node);
+    let log = world.nodes[&node].log.clone();
+    world.start(node).unwrap();
+    let message = ClusterMessage::Submit {
+        envelope: crate::testing::envelope("unmarked", 50),
+        config_seq: ConfigSeq(0),
+        mark: None,
+    };
+    let from = ConsenterId(leader);
+    world.step(node, Event::Received { from, message });
+    world.halt(node);
+    while world.nodes[&node].ended.is_none() {
+        world.step(node, Event::Tick);
+    }
+    if let Some(write) = world.core(node).last_write(Vec::new()) {
+        world.nodes.get_mut(&node).unwrap().log.apply(&write);
+    }
+    world.crash(node);
+    world.start(node).unwrap();
+    while world.sync(node) {}
+    assert_eq!(world.nodes[&node].log, log);
+}

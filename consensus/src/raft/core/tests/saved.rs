@@ -310,3 +310,14 @@ fn forwarding_resumes_after_32_mib_have_expired() {
     let outcome = world.ticket_outcome(follower, ticket);
     assert!(matches!(outcome, Some(Ok(_))), "{outcome:?}");
 }
+
+#[test]
+fn saved_envelopes_stay_in_the_log_of_a_later_id() {
+    let (mut world, _, follower) = left("waiting");
+    let node = world.nodes.get_mut(&follower).unwrap();
+    node.log.identity.as_mut().unwrap().id = protos::ConsenterId(9);
+    let log = node.log.clone();
+    world.start(follower).unwrap();
+    world.run();
+    assert_eq!(world.nodes[&follower].log, log);
+}

@@ -13,7 +13,8 @@ fn order(world: &mut World, blocks: usize) {
 }
 
 fn pass_sweeps(world: &mut World, count: u64) {
-    let clock = &world.core(world.leader().unwrap()).clock;
+    let running = world.nodes.values().find_map(|node| node.core.as_ref());
+    let clock = &running.unwrap().clock;
     world.tick(count * clock.to_ticks(world.limits.sweep_interval));
 }
 
@@ -136,4 +137,49 @@ fn checkpoint_of_a_sweep_has_the_voters_of_its_entry() {
         (BlockNumber(13), 4)
     );
     assert_eq!(blocks_in_memory(&world, leader), 3);
+}
+
+#[test]
+fn member_with_only_fetched_blocks_accepts_entries_after_a_sweep() {
+    let mut world = World::running(&[1, 2, 3]);
+    let (leader, absent) = (world.elect(), world.follower());
+    world.cut_off(absent);
+    for number in 1..=6 {
+        world.order_large(leader, &format!("e{number}"), 100);
+    }
+    world.tick(3 * ELECTION);
+    world.report_config(absent, BlockNumber(6));
+    world.run();
+    world.cut.clear();
+    assert!(world.pull(absent));
+    world.cut_off(absent);
+    world.limits.sweep_bytes = 1;
+    for _ in 0..2 {
+        world.crash(absent);
+        world.start(absent).unwrap();
+        pass_sweeps(&mut world, 2);
+    }
+    world.cut.clear();
+    world.tick(ELECTION);
+    world.order_large(leader, "e7", 100);
+    world.tick(1);
+    assert_eq!(world.names(absent).len(), 7);
+}
+
+#[test]
+fn log_of_a_recreated_channel_survives_a_sweep_and_a_restart() {
+    let mut world = World::running(&[1, 2, 3]);
+    order(&mut world, 30);
+    pass_sweeps(&mut world, 2);
+    (1..=3).for_each(|id| world.remove(id));
+    world.start_all();
+    order(&mut world, 12);
+    pass_sweeps(&mut world, 2);
+    assert_eq!(blocks_in_memory(&world, 1), 4);
+    (1..=3).for_each(|id| world.crash(id));
+    world.start_all();
+    assert_eq!(world.nodes[&1].log.identity.as_ref().unwrap().lost, None);
+    order(&mut world, 1);
+    world.tick(1);
+    assert_eq!(world.names(1).len(), 13);
 }
