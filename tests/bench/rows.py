@@ -25,7 +25,6 @@ class Load:
     channels: int = 1
     block_envelopes: int = 500
     blocks_in_flight: int = 5
-    tick: str = "500ms"
     batch_timeout: str = "200ms"
     cut_when_idle: bool = False
     short_timeouts: bool = False
@@ -87,7 +86,7 @@ class Table(NamedTuple):
     name: str
     columns: dict[str, str]
     rows: list[Row]
-    pairs: int = 5
+    pairs: int = 3
     has_ratios: bool = True
 
 
@@ -98,7 +97,6 @@ class Headline(NamedTuple):
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
 BFT = replace(RAFT, consensus="BFT", nodes=4, in_flight=250, receivers="all")
-STEADY = replace(RAFT, rate=500, round_trip_ms=50)
 LOG = Load(others=(NATS, ETCD), nodes=3, cut_when_idle=True, connections=4, in_flight=1000, acknowledge="idempotent")
 FAILOVER = replace(LOG, kind="kill", others=(BASELINE, FABRIC), connections=1, rate=100, receivers="followers")
 COMPARED_FAILOVER = replace(FAILOVER, others=(BASELINE, FABRIC, NATS, ETCD))
@@ -183,11 +181,10 @@ GROWTH = [
     *(
         Row(
             f"channels-{size}",
-            f"{size:,} empty Raft channels, tick {tick}; per channel and second",
-            Load(kind="channels", others=(BASELINE,), nodes=3, channels=size, tick=tick),
+            f"{size:,} empty Raft channels; per channel and second",
+            Load(kind="channels", others=(BASELINE,), nodes=3, channels=size),
         )
-        # The last size fits an open file limit of 20,000. With the shorter tick, it would need more than two cores.
-        for size, tick in ((100, "500ms"), (1000, "500ms"), (4950, "2s"))
+        for size in (100, 1000)
     ),
     Row(
         "history-1000",
@@ -202,7 +199,7 @@ GROWTH = [
                 SINGLE_BLOCKS, kind="blocks", size=size, key="ed25519", payload=1, in_flight=1000, blocks_in_flight=256
             ),
         )
-        for size in (100_000, 1_000_000, 5_000_000)
+        for size in (100_000, 1_000_000)
     ),
     *(
         Row(
@@ -227,16 +224,6 @@ CLUSTERS = [
     *(
         Row(f"bft-leader-{ms}", f"BFT, sent to the leader, {ms} ms", replace(BFT, round_trip_ms=ms, receivers="leader"))
         for ms in (0, 150)
-    ),
-]
-MODERATE = [
-    Row("steady", "50 ms round trip", STEADY),
-    Row("cut-when-idle", "50 ms round trip, `CutWhenIdle`", replace(STEADY, cut_when_idle=True)),
-    # This load exceeds Fabric's capacity.
-    Row(
-        "block-cost",
-        "No delay, one envelope per block",
-        replace(STEADY, others=(BASELINE,), round_trip_ms=0, block_envelopes=1),
     ),
 ]
 LOGS = [
@@ -297,15 +284,14 @@ STALL = {"stall": "Longest stall, ms"}
 WAIT = {"max": "Longest wait, ms"}
 UNCONFIRMED = {"failed": "Failed", "lost": "Lost"}
 TABLES = [
-    Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY, pairs=3),
-    *(Table(name, STALL | UNCONFIRMED, rows, pairs=3, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
+    Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY),
+    *(Table(name, STALL | UNCONFIRMED, rows, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
     Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),
     Table("clusters", RATE | MEDIAN | CPU, CLUSTERS),
-    Table("moderate", LATENCY | CPU, MODERATE),
     Table("logs", RATE | LATENCY | CPU | {"client_cpu": "Client's CPU time, µs"}, LOGS),
     Table("transfers", {"megabytes": "MB per second"}, TRANSFERS),
     Table("pauses", WAIT, PAUSES),
-    Table("bft-pause", WAIT, [Row("kill-bft", "A BFT leader is killed", BFT_FAILOVER)], pairs=3),
+    Table("bft-pause", WAIT, [Row("kill-bft", "A BFT leader is killed", BFT_FAILOVER)]),
     Table("plot", RATE | LATENCY, OFFERED),
     Table("growth", CPU | {"memory": "Memory, MB", "start": "Start, ms"}, GROWTH, pairs=1, has_ratios=False),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),

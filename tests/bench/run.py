@@ -174,7 +174,7 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
     parser.add_argument("--nats", type=existing, help="nats-server; the table `logs` needs 2.10 or newer")
     parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
-    parser.add_argument("--pairs", type=int, help="runs of each system (default: up to 5, depending on the table)")
+    parser.add_argument("--pairs", type=int, help="runs of each system (default: 3, and 1 for the table `growth`)")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
     parser.add_argument("--publish", action="store_true", help="rewrite the pages' tables, without the baseline")
     return parser

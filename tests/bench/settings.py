@@ -13,6 +13,7 @@ PEER_DOMAIN = "peers.example.com"
 BCCSP = {"Default": "SW", "SW": {"Hash": "SHA2", "Security": 256}}
 ROLES = {"Readers": "member", "Writers": "member", "Admins": "admin"}
 RAFT_OPTIONS = {
+    "TickInterval": "500ms",
     "ElectionTick": 10,
     "HeartbeatTick": 1,
     "SnapshotIntervalSize": "16 MB",
@@ -85,7 +86,7 @@ def consenter(node: Node) -> dict[str, object]:
 
 def consensus(load: Load, nodes: list[Node]) -> dict[str, object]:
     if load.consensus == "etcdraft":
-        options = RAFT_OPTIONS | {"TickInterval": load.tick, "MaxInflightBlocks": load.blocks_in_flight}
+        options = RAFT_OPTIONS | {"MaxInflightBlocks": load.blocks_in_flight}
         options |= SHORT_RAFT_OPTIONS if load.short_timeouts else {}
         return {"EtcdRaft": {"Consenters": list(map(consenter, nodes)), "Options": options}}
     mapping = [
