@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use parking_lot::Mutex;
+use tokio::net::TcpSocket;
 
 /// The port range, which is below the ephemeral ports. Otherwise an outgoing connection could occupy the port of a
 /// stopped node and prevent the node from restarting.
@@ -52,11 +53,11 @@ pub fn free() -> io::Result<u16> {
     static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..TRIES_MAX {
         let port = rand::random_range(RANGE);
-        // Record the port before probing it, because a repeated probe could block a starting node from binding it.
+        // A port that was returned before looks free until its node has started.
         if !TRIED.lock().insert(port) {
             continue;
         }
-        match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+        match probe(port) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
             bound => return bound.map(|_| port),
         }
@@ -66,10 +67,19 @@ pub fn free() -> io::Result<u16> {
 
 /// Whether `port` is free on 127.0.0.1. Errors other than "address in use" are left for the node to report.
 pub fn is_free(port: u16) -> bool {
-    match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+    match probe(port) {
         Ok(_) => true,
         Err(error) => error.kind() != io::ErrorKind::AddrInUse,
     }
+}
+
+/// Binds `port` without listening. A process that another thread starts holds a copy of the socket until it executes its
+/// program, and a listening copy would occupy the port.
+fn probe(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
 }
 
 /// Returns the address at which clients reach `port`.
@@ -79,6 +89,8 @@ pub fn address(port: u16) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     #[test]
@@ -91,6 +103,16 @@ mod tests {
         assert_eq!(other.general, ports.general);
         assert_ne!(other.admin, ports.admin);
         assert!(is_free(other.admin));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn inherited_probe_does_not_occupy_the_port() {
+        let port = free().unwrap();
+        let _inherited = probe(port).unwrap();
+        assert!(is_free(port));
+        let _node = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert!(!is_free(port));
     }
 
     #[test]
