@@ -70,12 +70,9 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
 async fn abandoned_transfer_is_not_mistaken_for_the_next() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.settings("south").key.account();
-    let has = |amount| {
-        let balances = north.balances(south).expect("the state should be readable");
-        balances[0].1 == amount
-    };
+    // A queued order is listed too, but it ends with its call.
     let is_sent = async {
-        while north.open_orders().is_empty() {
+        while !north.open_orders().iter().any(|order| order.may_be_ordered) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
@@ -86,7 +83,8 @@ async fn abandoned_transfer_is_not_mistaken_for_the_next() {
     }
     let second = in_time(north.transfer(south, EURO, 30, "second")).await;
     assert_eq!(second.expect("the request should get a response"), Code::Ok);
-    assert!(has(130), "both transfers should be made");
+    let balances = north.balances(south).expect("the state should be readable");
+    assert_eq!(balances, [(EURO.to_owned(), 130)]);
 }
 
 /// The sender has cancelled the call, and would pay twice by retrying it.
