@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
@@ -11,16 +10,17 @@ from functools import partial
 from typing import TypeVar
 
 from .orderer import CONNECT, SLOW, Orderer
+from .threads import start_thread
 from .window import settle
 
 Result = TypeVar("Result")
 
 
 def spawn(work: Callable[[], Result]) -> Future[Result]:
-    """Runs `work` on a thread that does not delay the program's exit."""
+    """Runs `work` on a background thread."""
     future: Future[Result] = Future()
     future.set_running_or_notify_cancel()
-    threading.Thread(target=settle, args=(future, work), daemon=True).start()
+    start_thread(settle, future, work)
     return future
 
 

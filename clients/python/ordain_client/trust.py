@@ -18,6 +18,7 @@ from .config_file import ConfigFile
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .history import SEARCH_TIME_MAX, History
 from .messages import Block, bft_consenters
+from .threads import start_thread
 
 RECENT_MAX = 256
 """How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
@@ -339,7 +340,7 @@ class Trust(Generic[Node]):
         hashes: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         others = [node for node in nodes if node != source and needed > same]
         for node in others:
-            threading.Thread(target=self._report_hash, args=(node, block.number, hashes), daemon=True).start()
+            start_thread(self._report_hash, node, block.number, hashes)
         for _ in others:
             if max(same, other) < needed and (theirs := hashes.get()):
                 same, other = same + (theirs == block.hash()), other + (theirs != block.hash())

@@ -15,6 +15,7 @@ from typing import Any, Generic, TypeVar
 
 from .deadline import Deadline
 from .errors import RefusedError
+from .threads import start_thread
 
 IN_FLIGHT_MAX = 256
 """Each call occupies a thread, and a stream to an orderer."""
@@ -47,7 +48,7 @@ class Window:
     def _start(self, job: Job[Any]) -> None:
         try:
             self._count, self._bytes = self._count + 1, self._bytes + job.size
-            threading.Thread(target=self._run, args=(job,), daemon=True).start()
+            start_thread(self._run, job)
         except RuntimeError as error:  # the process has too many threads
             self._count, self._bytes = self._count - 1, self._bytes - job.size
             job.future.set_exception(error)

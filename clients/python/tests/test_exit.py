@@ -1,0 +1,34 @@
+"""The end of a program whose client still works in the background."""
+
+import subprocess
+import sys
+import unittest
+
+from .fixtures import ROOT
+
+SIGNS_UNTIL_CLOSED = """
+import threading
+
+from ordain_client.gather import spawn
+from tests.fixtures import USER, client_with
+
+client, has_signed = client_with(), threading.Event()
+
+def sign():
+    while not client._chain.discovery._is_closed:
+        USER.sign(b"request")
+        has_signed.set()
+    for _ in range(200):
+        USER.sign(b"request")
+    print("ended")
+
+spawn(sign)
+has_signed.wait()
+"""
+
+
+class ExitTest(unittest.TestCase):
+    def test_threads_end_before_the_interpreter_shuts_down(self) -> None:
+        command = [sys.executable, "-B", "-c", SIGNS_UNTIL_CLOSED]
+        result = subprocess.run(command, cwd=ROOT / "clients/python", capture_output=True, text=True, check=False)
+        self.assertEqual((result.returncode, result.stdout, result.stderr), (0, "ended\n", ""))
