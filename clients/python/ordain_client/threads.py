@@ -25,9 +25,9 @@ def start_thread(work: Callable[..., None], *arguments: object) -> None:
 def _join_workers() -> None:
     """The process aborts if a thread returns from `cryptography` while the interpreter shuts down."""
     deadline = time.monotonic() + EXIT_WAIT_MAX
-    while (worker := _running_worker()) and time.monotonic() < deadline:
-        worker.join(deadline - time.monotonic())
-
-
-def _running_worker() -> threading.Thread | None:
-    return next((one for one in threading.enumerate() if isinstance(one, _Worker) and one.is_alive()), None)
+    while time.monotonic() < deadline:
+        # A worker may start another one before it ends.
+        if not (workers := [one for one in threading.enumerate() if isinstance(one, _Worker)]):
+            return
+        for worker in filter(_Worker.is_alive, workers):
+            worker.join(deadline - time.monotonic())
