@@ -207,7 +207,7 @@ impl BftCore {
         if self.silence.is_some() {
             return false;
         }
-        let Some(has_requested) = self.views.leave_if_requested(self.members.config(), ctx.now) else {
+        let Some(has_requested) = self.views.leave_if_requested(&self.members, ctx.now) else {
             return false;
         };
         let state = self.snapshot();

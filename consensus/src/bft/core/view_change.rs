@@ -242,8 +242,9 @@ impl ViewChanger {
             return false;
         };
         let is_between_views = self.running != self.current;
-        if is_between_views && members.summary(ctx.now).active.len() >= config.quorum() {
-            self.timeout.count_tick();
+        if is_between_views {
+            let responding = members.summary(ctx.now).active.len();
+            self.timeout.count_tick(responding, config);
         }
         // Small messages have their own connection, so a slow link does not explain a leader that sends nothing.
         let timeout = if members.is_seen_since(config.leader(self.current), since) {
@@ -291,11 +292,14 @@ impl ViewChanger {
     }
 
     /// Commits to the highest later view that a quorum requests, if any. Returns whether this member had requested that view.
-    pub(super) fn leave_if_requested(&mut self, config: &BftConfig, now: u64) -> Option<bool> {
+    pub(super) fn leave_if_requested(&mut self, members: &Membership, now: u64) -> Option<bool> {
+        let config = members.config();
         let mut views: Vec<_> = self.later_requests(config, now).collect();
         views.sort_unstable();
         let view = views.into_iter().nth_back(config.quorum().checked_sub(2)?)?;
         let has_requested = self.is_requesting && view == self.next();
+        let responding = members.summary(now).active.len();
+        self.timeout.note_responding(responding, config);
         self.timeout.leave_view(self.has_decided(), config, now);
         self.current = view;
         self.is_requesting = false;

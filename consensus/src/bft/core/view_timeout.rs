@@ -21,6 +21,8 @@ pub(super) struct ViewTimeout {
     extension: u64,
     /// Duration of the current attempt, excluding outages.
     waited: u64,
+    /// The last known number of members that respond.
+    responding: usize,
     /// When the current view started. `None` between views, and for the view that was running before a restart.
     started_at: Option<u64>,
 }
@@ -42,8 +44,20 @@ impl ViewTimeout {
         self.transfer = transfer.min(TRANSFER_TIMEOUTS_MAX * ticks(config.view_change_timeout));
     }
 
-    pub(super) fn count_tick(&mut self) {
-        self.waited += 1;
+    pub(super) fn count_tick(&mut self, responding: usize, config: &BftConfig) {
+        self.note_responding(responding, config);
+        if responding >= config.quorum() {
+            self.waited += 1;
+        }
+    }
+
+    /// A faulty or silent member can respond without requesting a view. If another member returns, the attempt may
+    /// therefore have waited for that member instead of a slow link.
+    pub(super) fn note_responding(&mut self, responding: usize, config: &BftConfig) {
+        if responding > self.responding {
+            self.waited = self.waited.min(self.ticks(config));
+        }
+        self.responding = responding;
     }
 
     /// An idle follower keeps only the extension that this attempt needed. No block will reset it, so a faulty member could

@@ -104,6 +104,17 @@ fn crashed_leader_is_replaced_within_a_few_transfer_times() {
     }
 }
 
+#[test]
+fn late_new_view_makes_the_second_timeout_long_enough() {
+    let mut world = World::with(&generated_config(1..=4));
+    world.submit(1, large_request());
+    world.run();
+    world.links = Some(SlowLinks::new(2));
+    world.crash(1);
+    let limit = 15 + 2 * view_change_seconds(&world, 2);
+    assert!(seconds_to_order(&mut world, &request("a"), limit).is_some());
+}
+
 /// The followers need no request from the new leader to leave its view.
 #[test]
 fn view_change_ends_with_more_members_than_a_quorum() {
@@ -143,5 +154,23 @@ fn outage_does_not_extend_the_timeout_of_a_faulty_leader() {
     // Member 3 responds, but never starts view 2.
     world.loses = |_, to, content| matches!(to, 2 | 3) && matches!(content, Content::ViewData(_));
     assert!(seconds_to_order(&mut world, &request("a"), 15).is_some());
+    assert_eq!(world.core(4).view().view, 3);
+}
+
+/// Member 3 responds throughout, but neither requests nor starts a view.
+#[test]
+fn wait_for_a_quorum_of_requests_does_not_extend_the_timeout() {
+    let mut world = World::with(&generated_config(1..=4));
+    world.loses = |from, to, content| match content {
+        Content::ViewChange(_) => from == 3,
+        Content::ViewData(_) => matches!(to, 2 | 3),
+        _ => false,
+    };
+    world.step(1, Event::TransferLeadership);
+    world.run();
+    world.cut_off(2);
+    world.ticks(600 * SECOND);
+    world.cut.clear();
+    assert!(seconds_to_order(&mut world, &request("a"), 20).is_some());
     assert_eq!(world.core(4).view().view, 3);
 }

@@ -144,7 +144,7 @@ fn leader_that_responds_only_in_the_first_tick_is_not_silent() {
         receive(&mut views, 1, from, 2);
         members.note_message(ConsenterId(from), 1);
     }
-    views.leave_if_requested(members.config(), 1).unwrap();
+    views.leave_if_requested(&members, 1).unwrap();
     views.expect_blocks(1 << 20, members.config());
     let base = crate::bft::core::step::ticks(members.config().view_change_timeout);
     assert!(!step(1 + base, |ctx| views.check_timeout(&members, ctx)).result);
@@ -157,7 +157,7 @@ fn timeouts(block_bytes: usize, responding: &[u64], count: u64) -> Vec<u64> {
         for from in [3, 4] {
             receive(&mut views, now, from, view);
         }
-        views.leave_if_requested(members.config(), now).unwrap();
+        views.leave_if_requested(&members, now).unwrap();
         views.expect_blocks(block_bytes, members.config());
         let start = now;
         loop {
@@ -220,16 +220,16 @@ fn lagging_sender_gets_the_earlier_request_once_per_tick() {
 
 #[test]
 fn member_leaves_for_highest_view_that_a_quorum_requests() {
-    let config = config(1..=4);
+    let members = members(4);
     for (mut views, view, has_requested) in [
         (requesting(0, 0, 1), 1, true),
         (requesting(0, 0, 1), 2, false),
         (ViewChanger::new(0, 0), 1, false),
     ] {
         receive(&mut views, 1, 3, 9);
-        assert_eq!(views.leave_if_requested(&config, 1), None);
+        assert_eq!(views.leave_if_requested(&members, 1), None);
         receive(&mut views, 1, 4, view);
-        assert_eq!(views.leave_if_requested(&config, 1), Some(has_requested));
+        assert_eq!(views.leave_if_requested(&members, 1), Some(has_requested));
         assert_eq!((views.running(), views.current()), (0, view));
     }
 }
@@ -240,7 +240,7 @@ fn request_of_a_removed_member_does_not_count() {
     receive(&mut views, 1, 3, 1);
     receive(&mut views, 1, 5, 1);
     views.retain_members(&members(4));
-    assert_eq!(views.leave_if_requested(&config(1..=4), 1), None);
+    assert_eq!(views.leave_if_requested(&members(4), 1), None);
 }
 
 /// The result selects the reported sequence (§3.7).
