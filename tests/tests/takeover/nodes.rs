@@ -40,8 +40,15 @@ impl Fabric {
         let mut spec = spec.for_fabric();
         spec.key = KeyType::P256;
         spec.options.snapshot_interval_size = 4 << 10;
+        // Fabric drops its BFT votes for a member until it has redialed it. With the default backoff, a restarted
+        // member can catch up before that, and the next stop then leaves no connected quorum.
+        let variables = [
+            ("ORDERER_GENERAL_BOOTSTRAPMETHOD", "none"),
+            ("ORDERER_GENERAL_BACKOFF_BASEDELAY", "100ms"),
+            ("ORDERER_GENERAL_BACKOFF_MAXDELAY", "100ms"),
+        ];
         spec.variables
-            .push(("ORDERER_GENERAL_BOOTSTRAPMETHOD".to_owned(), "none".to_owned()));
+            .extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         if self == Self::V2 {
             spec.capability = "V2_0";
         }
