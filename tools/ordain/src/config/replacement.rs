@@ -562,4 +562,43 @@ mod tests {
             assert_eq!(role.require_voter().is_ok(), is_voter, "{relation} {status}");
         }
     }
+
+    #[tokio::test]
+    async fn vote_needs_an_ordering_node_that_no_report_misses() {
+        let node = Replacement {
+            target: Target {
+                address: "o:3".parse().unwrap(),
+                tls: None,
+            },
+            signer: crate::testing::signer(),
+            admins: Vec::new(),
+        };
+        let report = |node, id: u64, active: &[u64], trouble: Option<&str>| {
+            let consensus = json!({
+                "type": "etcdraft", "id": id, "leader": 1, "term": 1, "members": [1, 2, 3], "active": active,
+                "addresses": ["o:1", "o:2", "o:3"], "trouble": trouble,
+            });
+            let info = json!({
+                "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1,
+                "consensus": consensus,
+            });
+            let info = serde_json::from_value(info).unwrap();
+            NodeReport { node, info }
+        };
+        let all = &[1, 2, 3][..];
+        for (case, own_list, trouble, leaders_list, votes) in [
+            ("healthy", all, None, all, true),
+            ("the leader misses it", all, None, &[1, 2], false),
+            ("its own list omits it", &[1, 2], None, all, false),
+            ("it cannot order", all, Some("disk"), all, false),
+            ("another member is down", &[1, 3], None, &[1, 3], true),
+            ("it has no list yet", &[], None, all, true),
+        ] {
+            let reports = [
+                report("o:1", 1, leaders_list, None),
+                report("o:3", 3, own_list, trouble),
+            ];
+            assert_eq!(node.check_vote_in(&reports).await.is_ok(), votes, "{case}");
+        }
+    }
 }

@@ -109,3 +109,63 @@ fn small_channel_is_interrupted_only_with_all_members() {
     nodes[1].channels.clear();
     assert_eq!(obstacles(&nodes, &["o-0"], SmallChannels::Interrupt).len(), 1);
 }
+
+#[test]
+fn stop_needs_a_ready_node_whose_list_shows_a_quorum() {
+    let (all, none) = (&[1, 2, 3, 4, 5][..], &[][..]);
+    for (case, members, reports, expected) in [
+        ("lone report, not ready", 3, &[(false, all)][..], [false; 2]),
+        (
+            "a follower has no list",
+            3,
+            &[(true, all), (true, none)],
+            [false; 2],
+        ),
+        (
+            "a failed node has no list",
+            3,
+            &[(false, none), (true, all)],
+            [true; 2],
+        ),
+        (
+            "a failed node is cut off",
+            3,
+            &[(false, &[1]), (true, all)],
+            [true; 2],
+        ),
+        (
+            "lists miss one each",
+            5,
+            &[(true, &[1, 2, 3, 4]), (true, &[1, 2, 3, 5])],
+            [false; 2],
+        ),
+        ("sole member", 1, &[(true, all)], [false, true]),
+        ("sole member, not ready", 1, &[(false, all)], [false; 2]),
+        (
+            "one of two, not ready",
+            2,
+            &[(false, all), (true, all)],
+            [false; 2],
+        ),
+    ] {
+        let mut nodes = healthy("etcdraft", members);
+        nodes.truncate(reports.len());
+        for (node, (is_ready, active)) in nodes.iter_mut().zip(reports) {
+            let report = &mut node.channels[0].said;
+            report.ready = *is_ready;
+            report.info.consensus.as_mut().unwrap().active = active.to_vec();
+        }
+        let verdicts = [SmallChannels::Protect, SmallChannels::Interrupt]
+            .map(|small| obstacles(&nodes, &["o-0"], small).is_empty());
+        assert_eq!(verdicts, expected, "{case}");
+    }
+}
+
+#[test]
+fn dead_node_counts_as_failed_only_once() {
+    let mut nodes = healthy("etcdraft", 5);
+    nodes.truncate(1);
+    nodes[0].channels[0].said.info.consensus.as_mut().unwrap().active = vec![1, 2, 3, 4];
+    nodes.push(without_channels("o-4", "unreachable"));
+    assert!(can_stop(&nodes, &["o-0"]));
+}
