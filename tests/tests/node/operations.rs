@@ -376,7 +376,8 @@ async fn unjoined_channel_is_reported_with_join_command() {
     network.node.start();
     let connection = network.connection_file();
     let join = format!(
-        "next: ordain channel join --block fixture.block -c {}\n",
+        "next: if a node has lost its data, mount its disk or follow docs/operating/recover.md#a-lost-disk. Only if the \
+         nodes never had the channel, run ordain channel join --block fixture.block -c {}\n",
         connection.display()
     );
     let expected = format!("PROBLEM no node has joined channel fixture; {join}");
@@ -385,10 +386,7 @@ async fn unjoined_channel_is_reported_with_join_command() {
         shown.ends_with("degraded: 1 of 1 node ready, 1 problem\n"),
         "{shown}"
     );
-    let expected = format!(
-        "PROBLEM  channel fixture: no node has joined the channel; if a node has lost its data, do not join it again, \
-         but follow docs/operating/recover.md#a-lost-disk\n   {join}"
-    );
+    let expected = format!("PROBLEM  channel fixture: no node has joined the channel\n   {join}");
     until(&connection, "doctor", 3, &[&expected]);
 }
 

@@ -89,3 +89,43 @@ fn member_without_nodes_is_set_up_only_if_it_can_read() {
     network.run("stop_node 1");
     network.assert_prints(&join, "ordain config fetch --refresh");
 }
+
+/// Saves a later config beside the genesis block, and restarts `nodes` with empty disks.
+fn lose_disks(network: &mut Network, nodes: &str) {
+    network.run("ordain config set-batch --timeout 30ms --yes");
+    network.run("until [ -e genesis.block.latest ]; do order; done");
+    network.run(&format!(
+        "for node in {nodes}; do stop_node $node; done
+         for node in {nodes}; do rm -r orderer$node/data; start_node $node; done"
+    ));
+}
+
+#[test]
+fn lost_disk_of_a_sole_node_starts_no_second_chain() {
+    let mut network = Network::ordering(1, "");
+    lose_disks(&mut network, "1");
+    let advice =
+        "next: if a node has lost its data, mount its disk or follow docs/operating/recover.md#a-lost-disk";
+    network.run(&format!(
+        "until ordain status --once | grep -q '{advice}'; do sleep 0.2; done"
+    ));
+    network.assert_fails("ordain doctor", advice);
+    network.assert_fails("ordain channel join", "would start a second chain");
+    network.run("cp genesis.block copy.block");
+    network.assert_fails(
+        "ordain channel join --block copy.block",
+        "genesis.block.latest and repeat",
+    );
+    network.run("rm genesis.block.latest; ordain channel join; order");
+}
+
+#[test]
+fn wiped_nodes_join_only_while_they_are_no_quorum() {
+    let mut network = Network::ordering(3, "");
+    network.write_connection_of(1, "first.json");
+    network.write_connection_of(2, "second.json");
+    lose_disks(&mut network, "1 2 3");
+    network.assert_fails("ordain channel join", "would start a second chain");
+    network.run("ordain channel join -c first.json");
+    network.assert_fails("ordain channel join -c second.json", "would start a second chain");
+}

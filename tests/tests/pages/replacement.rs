@@ -1,11 +1,11 @@
-//! Replaces consenters of running networks, as "Change one channel" in `docs/operating/nodes.md` describes.
+//! Adds and replaces consenters of running networks, as "Change one channel" in `docs/operating/nodes.md` describes.
 
 use std::fs;
 use std::time::SystemTime;
 
 use client::config_edit::consenter::{TlsChange, replace_consenter};
 use client::config_update::UpdateEnvelope;
-use client::msp_folder;
+use client::{ConnectionFile, msp_folder};
 use configtx::compute_update::compute_update;
 use configtx::validator::consenters::{address, entries};
 use tests::fixture::ports;
@@ -203,4 +203,94 @@ fn bft_replacement_votes_after_one_update() {
     network.assert_prints(&replace, "nothing to change");
     assert_eq!(network.config().sequence().0, 1);
     network.run("stop_node 4; stop_node 3; order");
+}
+
+/// Starts a spare node that the other consenters cannot reach, because its cluster service is on a port that no config has.
+fn start_unreachable(network: &mut Network) -> Spare {
+    let port = ports::free().to_string();
+    let settings = [
+        ("LISTENADDRESS", "127.0.0.1"),
+        ("LISTENPORT", &port),
+        ("SERVERCERTIFICATE", "tls/server.crt"),
+        ("SERVERPRIVATEKEY", "tls/server.key"),
+        ("CLIENTCERTIFICATE", "tls/server.crt"),
+        ("CLIENTPRIVATEKEY", "tls/server.key"),
+    ];
+    for (key, value) in settings {
+        network.run(&format!("export ORDERER_GENERAL_CLUSTER_{key}={value}"));
+    }
+    let spare = Spare::start(network);
+    for (key, _) in settings {
+        network.run(&format!("unset ORDERER_GENERAL_CLUSTER_{key}"));
+    }
+    spare.join(network);
+    spare
+}
+
+#[test]
+fn unreachable_second_consenter_is_reported_as_a_stopped_channel() {
+    let mut network = Network::ordering(1, "");
+    let spare = start_unreachable(&mut network);
+    let add = format!(
+        "ordain network add-node --address {} --output add.pb",
+        spare.address
+    );
+    network.assert_prints(&add, "a channel with two consenters needs both");
+    let stopped = "the update is committed, and channel mychannel has stopped";
+    network.assert_fails("ordain config submit add.pb --yes --timeout 10s", stopped);
+    network.assert_fails("ordain config update-member --yes --timeout 1s", stopped);
+
+    network.run("stop_node 2; start_node 2; order");
+    network.assert_prints("ordain config update-member --yes", "is an active member");
+}
+
+#[test]
+fn unreachable_fourth_consenter_fails_without_its_admin_listener() {
+    let mut network = Network::ordering(3, "");
+    network.write_connection_of(1, "first.json");
+    let spare = start_unreachable(&mut network);
+    let add = format!(
+        "ordain config add-consenter {} --tls-cert orderer4/tls/server.crt -c first.json --yes --timeout 10s",
+        spare.address
+    );
+    network.assert_fails(
+        &add,
+        "the update is committed, but the node counts as a failed member",
+    );
+    network.run("order");
+}
+
+#[test]
+fn channel_update_waits_for_a_joined_consenter() {
+    let mut network = Network::ordering(1, "");
+    let spare = Spare::start(&mut network);
+    spare.join(&mut network);
+    network.run(&format!(
+        "ordain network add-node --address {} --output add.pb",
+        spare.address
+    ));
+    network.assert_prints("ordain channel update --envelope add.pb", "is an active member");
+}
+
+#[test]
+fn reordered_connection_file_changes_no_node() {
+    let mut network = Network::ordering(3, "");
+    let path = network.folder.path().join("connection.json");
+    let mut file = ConnectionFile::read(&path).expect("the connection file");
+    file.orderers.swap(0, 1);
+    fs::write(&path, file.to_json(&path).expect("JSON")).expect("a file");
+    let checksums =
+        "cksum connection.json crypto/organisations.json orderer?/orderer.yaml orderer?/tls/server.crt";
+    let (before, first) = (network.run(checksums), network.nodes[0].clone());
+    for command in [
+        format!(
+            "network add-node --move {first} --address 127.0.0.2:{}",
+            ports::free()
+        ),
+        format!("network add-node --replace --address {first}"),
+        format!("config update-member --remove {first} --yes"),
+    ] {
+        network.assert_fails(&format!("ordain {command}"), "in a changed order");
+    }
+    assert_eq!(network.run(checksums), before);
 }

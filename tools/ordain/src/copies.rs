@@ -12,9 +12,9 @@ use protos::{BlockNumber, ChannelId};
 use sdk::blocks::BlockSource;
 use tokio::time::timeout;
 
-use crate::activity::own_address;
 use crate::connect::{includes, is_own_node, is_same_address, lenient_client};
 use crate::lookup::channels::responsive_listeners;
+use crate::quorum::reports::own_address;
 
 /// How long a node may delay a command for the sake of a warning.
 const TIMEOUT: Duration = Duration::from_secs(5);

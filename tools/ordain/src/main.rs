@@ -8,7 +8,6 @@
 // A module that has submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
-mod activity;
 mod admin_tls;
 mod arguments;
 mod backup;
@@ -50,6 +49,7 @@ mod send;
 mod shares;
 mod show;
 mod status;
+mod survey;
 #[cfg(test)]
 mod testing;
 mod verify;

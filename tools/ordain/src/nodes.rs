@@ -94,14 +94,16 @@ impl Nodes {
         file.certificates()
     }
 
-    /// Returns the command that joins the nodes to the connection file's channel, or an empty string if there is no
-    /// connection file. `options` are the flags that specify the file.
-    pub(super) fn join_command(&self, options: &str) -> String {
+    /// Returns the next step if no node has the connection file's channel, or an empty string if there is no connection
+    /// file. `options` are the flags that specify the file. A node that has lost its disk looks like a new one, but
+    /// must neither vote under its old ID nor start a second chain.
+    pub(super) fn missing_channel_advice(&self, options: &str) -> String {
         let Some(file) = &self.file else {
             return String::new();
         };
         format!(
-            "ordain channel join --block {}{options}",
+            "if a node has lost its data, mount its disk or follow docs/operating/recover.md#a-lost-disk. Only if the \
+             nodes never had the channel, run ordain channel join --block {}{options}",
             genesis_path(file).display()
         )
     }

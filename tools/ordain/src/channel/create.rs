@@ -97,8 +97,7 @@ impl Args {
             None => new_genesis(&config, &channel)?,
         };
         let members: Vec<_> = nodes.iter().filter(|node| node.is_consenter).collect();
-        let consenters = entries(&config).len();
-        require_all_consenters(members.len(), consenters)?;
+        require_all_consenters(members.len(), entries(&config).len())?;
         let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
         checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
@@ -107,7 +106,8 @@ impl Args {
         for node in members.iter().filter(|node| !node.has_joined) {
             join(node, &genesis).await?;
         }
-        membership::wait_for_start(&channel, &admins, consenters, self.timeout).await?;
+        let listed = members.iter().map(|node| node.address.clone()).zip(admins);
+        membership::wait_for_start(&channel, &listed.collect::<Vec<_>>(), self.timeout).await?;
         let addresses: Vec<_> = members.iter().map(|node| node.address.as_str()).collect();
         output::result(
             format_args!(

@@ -21,7 +21,7 @@ use super::arguments::AdminArgs;
 use super::{Failure, as_osnadmin, print_info, read};
 use crate::arguments::duration;
 use crate::connect::Wait;
-use crate::joining::checks;
+use crate::joining::{checks, second_chain};
 use crate::lookup::genesis_path;
 
 const BLOCK_FILES: &str = "ordain genesis creates the first block of a new channel; ordain channel fetch CHANNEL config fetches the \
@@ -38,7 +38,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
 ///
-/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected.
+/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected. So is
+/// one that would start a second chain: a later config is saved beside it, no reachable node serves the channel, and the
+/// joined nodes alone would be a quorum.
 ///
 /// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next. After ordain
 /// network init-member, join the first channel with ordain network join instead, which verifies the genesis block
@@ -87,6 +89,9 @@ impl Args {
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;
         checks::check(&content, &clients, known.as_ref()).await?;
+        if let Some(file) = &known {
+            Box::pin(second_chain::refuse(&content, &block, &clients, file)).await?;
+        }
         for client in clients {
             let response = if self.recent || self.at.is_some() {
                 join_recent(&client, content.clone(), self.at).await?

@@ -120,7 +120,9 @@ enum Action {
     /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel,
     /// and checks the resulting config as ordain config submit does.
     /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
-    /// node that does not accept config updates rejects the request.
+    /// node that does not accept config updates rejects the request. The command waits only if the update adds a
+    /// consenter that is in the connection file and has joined the channel: it then fails unless that node votes within
+    /// a minute.
     ///
     /// Use this command in scripts written for osnadmin. Otherwise use ordain config submit, which shows the update,
     /// waits until it is committed, and accepts plans.
@@ -182,9 +184,7 @@ impl Args {
                 let update = update::check(content, &channel, &envelope)?;
                 let file = admin.file()?;
                 let (client, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
-                let response =
-                    update::submit(&client, &others, &channel, update, file.as_ref(), preflight).await?;
-                print_info(&response, json)
+                update::submit(&client, &others, &channel, update, file.as_ref(), preflight, json).await
             }
         }
     }
@@ -229,7 +229,10 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         }
     }
     if channels.is_empty() {
-        eprintln!("the node has no channels; join one with ordain channel join");
+        eprintln!(
+            "the node has no channels. If it has lost its data, follow docs/operating/recover.md#a-lost-disk; if it is \
+             new, join a channel with ordain channel join"
+        );
     }
     Ok(())
 }

@@ -1,22 +1,30 @@
-//! Checks that run before a config update is submitted.
+//! `ordain channel update`
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::participation::{AdminClient, AdminError, ChannelInfo};
+use client::participation::{AdminClient, AdminError};
+use configtx::validator::consenters::entries;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::status::Condition;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
-use super::Failure;
+use super::{Failure, print_info};
 use crate::config::Preflight;
+use crate::connect::wait_for;
 use crate::consenters;
 use crate::failure::update_cause;
 use crate::lookup::channels::config_on_node;
+use crate::membership::{Transition, Watch};
+use crate::quorum::reports::Role;
+
+/// How long to wait for the block of an update that adds a consenter, and then for that consenter's vote.
+const ADDITION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns the envelope unchanged if it is an update of `channel`.
 ///
@@ -52,7 +60,7 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
 }
 
 /// Submits the update after checking that the node has the channel, because an update for an unknown channel makes a
-/// Fabric node unusable (`docs/spec/behaviour.md` §8).
+/// Fabric node unusable (`docs/spec/behaviour.md` §8). Prints the node's response.
 pub(super) async fn submit(
     client: &AdminClient,
     others: &[AdminClient],
@@ -60,16 +68,21 @@ pub(super) async fn submit(
     envelope: Bytes,
     file: Option<&ConnectionFile>,
     preflight: Preflight,
-) -> Result<ChannelInfo, Failure> {
+    json: bool,
+) -> Result<(), Failure> {
     client.info(channel).await?;
     let update = UpdateEnvelope::from_bytes(envelope.clone())?;
     let current = config_on_node(client, channel).await;
     let is_bft = current.as_ref().is_ok_and(|current| current.orderer().is_bft());
-    match current {
+    let next = current
+        .as_ref()
+        .ok()
+        .and_then(|current| consenters::applied(current, &update));
+    match &current {
         // The node rejects this update, and scripts written for osnadmin expect the node's response.
-        Ok(current) if consenters::applied(&current, &update).is_none() => {}
-        Ok(current) => preflight.check_as_operator(&current, &update, file).await?,
-        Err(cause) => preflight.check_without_config(&update, &cause)?,
+        Ok(_) if next.is_none() => {}
+        Ok(current) => preflight.check_as_operator(current, &update, file).await?,
+        Err(cause) => preflight.check_without_config(&update, cause)?,
     }
     let mut response = client.update(envelope.clone()).await;
     for other in others {
@@ -85,7 +98,35 @@ pub(super) async fn submit(
             "the response of one BFT member does not prove the outcome; ordain config submit asks the others too"
         );
     }
-    Ok(response?)
+    print_info(&response?, json)?;
+    if let (Ok(before), Some(after), Some(file)) = (&current, &next, file) {
+        Box::pin(confirm_additions(client, file, Transition { before, after })).await?;
+    }
+    Ok(())
+}
+
+/// Waits for the votes of the added nodes that `file` shows to have the channel. Scripts written for osnadmin may join
+/// a node only after the update.
+async fn confirm_additions(
+    client: &AdminClient,
+    file: &ConnectionFile,
+    transition: Transition<'_>,
+) -> Result<(), Failure> {
+    let config = transition.after;
+    for added in transition.added() {
+        let node = Watch::without_deliver(file, config, added).await;
+        if matches!(node.role().await, Role::NotJoined | Role::Unreachable(_)) {
+            continue;
+        }
+        let is_committed = async || match config_on_node(client, config.channel_id()).await {
+            Ok(newest) if entries(&newest) == entries(config) => Ok(()),
+            Ok(_) => Err("the node's config does not contain it".to_owned()),
+            Err(failure) => Err(failure.to_string()),
+        };
+        wait_for("the block of the update", ADDITION_TIMEOUT, is_committed).await?;
+        node.confirm_addition(config, ADDITION_TIMEOUT).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

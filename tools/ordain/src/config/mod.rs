@@ -18,7 +18,7 @@
 //! | `bft_nodes` | checks the running nodes before a migration to BFT |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
-//! | `replacement` | waits until a node that replaces a consenter votes |
+//! | `replacement` | the checks before a consenter is replaced or moved |
 //! | `votes` | refuses a change of the consenters that could stop the channel |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `renewal` | the updates that follow a renewal from an own CA |

@@ -18,6 +18,7 @@ use crate::connect::tls_for;
 use crate::consenters::{refusal, survey};
 use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
+use crate::membership::Transition;
 use crate::warnings::warn_once;
 use crate::{Failure, shares};
 
@@ -63,6 +64,7 @@ impl Preflight {
             return Err(Failure::new(cause));
         }
         warnings.extend(shares::key_warnings(Some(current), &new));
+        warnings.extend(second_consenter_warning(current, &new));
         warn_once(update.channel(), &warnings);
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
         Box::pin(access.check_nodes(current, &new, &mut impact)).await?;
@@ -172,6 +174,22 @@ impl<'a> Access<'a> {
         impact.lockouts.extend(lost_quorum(&nodes, current, new));
         Ok(())
     }
+}
+
+fn second_consenter_warning(current: &Bundle, new: &Bundle) -> Option<String> {
+    let added = Transition {
+        before: current,
+        after: new,
+    }
+    .added()
+    .pop()?;
+    (entries(current).len() == 1 && entries(new).len() == 2).then(|| {
+        format!(
+            "a channel with two consenters needs both: it stops until {added} runs and the present consenter reaches it \
+             at that address, and no update can undo that. Test the route from that consenter's machine first. Three \
+             Raft or four BFT nodes tolerate one failure"
+        )
+    })
 }
 
 fn lost_quorum(nodes: &RunningNodes, current: &Bundle, new: &Bundle) -> Option<String> {

@@ -10,14 +10,15 @@ use configtx::compute_update::{ComputeUpdateError, compute_update};
 use protos::wire::common::Config;
 
 use super::preflight::{self, Access, Preflight};
-use super::replacement::Replacement;
+use super::replacement::{self, Replacement};
 use super::report::Report;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 use super::{file, review, terminal};
-use crate::Failure;
 use crate::lookup::session::Session;
+use crate::membership::Transition;
 use crate::send::SendArgs;
+use crate::{Failure, consenters};
 
 /// Options common to all config changes.
 #[derive(Debug, Args)]
@@ -148,17 +149,25 @@ impl Submission<'_> {
         if !self.yes {
             terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
-        let replacement = Box::pin(Replacement::before_update(session, current, update, self.send)).await?;
+        let next = consenters::applied(current, update);
+        let replacement = match &next {
+            Some(next) => Box::pin(replacement::prepare(session, current, next, self.send)).await?,
+            None => None,
+        };
         report.submitted = true;
         report.ordered = self.send.send(session, current.sequence(), update).await?;
         self.show.finish(&report)?;
-        if let Some((node, former)) = replacement {
-            return Box::pin(node.confirm(former.as_deref(), current, self.send.wait_max)).await;
+        let (Some(after), Some(ordered)) = (&next, report.ordered) else {
+            return Ok(());
+        };
+        if let Some(Replacement { node, former }) = replacement {
+            return Box::pin(node.confirm(former.as_deref(), after, self.send.wait_max)).await;
         }
-        self.send
-            .wait_for_members(session, current, update, report.ordered)
-            .await;
-        Ok(())
+        let transition = Transition {
+            before: current,
+            after,
+        };
+        Box::pin(transition.wait(session, ordered.number, self.send.wait_max)).await
     }
 }
 

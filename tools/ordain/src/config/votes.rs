@@ -6,16 +6,16 @@ use client::ConnectionFile;
 use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
-use protos::ChannelId;
 use protos::wire::common::Consenter;
 
 use crate::connect::{is_same_address, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
 use crate::failure::within;
-use crate::lookup::channels::responsive_listeners;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
+use crate::quorum::NoQuorum;
 use crate::quorum::change::Change;
+use crate::survey::Survey;
 use crate::warnings::warn_once;
 use crate::{Failure, output};
 
@@ -46,7 +46,11 @@ pub(super) async fn require_active(
     let Some(change) = change(old, new) else {
         return Ok(());
     };
-    let check = async || check_activity(file, new.channel_id(), &change).await.map(drop);
+    let survey = Survey::new(file, new.channel_id()).await;
+    let check = async || match change.check(&survey.reports().await) {
+        Ok(()) | Err(NoQuorum::Unconfirmed { .. }) => Ok(()),
+        Err(refusal) => Err(refusal.to_string()),
+    };
     let checked = match wait_max {
         Some(timeout) => wait_for(QUORUM, timeout, check).await,
         None => check().await.map_err(Failure::new),
@@ -77,13 +81,14 @@ pub(super) async fn require_connected(
     let Some(change) = change(old, new).filter(|change| entries(new).len() < change.consenters) else {
         return Ok(());
     };
+    let survey = Survey::new(file, new.channel_id()).await;
     let check = async || {
-        for (_, admin) in responsive_listeners(file).await {
-            if let Ok(own) = admin.info(new.channel_id()).await {
-                change.check_connections(&own)?;
-            }
-        }
-        Ok(())
+        let reports = survey.reports().await;
+        let checked = reports
+            .nodes
+            .iter()
+            .try_for_each(|own| change.check_connections(own));
+        checked.map_err(|refusal| refusal.to_string())
     };
     let waited = wait_for("the remaining consenters to connect", timeout, check).await;
     waited.map_err(|failure| {
@@ -171,23 +176,20 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
     )))
 }
 
+/// Dials the consenters if the reports neither confirm nor deny the quorum.
 async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), String> {
-    if !check_activity(file, current.channel_id(), change).await? {
-        let running = running(file, current)
-            .await
-            .map_err(|failure| failure.to_string())?;
-        warn_once(current.channel_id(), change.check_running(&running)?.as_slice());
+    let channel = current.channel_id();
+    match change.check(&Survey::new(file, channel).await.reports().await) {
+        Err(NoQuorum::Unconfirmed { .. }) => {}
+        verdict => return verdict.map_err(|refusal| refusal.to_string()),
     }
-    Ok(())
-}
-
-/// Returns whether one of the operator's nodes confirms the quorum. Fails if one denies it.
-async fn check_activity(file: &ConnectionFile, channel: &ChannelId, change: &Change) -> Result<bool, String> {
-    let mut is_confirmed = false;
-    for (node, admin) in responsive_listeners(file).await {
-        if let Ok(own) = admin.info(channel).await {
-            is_confirmed |= change.check(&node, &own)?;
+    let running = running(file, current).await;
+    match change.check_running(&running.map_err(|failure| failure.to_string())?) {
+        Err(cause) if !cause.risks_a_vote => {
+            let warning = format!("cannot check that the unchanged consenters form a quorum: {cause}");
+            warn_once(channel, &[warning]);
+            Ok(())
         }
+        verdict => verdict.map_err(|refusal| refusal.to_string()),
     }
-    Ok(is_confirmed)
 }

@@ -79,10 +79,8 @@ async fn examine(nodes: &Nodes, options: &str) -> Result<Diagnosis, Failure> {
     let missing = status.missing_channel.iter();
     findings.extend(missing.map(|name| {
         let location = format!("channel {name}");
-        // A node that has lost its disk looks like a new one, but must not vote under its old ID.
-        let problem = "no node has joined the channel; if a node has lost its data, do not join it again, but follow \
-                       docs/operating/recover.md#a-lost-disk";
-        Finding::problem(Code::ChannelMissing, location, problem).with_next(nodes.join_command(options))
+        Finding::problem(Code::ChannelMissing, location, "no node has joined the channel")
+            .with_next(nodes.missing_channel_advice(options))
     }));
     findings.extend(of_configs);
     Ok(Diagnosis { findings })

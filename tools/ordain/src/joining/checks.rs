@@ -19,10 +19,11 @@ use protos::wire::common::Block;
 use tokio::time::timeout;
 
 use crate::connect::{lists, tls_for};
-use crate::{Failure, admin_tls, consenters, output};
+use crate::survey::Survey;
+use crate::{Failure, consenters, output};
 
 /// A node that does not respond within this time is assumed not to have the channel.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 const NEW_BLOCK: &str = "correct the consenters, and recreate the block with ordain genesis";
 
@@ -153,18 +154,14 @@ fn never_orders(config: &Bundle, cause: &dyn std::fmt::Display) -> Failure {
     .hint(NEW_BLOCK)
 }
 
-async fn has_channel(node: &AdminClient, channel: &ChannelId) -> bool {
+pub(super) async fn has_channel(node: &AdminClient, channel: &ChannelId) -> bool {
     matches!(timeout(TIMEOUT, node.info(channel)).await, Ok(Ok(_)))
 }
 
-/// Returns the admin listener of a node in the connection file that has the channel.
+/// Returns a node in the connection file that has the channel.
 async fn listed_holder(file: &ConnectionFile, channel: &ChannelId) -> Option<String> {
-    for (_, node) in admin_tls::listeners(file).await.ok()? {
-        if has_channel(&node, channel).await {
-            return Some(node.url().to_owned());
-        }
-    }
-    None
+    let mut reports = Survey::new(file, channel).await.reports().await.nodes.into_iter();
+    Some(reports.find(|report| report.info.is_some())?.node)
 }
 
 /// Returns an endpoint in `config` that serves the channel to the identity of the connection file.

@@ -1,6 +1,7 @@
 //! Joins the operator's nodes to a channel.
 
 pub(crate) mod checks;
+pub(crate) mod second_chain;
 
 use std::path::PathBuf;
 

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `session` | a connection to one channel, with its config and an identity |
 //! | `verified_config` | the verification of a config against the genesis block |
+//! | `history` | the earlier configs of a channel |
 //! | `channels` | the channels of one node, and an organisation's MSPs in a channel |
 //! | `member_channels` | all channels of a member |
 //! | `administrators` | the default signers |
 
 pub(crate) mod administrators;
 pub(crate) mod channels;
+pub(crate) mod history;
 pub(crate) mod member_channels;
 pub(crate) mod session;
 pub(crate) mod verified_config;

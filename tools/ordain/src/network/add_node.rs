@@ -13,7 +13,7 @@ use devnet::shell;
 use tokio::net::TcpStream;
 
 use super::nodes::{Ports, another};
-use super::{HEAD, TWO_NODES, move_node};
+use super::{HEAD, move_node};
 use crate::arguments::duration;
 use crate::channel::wait_for_listeners;
 use crate::config::{AddOptions, NewNode, SignAs};
@@ -29,7 +29,7 @@ const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-
 ///
 /// The new directory contains the node's identity, a TLS certificate for its address, and its settings. Start the node in
 /// that directory, or copy the directory to another machine. The command waits for the node, joins it to the channel, adds it
-/// to the consenters once it has caught up, and waits until it is an active member.
+/// to the consenters once it has caught up, and fails unless it then votes.
 ///
 /// To resume an interrupted run, repeat the command with --address.
 ///
@@ -142,13 +142,7 @@ impl Args {
             output: self.output,
             timeout: self.timeout,
         };
-        node.add(options).await?;
-        let info = node.admin.info(&admin_file.channel_id()?).await.ok();
-        let consensus = info.and_then(|info| info.consensus);
-        if consensus.is_some_and(|consensus| consensus.members.len() == 2) {
-            output::warn(&[TWO_NODES.to_owned()]);
-        }
-        Ok(())
+        node.add(options).await
     }
 
     fn is_only_files(&self) -> bool {
@@ -173,7 +167,7 @@ impl Args {
         };
         let name = self.free_name(&directory.org);
         if self.replace {
-            directory.omit_nodes(&Vec::from_iter(self.address.as_ref().map(ToString::to_string)));
+            directory.omit_nodes(&Vec::from_iter(self.address.as_ref().map(ToString::to_string)))?;
         }
         let mut ports = Ports::default();
         ports.add(&directory.connection);

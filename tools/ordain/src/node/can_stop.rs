@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::arguments::duration;
 use crate::nodes::NodesArgs;
-use crate::quorum::{SmallChannels, obstacles};
+use crate::quorum::stop::{Obstacle, SmallChannels, obstacles};
 use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -15,13 +15,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// their reports reveal a member that has just failed, or that responds without voting.
 ///
 /// A node that does not respond fails the check, because its channels are unknown. Restart a dead or hung node without
-/// the check.
+/// the check. Fabric's orderer does not report the members, so the command cannot tell whether it can stop.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain node can-stop orderer2:7050 -c connection.json --timeout 1m
   ordain node can-stop --operations localhost:8443 && systemctl restart orderer
 
-Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, or they do not respond.")]
+Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, they do not respond, or the
+command cannot tell.")]
 pub(super) struct Args {
     /// The nodes to stop together, named as in ordain status [default: the only listed node].
     #[arg(value_name = "NODE")]
@@ -45,21 +46,31 @@ impl Args {
         )?;
         let started_at = Instant::now();
         loop {
-            let reasons = obstacles(&nodes.status().await.nodes, &stopping, self.small_channels);
+            let found = obstacles(&nodes.status().await.nodes, &stopping, self.small_channels);
+            let reasons: Vec<_> = found.iter().map(ToString::to_string).collect();
             let json = serde_json::json!({"can_stop": reasons.is_empty(), "reasons": reasons});
             if reasons.is_empty() {
                 return output::result(format_args!("{} can stop", stopping.join(", ")), &json);
             }
             if started_at.elapsed() >= self.timeout.unwrap_or_default() {
                 output::result(reasons.join("\n"), &json)?;
-                return Err(Failure::problems_found().hint(
-                    "run ordain status, and repair the unavailable members first. A dead or hung node never passes \
-                     this check; restart it without the check",
-                ));
+                return Err(Failure::problems_found().hint(advice(&found)));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+fn advice(obstacles: &[Obstacle]) -> &'static str {
+    if obstacles
+        .iter()
+        .all(|one| matches!(one, Obstacle::UnknownMembers { .. }))
+    {
+        return "check yourself that the other consenters are active and form a quorum, for example with ordain status on \
+                one that runs Ordain";
+    }
+    "run ordain status, and repair the unavailable members first. A dead or hung node never passes this check; restart \
+     it without the check"
 }
 
 fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>, Failure> {

@@ -158,6 +158,7 @@ impl Directory {
                 self.org.nodes.join(", ")
             )));
         }
+        self.require_order()?;
         let nodes = self.org.nodes.iter().zip(own_nodes(&self.connection));
         nodes
             .map(|(name, node)| Ok((name.as_str(), node.address.parse()?)))
@@ -243,11 +244,14 @@ pub(crate) fn forget_dropped_nodes(path: &Path, kept: &[OrdererAddresses]) -> Re
     if connection_file(root) != path {
         return Ok(());
     }
-    let directory = Directory::open(root).ok();
-    let Some(Ok(mut dropped)) = directory.as_ref().map(Directory::nodes) else {
+    let Ok(directory) = Directory::open(root) else {
         return Ok(());
     };
     let is_kept = |address: &str| kept.iter().any(|node| is_same_address(&node.address, address));
+    if !own_nodes(&directory.connection).all(|node| is_kept(&node.address)) {
+        directory.require_order()?;
+    }
+    let mut dropped = directory.nodes().unwrap_or_default();
     dropped.retain(|(_, address)| !is_kept(&address.to_string()));
     if dropped.is_empty() {
         return Ok(());

@@ -80,16 +80,9 @@ impl Directory {
 
     /// `config fetch --refresh` adds the same entries beside forwarded ports, but only a move changes the node's settings.
     fn inferred_move(&self, name: &str, address: &Address) -> Option<Move> {
-        let settings = files::read_text(&self.node_folder(name).join("orderer.yaml")).ok()?;
-        let port = address.port().to_string();
-        let mut ports = settings
-            .lines()
-            .filter_map(|line| line.strip_prefix("  ListenPort:"));
-        ports.find(|value| {
-            value
-                .split(|letter: char| !letter.is_ascii_digit())
-                .any(|number| number == port)
-        })?;
+        if !self.listens_on(name, address.port()) {
+            return None;
+        }
         let mut from = self.entries_without_admin();
         from.retain(|old| !is_local(address) || old.parse().is_ok_and(|old| is_local(&old)));
         Some(Move {

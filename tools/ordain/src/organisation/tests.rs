@@ -207,3 +207,28 @@ fn old_entry_beside_a_forwarded_port_is_no_move() {
         );
     }
 }
+
+#[test]
+fn reordered_nodes_are_refused_but_forwarded_ports_are_not() {
+    let same_host = "127.0.0.1:7050,127.0.0.1:7060,127.0.0.1:7070";
+    let same_port = "o1.a.test:7050,o2.a.test:7050,o3.a.test:7050";
+    for (created, listed, is_accepted) in [
+        (same_host, same_host, true),
+        (same_host, "127.0.0.1:7060,127.0.0.1:7050,127.0.0.1:7070", false),
+        (same_host, "127.0.0.1:7060,127.0.0.1:7070,127.0.0.1:7050", false),
+        (same_port, "o3.a.test:7050,o2.a.test:7050,o1.a.test:7050", false),
+        (same_port, "o2.a.test:7050,o3.a.test:7050,o1.a.test:7050", false),
+        (same_port, "localhost:7050,localhost:7060,localhost:7070", true),
+    ] {
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("a");
+        let words = "ordain network init-member --org A:a.test --nodes".split(' ');
+        crate::run(Cli::parse_from(words.chain([created]).chain(root.to_str())).command).unwrap();
+        let mut directory = Directory::open(&root).unwrap();
+        for (node, address) in directory.connection.orderers.iter_mut().zip(listed.split(',')) {
+            address.clone_into(&mut node.address);
+        }
+        assert_eq!(directory.nodes().is_ok(), is_accepted, "{listed}");
+        assert_eq!(directory.omit_nodes(&[]).is_ok(), is_accepted, "{listed}");
+    }
+}

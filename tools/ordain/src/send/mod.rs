@@ -6,14 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use client::config_update::{OrderedUpdate, UpdateEnvelope, WaitError, wait_until_ordered};
 use client::connection::{ConnectError, Target};
-use configtx::Bundle;
 use protos::{BlockNumber, ConfigSeq};
 use tokio::time::{Instant, timeout};
 
+use crate::Failure;
 use crate::arguments::duration;
 use crate::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
 use crate::lookup::session::Session;
-use crate::{Failure, membership};
 use offer::{Cause, Offer, Refusal};
 
 /// Part of a Raft node's refusal if too few consenters are active for an update (`docs/spec/dropin.md`).
@@ -105,19 +104,6 @@ impl SendArgs {
                 "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
                  It cannot be applied twice",
             )),
-        }
-    }
-
-    /// Waits until the consenters that an ordered `update` adds or removes take effect.
-    pub(crate) async fn wait_for_members(
-        &self,
-        session: &Session,
-        current: &Bundle,
-        update: &UpdateEnvelope,
-        ordered: Option<OrderedUpdate>,
-    ) {
-        if let Some(ordered) = ordered {
-            membership::wait_for_change(&session.file, (current, update), ordered, self.wait_max).await;
         }
     }
 }

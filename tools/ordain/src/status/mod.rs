@@ -73,7 +73,11 @@ impl Args {
             if self.json {
                 output::json(&status)?;
             } else {
-                let text = show(&status, &nodes.join_command(&options), table::has_colors());
+                let text = show(
+                    &status,
+                    &nodes.missing_channel_advice(&options),
+                    table::has_colors(),
+                );
                 output::text(frame(text, is_terminal && interval.is_some()))?;
             }
             let Some(seconds) = interval else {
@@ -101,8 +105,8 @@ fn frame(text: String, replaces: bool) -> String {
     format!("\x1b[H{}\x1b[J", text.replace('\n', "\x1b[K\n"))
 }
 
-/// `join` is the command that joins nodes to a missing channel.
-fn show(status: &ClusterStatus, join: &str, colors: bool) -> String {
+/// `advice` is the next step for a missing channel.
+fn show(status: &ClusterStatus, advice: &str, colors: bool) -> String {
     let mut text = table::render(&node_rows(&status.nodes), colors);
     let channels = channel_rows(&status.nodes);
     if channels.len() > 1 {
@@ -112,7 +116,7 @@ fn show(status: &ClusterStatus, join: &str, colors: bool) -> String {
     let problems = problems(status);
     let missing = status.missing_channel.as_ref().map(|channel| {
         let word = Color::Red.paint("PROBLEM", colors);
-        format!("{word} no node has joined channel {channel}; next: {join}\n")
+        format!("{word} no node has joined channel {channel}; next: {advice}\n")
     });
     let lines = problems.iter().map(|problem| problem.text(colors));
     let lines: String = missing.into_iter().chain(lines).collect();

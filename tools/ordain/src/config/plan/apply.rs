@@ -12,11 +12,12 @@ use super::checks::observer;
 use super::sequence::{Sequence, Step};
 use crate::config::preflight::Access;
 use crate::config::task::Submission;
-use crate::config::{bft_nodes, votes};
-use crate::connect::{is_same_address, wait_for};
+use crate::config::{bft_nodes, replacement, votes};
+use crate::connect::{includes, is_same_address, wait_for};
 use crate::consenters::is_same_node;
 use crate::lookup::channels::listeners;
 use crate::lookup::session::{Login, Session, open};
+use crate::membership::Transition;
 use crate::{Failure, joining};
 
 pub(super) enum Outcome {
@@ -51,7 +52,7 @@ pub(super) async fn apply(
     }
     let is_same_type = current.orderer().consensus_type.kind == step.after.orderer().consensus_type.kind;
     if let Some(node) = arrivals.replacement() {
-        node.wait_before_step(&session, &current, timeout).await?;
+        replacement::wait_before_step(node, &session, &current, how.send).await?;
     } else if is_same_type {
         if let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await? {
             return Ok(Outcome::LeftToOperator(node));
@@ -84,9 +85,12 @@ pub(super) async fn apply(
         let is_applied = async || open_after(sequence, step.index + 1, &observer).await;
         wait_for("the step", timeout, is_applied).await?;
     }
-    // That wait relies on activity, which proves nothing about a new address.
-    if !arrivals.is_move(&current, &step.after) {
-        send.wait_for_members(&session, &current, update, ordered).await;
+    if let Some(ordered) = ordered {
+        let transition = Transition {
+            before: &current,
+            after: &step.after,
+        };
+        Box::pin(transition.wait(&session, ordered.number, timeout)).await?;
     }
     Ok(Outcome::Applied(ordered))
 }
@@ -112,7 +116,7 @@ async fn await_consenters(
     let before: Vec<_> = entries(current).iter().map(address).collect();
     for entry in entries(new) {
         let added = address(&entry);
-        if before.contains(&added) {
+        if includes(&before, &added) {
             continue;
         }
         let mut listed = listeners(&login.file).await?.into_iter();

@@ -10,10 +10,11 @@ use protos::wire::common::Consenter;
 use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
-use crate::config::replacement::{Replacement, new_address};
+use crate::config::replacement::new_address;
 use crate::connect::{is_own_node, is_same_address};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::lookup::session::Session;
+use crate::membership::Watch;
 
 #[derive(Default)]
 pub(super) struct Arrivals {
@@ -26,7 +27,7 @@ pub(super) struct Arrivals {
 
 struct Arrival {
     entry: Consenter,
-    node: Replacement,
+    node: Watch,
     /// Whether the connection file has the node's admin listener.
     is_own: bool,
     /// The former address of a node that moves.
@@ -70,7 +71,7 @@ impl Arrivals {
             nodes.push(Arrival {
                 former,
                 is_own: is_own_node(&session.file, &address(&entry)),
-                node: Replacement::new(session, &end, address(&entry).parse()?).await?,
+                node: Watch::new(session, &end, address(&entry).parse()?).await?,
                 entry,
             });
         }
@@ -83,7 +84,7 @@ impl Arrivals {
         })
     }
 
-    pub(super) fn replacement(&self) -> Option<&Replacement> {
+    pub(super) fn replacement(&self) -> Option<&Watch> {
         Some(&self.nodes.first().filter(|_| self.is_replacement)?.node)
     }
 
@@ -116,7 +117,9 @@ impl Arrivals {
         for one in &self.nodes {
             if one.is_own && !self.is_replacement && !one.is_in(current) {
                 let moved = consenters.iter().find(|old| is_same_node(old, &one.entry));
-                one.node.wait_until_running(moved, timeout).await?;
+                one.node
+                    .wait_until_running(moved.map(address).as_deref(), timeout)
+                    .await?;
             }
         }
         Ok(())
@@ -133,12 +136,6 @@ impl Arrivals {
             }
         }
         Ok(())
-    }
-
-    pub(super) fn is_move(&self, current: &Bundle, next: &Bundle) -> bool {
-        self.nodes
-            .iter()
-            .any(|one| one.former.is_some() && !one.is_in(current) && one.is_in(next))
     }
 
     /// A step that changes the consenters relies on the votes of the nodes of the earlier steps.

@@ -132,7 +132,7 @@ impl Update {
             for path in other_files(root)? {
                 self.rewrite(&path).await?;
             }
-            directory.omit_nodes(&self.gone);
+            directory.omit_nodes(&self.gone)?;
             directory.refresh_member_file();
         }
         self.rewrite(main).await

@@ -14,8 +14,9 @@ use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
-use crate::config::{maintenance, preflight, replacement, task};
+use crate::config::{maintenance, preflight, task};
 use crate::failure::within;
+use crate::lookup::history::find_config;
 use crate::lookup::session::Session;
 use crate::{Failure, consenters};
 
@@ -78,7 +79,7 @@ impl Sequence {
         let start = if is_start(current) {
             Some(current.clone())
         } else {
-            replacement::find_config(session, is_start).await?.map(Arc::new)
+            find_config(session, is_start).await?.map(Arc::new)
         };
         Ok(start.and_then(|start| {
             let next = |config, update| consenters::applied(&config, update);

@@ -17,13 +17,15 @@ use super::nodes::{may_own, orderer_org};
 use super::planner::{self, Context};
 use super::sequence::Draft;
 use super::updates;
-use crate::config::replacement::{Replacement, recent_configs, votes};
+use crate::config::replacement::may_vote;
 use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
 use crate::consenters::{is_same_node, only_in};
 use crate::failure::within;
+use crate::lookup::history::recent_configs;
 use crate::lookup::member_channels::{MemberChannels, other_configs};
 use crate::lookup::session::{Login, open};
+use crate::membership::{Transition, Watch};
 use crate::organisation::{Directory, read_member};
 use crate::shares::owners;
 use crate::warnings::warn;
@@ -116,7 +118,7 @@ impl Args {
         let is_unchanged = drafts.iter().all(Draft::is_empty);
         if (self.how.submits() || is_unchanged) && !self.how.dry_run && !self.how.send.no_wait {
             for channel in &channels {
-                Box::pin(channel.confirm_moves(&login, &request, self.how.send.wait_max)).await?;
+                Box::pin(channel.confirm_earlier_run(&login, &request, self.how.send.wait_max)).await?;
             }
         }
         let (mut effect, result) = if is_unchanged {
@@ -144,7 +146,7 @@ impl Args {
 fn own_member(removed: &[String]) -> Result<Member, Failure> {
     let mut directory =
         Directory::current().map_err(|failure| failure.append(", or specify a member file"))?;
-    directory.omit_nodes(removed);
+    directory.omit_nodes(removed)?;
     let member = directory.member()?;
     member.validate().map_err(|error| {
         Failure::new(error).hint(
@@ -188,7 +190,7 @@ impl Channel {
         for entry in entries(&config) {
             let may_leave =
                 owners(&config, &entry).contains(&member.msp_id) && !includes(&kept, &address(&entry));
-            if may_leave && !Box::pin(votes(&session, &config, &entry)).await? {
+            if may_leave && !Box::pin(may_vote(&session, &config, &entry)).await? {
                 silent.push(entry);
             }
         }
@@ -199,8 +201,9 @@ impl Channel {
         })
     }
 
-    /// An earlier run may have moved a node, and then failed. The connection file lists the old address until a run succeeds.
-    async fn confirm_moves(
+    /// An earlier run may have moved or added a node, and then failed. The connection file lists a moved node's old
+    /// address until a run succeeds. An addition is confirmed while it is the channel's newest update.
+    async fn confirm_earlier_run(
         &self,
         login: &Login,
         request: &Context<'_>,
@@ -214,16 +217,27 @@ impl Channel {
             .map(|node| node.address.clone())
             .collect();
         let earlier = former(std::slice::from_ref(self));
+        let after = &*self.config;
+        let added = self
+            .history
+            .get(1)
+            .map(|before| Transition { before, after }.added());
+        let added = added.unwrap_or_default();
         for entry in entries(&self.config).iter().filter(is_own) {
             let new: Address = address(entry).parse()?;
             let is_in = |named: &[Address]| named.iter().any(|one| one.is_same(&new));
             let old = earlier.iter().find(|old| is_same_node(old, entry));
             let is_pending =
                 |old: &&Consenter| is_in(request.added) || (includes(&listed, &address(old)) && !is_own(old));
-            if let Some(old) = old.filter(|old| !is_in(request.removed) && is_pending(old)) {
-                let (session, _) = open(login, self.config.channel_id()).await?;
-                let node = Replacement::new(&session, &self.config, new).await?;
-                node.confirm_move(&address(old), &self.config, timeout).await?;
+            let former = old.filter(is_pending).map(address);
+            if is_in(request.removed) || (former.is_none() && !includes(&added, &address(entry))) {
+                continue;
+            }
+            let (session, _) = open(login, self.config.channel_id()).await?;
+            let node = Watch::new(&session, &self.config, new).await?;
+            match former {
+                Some(former) => node.confirm(Some(&former), &self.config, timeout).await?,
+                None => node.confirm_addition(&self.config, timeout).await?,
             }
         }
         Ok(())

@@ -5,16 +5,17 @@ use std::time::Duration;
 use client::connection::Target;
 use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
-use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
-use client::status::{NodeAccess, NodeStatus, cluster_status};
+use client::participation::{AdminClient, AdminError, Consensus};
+use client::status::{NodeAccess, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
 
-use crate::activity::{Activity, activity};
 use crate::connect::{Wait, wait_for};
 use crate::lookup::session::{Login, open};
 use crate::organisation::issued::NewKeys;
-use crate::quorum::{SmallChannels, obstacle};
+use crate::quorum::stop::check_rotation;
+use crate::quorum::vote::votes;
+use crate::survey::Survey;
 use crate::{Failure, output};
 
 /// Timeout for querying a node's keys.
@@ -186,7 +187,6 @@ impl Node {
             to_update
         };
         let what = format!("the channels of {} to have a quorum without it", self.address);
-        let names: Vec<_> = channels.iter().map(|channel| channel.id.as_str()).collect();
         let access: Vec<_> = admins(file, &[])?
             .into_iter()
             .map(|(name, admin)| NodeAccess {
@@ -195,7 +195,19 @@ impl Node {
                 admin: Some(admin),
             })
             .collect();
-        let check = async || check_quorums(cluster_status(&access).await.nodes, &self.address, &names);
+        let check = async || {
+            let nodes = cluster_status(&access).await.nodes;
+            if !nodes
+                .iter()
+                .any(|node| node.node == self.address && node.answered())
+            {
+                return Err("its admin listener is not responding".to_owned());
+            }
+            channels.iter().try_for_each(|Channel { id, .. }| {
+                let checked = check_rotation(&nodes, &self.address, id.as_str());
+                checked.map_err(|shortfall| format!("{id}: it would lose its quorum: {shortfall}"))
+            })
+        };
         wait_for(&what, timeout, check).await
     }
 
@@ -242,13 +254,9 @@ impl Node {
 
     async fn check_channels(&self) -> Result<(), String> {
         for channel in &self.channels {
-            let info = self
-                .admin
-                .info(&channel.id)
-                .await
-                .map_err(|error| error.to_string());
-            let checked = info.and_then(|info| check_participation(&info));
-            checked.map_err(|reason| format!("{}: {reason}", channel.id))?;
+            let survey = Survey::of_admins([(self.address.clone(), self.admin.clone())], &channel.id);
+            let verdict = votes(&survey.reports().await, &self.address);
+            verdict.map_err(|refusal| format!("{}: {refusal}", channel.id))?;
         }
         Ok(())
     }
@@ -277,105 +285,4 @@ async fn is_shown_at(address: &str, keys: &KeyStatus, file: &ConnectionFile) -> 
     let own = keys.server_in_use.as_ref();
     let own = own.and_then(|pem| Certificate::from_pem(pem.as_bytes()).ok());
     Ok(own.is_some_and(|own| connection.server_certificate() == Some(own.der())))
-}
-
-/// Checks that `channels` keep their quorum without the node at `address`.
-fn check_quorums(mut nodes: Vec<NodeStatus>, address: &str, channels: &[&str]) -> Result<(), String> {
-    let own = nodes
-        .iter_mut()
-        .find(|node| node.node == address && node.answered());
-    let own = own.ok_or("its admin listener is not responding")?;
-    let mut reports = Vec::new();
-    for report in own.channels.iter_mut().map(|channel| &mut channel.said) {
-        // The old keys may be why the node is not ready. Its list of active members only needs a leader.
-        report.ready = report
-            .info
-            .consensus
-            .as_ref()
-            .is_some_and(|consensus| consensus.leader != 0);
-        if channels.contains(&report.info.name.as_str()) {
-            reports.push(report.clone());
-        }
-    }
-    // The lists of active members decide about nodes that do not respond: see `lag`.
-    nodes.retain(NodeStatus::answered);
-    for report in reports {
-        if let Some(reason) = obstacle(&nodes, &[address], &report, SmallChannels::Interrupt) {
-            return Err(format!(
-                "{}: it would lose its quorum: {reason}",
-                report.info.name
-            ));
-        }
-    }
-    Ok(())
-}
-
-fn check_participation(info: &ChannelInfo) -> Result<(), String> {
-    let Some(consensus) = &info.consensus else {
-        let state = format!("the node is {} and {}", info.consensus_relation, info.status);
-        return Err(info.reason.clone().unwrap_or(state));
-    };
-    if info.is_ordering() && activity(consensus, consensus.id) == Activity::Active {
-        return Ok(());
-    }
-    let problem = consensus.trouble.as_ref().or(info.reason.as_ref());
-    Err(problem.map_or_else(
-        || "no leader has reported the node as active yet".to_owned(),
-        Clone::clone,
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::quorum::tests::healthy;
-
-    fn info(kind: &str, members: u64, leader: u64, active: &[u64]) -> ChannelInfo {
-        let members: Vec<_> = (1..=members).collect();
-        let consensus =
-            json!({"type": kind, "id": 1, "leader": leader, "term": 1, "members": members, "active": active});
-        let info = json!({
-            "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1, "consensus": consensus,
-        });
-        serde_json::from_value(info).unwrap()
-    }
-
-    #[test]
-    fn node_is_spared_when_enough_others_are_up() {
-        for (kind, members, leader, active, expected) in [
-            ("etcdraft", 1, 1, &[1][..], true),
-            ("etcdraft", 2, 1, &[1, 2], true),
-            ("etcdraft", 3, 2, &[1, 2, 3], true),
-            ("etcdraft", 3, 2, &[1, 2], false),
-            ("etcdraft", 3, 0, &[1, 2, 3], false),
-            ("etcdraft", 5, 2, &[1, 2, 3, 4], true),
-            ("etcdraft", 5, 2, &[1, 2, 3], false),
-            ("BFT", 4, 2, &[1, 2, 3, 4], true),
-            ("BFT", 4, 2, &[1, 2, 3], false),
-            ("BFT", 7, 2, &[1, 2, 3, 4, 5], false),
-        ] {
-            let mut node = healthy(kind, members).remove(0);
-            node.channels[0].said.info = info(kind, members, leader, active);
-            let found = check_quorums(vec![node], "o-0", &["ch"]);
-            assert_eq!(found.is_ok(), expected, "{kind} {members} {active:?}: {found:?}");
-        }
-    }
-
-    #[test]
-    fn active_member_that_does_not_vote_blocks_other_nodes() {
-        let mut nodes = healthy("BFT", 4);
-        nodes[3].channels[0].said.ready = false;
-        assert!(check_quorums(nodes.clone(), "o-0", &["ch"]).is_err());
-        assert_eq!(check_quorums(nodes.clone(), "o-0", &["other"]), Ok(()));
-        assert_eq!(check_quorums(nodes.split_off(3), "o-3", &["ch"]), Ok(()));
-    }
-
-    #[test]
-    fn node_is_back_once_leader_reports_it_active() {
-        assert!(check_participation(&info("etcdraft", 3, 0, &[])).is_err());
-        assert!(check_participation(&info("etcdraft", 3, 2, &[2, 3])).is_err());
-        assert_eq!(check_participation(&info("etcdraft", 3, 2, &[1, 2, 3])), Ok(()));
-    }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use client::operations::OperationsClient;
 use client::status::{NodeAccess, NodeStatus, cluster_status};
 
-use crate::quorum::SmallChannels;
+use crate::quorum::stop::SmallChannels;
 use crate::{Failure, output};
 use api::Release;
 use plan::{Pod, Step};

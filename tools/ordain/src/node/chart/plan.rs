@@ -2,7 +2,7 @@
 
 use client::status::NodeStatus;
 
-use crate::quorum::{SmallChannels, membership, obstacles};
+use crate::quorum::stop::{SmallChannels, membership, obstacles};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Pod {
@@ -66,13 +66,13 @@ pub(super) fn removal_obstacle(pods: &[Pod], nodes: &[NodeStatus]) -> Option<Str
 fn first_obstacle(pods: &[Pod], nodes: &[NodeStatus], small: SmallChannels) -> Option<String> {
     let running = pods.iter().filter(|pod| pod.host.is_some());
     let names: Vec<_> = running.map(|pod| pod.name.as_str()).collect();
-    obstacles(nodes, &names, small).into_iter().next()
+    obstacles(nodes, &names, small).first().map(ToString::to_string)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::tests::{healthy, without_channels};
+    use crate::quorum::testing::{healthy, without_channels};
     use SmallChannels::Protect;
 
     fn ready_pods(count: usize, is_outdated: bool) -> Vec<Pod> {

@@ -12,14 +12,16 @@ use super::{CertificateArgs, IdentityArgs, ProgressArgs};
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::preflight;
-use crate::config::replacement::{Replacement, find_config, is_consenter};
+use crate::config::replacement::{is_consenter, wait_before_step};
 use crate::config::report::Report;
 use crate::config::task::ChangeArgs;
 use crate::config::votes::require_connected;
 use crate::connect::{ConnectionArgs, is_same_address};
 use crate::consenters::is_same_node;
+use crate::lookup::history::find_config;
 use crate::lookup::member_channels::unchanged_channels;
 use crate::lookup::session::{Login, Session};
+use crate::membership::Watch;
 use crate::warnings::warn;
 use crate::{Failure, output};
 
@@ -99,7 +101,7 @@ impl Nodes {
         let is_added = unchanged.is_ok_and(|config| config == *current.config());
         if self.old == self.new {
             // Repeating a replacement that has failed must not report success.
-            let node = Replacement::new(session, current, self.new.clone()).await?;
+            let node = Watch::new(session, current, self.new.clone()).await?;
             if is_added && node.is_failed_follower(current).await {
                 return Ok(Remaining::Rest(None));
             }
@@ -147,8 +149,8 @@ impl Nodes {
         login: &Login,
         how: &ChangeArgs,
     ) -> Result<(), Failure> {
-        let old = Replacement::new(session, &current, self.old.clone()).await?;
-        let steps = replacement_steps(entries(&current).len(), old.check_vote().await.is_ok());
+        let old = Watch::new(session, &current, self.old.clone()).await?;
+        let steps = replacement_steps(entries(&current).len(), old.may_vote().await);
         let mut draft = Draft::new(current);
         for step in steps {
             draft.step(|config| self.step(config, step))?;
@@ -168,11 +170,11 @@ impl Nodes {
         step: Option<ReplacementStep>,
         how: ChangeArgs,
     ) -> Result<(), Failure> {
-        let new = Replacement::new(session, current, self.new.clone()).await?;
+        let new = Watch::new(session, current, self.new.clone()).await?;
         let time_limit = how.send.wait_max;
         let waits = how.submits() && !how.send.no_wait;
         if let Some(step) = step.filter(|_| how.submits()) {
-            new.wait_before_step(session, current, time_limit).await?;
+            wait_before_step(&new, session, current, &how.send).await?;
             let next = preflight::new_config(current, self.step(current.config().clone(), step)?)?;
             require_connected(&session.file, (current, &next), time_limit).await?;
         }
@@ -208,8 +210,8 @@ impl Nodes {
         if current.orderer().is_bft() {
             return Ok(None);
         }
-        let node = Replacement::new(session, current, self.new.clone()).await?;
-        if node.check_vote().await.is_ok() {
+        let node = Watch::new(session, current, self.new.clone()).await?;
+        if node.may_vote().await {
             return Ok(None);
         }
         Ok(Some(format!(

@@ -1,33 +1,7 @@
 use client::operations::Reason;
-use client::status::ChannelStatus;
-use serde_json::json;
 
 use super::*;
-
-/// Returns the reports of the healthy members `o-0`, `o-1` and so on.
-pub(crate) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
-    let members: Vec<_> = (1..=count).collect();
-    let node = |id: &u64| {
-        let report = json!({
-            "ready": true, "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1,
-            "consensus": {"type": kind, "id": id, "leader": 1, "term": 1, "members": members, "active": members},
-        });
-        let said = serde_json::from_value(report).unwrap();
-        NodeStatus {
-            channels: vec![ChannelStatus { lag: 0, said }],
-            ..without_channels(&format!("o-{}", id - 1), "ready")
-        }
-    };
-    members.iter().map(node).collect()
-}
-
-pub(crate) fn without_channels(name: &str, state: &str) -> NodeStatus {
-    NodeStatus {
-        node: name.to_owned(),
-        state: state.to_owned(),
-        ..NodeStatus::default()
-    }
-}
+use crate::quorum::testing::{healthy, without_channels};
 
 fn can_stop(nodes: &[NodeStatus], stopping: &[&str]) -> bool {
     obstacles(nodes, stopping, SmallChannels::Protect).is_empty()
@@ -168,4 +142,53 @@ fn dead_node_counts_as_failed_only_once() {
     nodes[0].channels[0].said.info.consensus.as_mut().unwrap().active = vec![1, 2, 3, 4];
     nodes.push(without_channels("o-4", "unreachable"));
     assert!(can_stop(&nodes, &["o-0"]));
+}
+
+#[test]
+fn node_without_members_is_needed_or_cannot_be_checked() {
+    let mut nodes = healthy("etcdraft", 4);
+    nodes[0].channels[0].said.info.consensus = None;
+    let cause = |nodes: &[NodeStatus]| obstacles(nodes, &["o-0"], SmallChannels::Protect).remove(0);
+    assert!(matches!(cause(&nodes), Obstacle::Solo { .. }));
+    nodes[0].note = Some("no /readyz".to_owned());
+    assert!(cause(&nodes).to_string().starts_with("cannot tell"));
+}
+
+#[test]
+fn rotation_needs_enough_other_members() {
+    for (kind, members, leader, active, expected) in [
+        ("etcdraft", 1, 1, &[1][..], true),
+        ("etcdraft", 2, 1, &[1, 2], true),
+        ("etcdraft", 2, 1, &[1], false),
+        ("etcdraft", 3, 2, &[1, 2, 3], true),
+        ("etcdraft", 3, 2, &[1, 2], false),
+        ("etcdraft", 3, 0, &[1, 2, 3], false),
+        ("etcdraft", 5, 2, &[1, 2, 3, 4], true),
+        ("etcdraft", 5, 2, &[1, 2, 3], false),
+        ("BFT", 4, 2, &[1, 2, 3, 4], true),
+        ("BFT", 4, 2, &[1, 2, 3], false),
+        ("BFT", 7, 2, &[1, 2, 3, 4, 5], false),
+    ] {
+        for is_ready in [true, false] {
+            let mut nodes = [
+                healthy(kind, members).remove(0),
+                without_channels("o-1", "unreachable"),
+            ];
+            let report = &mut nodes[0].channels[0].said;
+            report.ready = is_ready;
+            let cluster = report.info.consensus.as_mut().unwrap();
+            (cluster.leader, cluster.active) = (leader, active.to_vec());
+            let found = check_rotation(&nodes, "o-0", "ch");
+            assert_eq!(found.is_ok(), expected, "{kind} {members} {active:?}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn active_member_that_does_not_vote_blocks_other_rotations() {
+    let mut nodes = healthy("BFT", 4);
+    nodes[3].channels[0].said.ready = false;
+    assert!(check_rotation(&nodes, "o-0", "ch").is_err());
+    assert_eq!(check_rotation(&nodes, "o-0", "other"), Ok(()));
+    assert_eq!(check_rotation(&nodes[3..], "o-3", "ch"), Ok(()));
 }

@@ -1,0 +1,156 @@
+//! Decides whether every channel keeps its quorum while some nodes are stopped.
+
+use client::operations::ChannelReadiness;
+use client::participation::Consensus;
+use client::status::{EXTERNAL, NodeStatus};
+
+use super::remains;
+use super::reports::{Report, Reports, Role};
+
+/// The treatment of channels that have too few members to tolerate any failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum SmallChannels {
+    /// Never stop a member.
+    Protect,
+    /// Accept an outage, provided that all members are available now.
+    Interrupt,
+}
+
+/// A reason why a node must keep running.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Obstacle {
+    #[error("the channels of {node} are unknown: {cause}")]
+    UnknownChannels { node: String, cause: String },
+    #[error(
+        "cannot tell whether channel {channel} needs {node}: the node does not report the channel's members, as with \
+         Fabric's orderer or a solo channel"
+    )]
+    UnknownMembers { channel: String, node: String },
+    #[error("channel {channel} needs {node}: the node reports no other member")]
+    Solo { channel: String, node: String },
+    #[error("channel {channel} needs {node}: {shortfall}")]
+    Needed {
+        channel: String,
+        node: String,
+        shortfall: Shortfall,
+    },
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("only {available} of {members} members would be available, and a quorum requires {quorum}")]
+pub(crate) struct Shortfall {
+    available: usize,
+    members: usize,
+    quorum: usize,
+}
+
+impl Shortfall {
+    fn new(cluster: &Consensus, available: usize) -> Self {
+        Self {
+            available,
+            members: cluster.members.len(),
+            quorum: cluster.quorum(),
+        }
+    }
+}
+
+/// Returns the reasons why the nodes with the names in `stopping` must keep running.
+pub(crate) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallChannels) -> Vec<Obstacle> {
+    let mut found = Vec::new();
+    for status in nodes.iter().filter(|node| stopping.contains(&node.node.as_str())) {
+        if !has_known_channels(status) {
+            let cause = status.error.as_ref().or(status.note.as_ref());
+            found.push(Obstacle::UnknownChannels {
+                node: status.node.clone(),
+                cause: cause.unwrap_or(&status.state).clone(),
+            });
+        }
+        for report in status.channels.iter().map(|channel| &channel.said) {
+            let (channel, node) = (report.info.name.clone(), status.node.clone());
+            if let Some(cluster) = membership(report) {
+                if let Err(shortfall) = check_stop(&reports_on(nodes, &channel), cluster, stopping, small) {
+                    found.push(Obstacle::Needed {
+                        channel,
+                        node,
+                        shortfall,
+                    });
+                }
+            } else if report.ready && report.info.is_ordering() && small == SmallChannels::Protect {
+                // Only /readyz, which leaves neither a note nor an error, shows that the node is not Fabric's.
+                found.push(match status.note.as_ref().or(status.error.as_ref()) {
+                    Some(_) => Obstacle::UnknownMembers { channel, node },
+                    None => Obstacle::Solo { channel, node },
+                });
+            }
+        }
+    }
+    found
+}
+
+fn check_stop(
+    reports: &Reports,
+    cluster: &Consensus,
+    stopping: &[&str],
+    small: SmallChannels,
+) -> Result<(), Shortfall> {
+    // The list of a node that is not ready may be stale.
+    if !reports.has_voter() {
+        return Err(Shortfall::new(cluster, 0));
+    }
+    let is_interrupted = small == SmallChannels::Interrupt && cluster.members.len() == cluster.quorum();
+    let kept = members_without(reports, cluster, if is_interrupted { &[] } else { stopping });
+    remains(reports, &kept, cluster.quorum()).map_err(|refusal| Shortfall::new(cluster, refusal.available()))
+}
+
+/// Fails unless the members other than `node` form a quorum of `channel` or, if they are too few, are all active. The
+/// node itself need not be ready, because its old keys may be the cause. Nodes that do not respond count if the others
+/// list them as active, so the caller must wait until those lists are current.
+pub(crate) fn check_rotation(nodes: &[NodeStatus], node: &str, channel: &str) -> Result<(), Shortfall> {
+    let reports = reports_on(nodes.iter().filter(|status| status.answered()), channel);
+    let Some((_, cluster)) = reports.clusters().find(|(report, _)| report.node == node) else {
+        return Ok(());
+    };
+    let kept = members_without(&reports, cluster, &[node]);
+    remains(&reports, &kept, cluster.quorum().min(kept.len()))
+        .map_err(|refusal| Shortfall::new(cluster, refusal.available()))
+}
+
+fn members_without(reports: &Reports, cluster: &Consensus, nodes: &[&str]) -> Vec<Option<u64>> {
+    let is_named = |report: &Report| nodes.contains(&report.node.as_str());
+    let members = cluster.members.iter().copied();
+    let kept = members.filter(|id| !reports.of_member(*id).is_some_and(is_named));
+    kept.map(Some).collect()
+}
+
+fn has_known_channels(node: &NodeStatus) -> bool {
+    !node.channels.is_empty() || ["ready", "starting", "stopping"].contains(&node.state.as_str())
+}
+
+pub(crate) fn membership(report: &ChannelReadiness) -> Option<&Consensus> {
+    let cluster = report.info.consensus.as_ref();
+    cluster.filter(|cluster| {
+        report.info.consensus_relation == "consenter" && cluster.members.contains(&cluster.id)
+    })
+}
+
+/// Returns the members' reports on `channel`. A member that is not ready counts as stalled.
+fn reports_on<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>, channel: &str) -> Reports {
+    let mut reports = Reports::default();
+    for node in nodes {
+        let mut channels = node.channels.iter().map(|status| &status.said);
+        let found = channels.find(|report| report.info.name == channel);
+        if let Some(found) = found.filter(|found| membership(found).is_some()) {
+            let mut report = Report::new(&node.node, Some(found.info.clone()));
+            if !found.ready || node.reasons.iter().any(|reason| reason.blocking) {
+                report.role = Role::Stalled("it is not ready".to_owned());
+            }
+            reports.nodes.push(report);
+        } else if node.state != EXTERNAL || !node.reasons.is_empty() {
+            reports.unidentified += usize::from(found.map_or(node.channels.is_empty(), |found| !found.ready));
+        }
+    }
+    reports
+}
+
+#[cfg(test)]
+mod tests;

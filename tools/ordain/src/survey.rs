@@ -1,0 +1,111 @@
+//! Asks the operator's nodes for their reports on one channel, concurrently. `quorum` draws the conclusions.
+
+use std::time::Duration;
+
+use client::ConnectionFile;
+use client::connection::Target;
+use client::deliver::{DeliverError, Position};
+use client::envelope::EnvelopeSigner;
+use client::participation::{AdminClient, AdminError};
+use client::status::NodeAccess;
+use futures::future::join_all;
+use protos::ChannelId;
+use tokio::time::timeout;
+
+use crate::Failure;
+use crate::connect::silence::is_silent;
+use crate::lookup::channels::listeners;
+use crate::lookup::history::fetch;
+use crate::nodes::Nodes;
+use crate::quorum::reports::{Report, Reports, Role};
+
+/// A node that does not respond within this time counts as stopped.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) struct Survey {
+    pub(crate) channel: ChannelId,
+    nodes: Vec<NodeAccess>,
+}
+
+impl Survey {
+    /// Uses each node's admin listener, or else its operations listener. Config commands do not require either, so
+    /// listeners with unusable settings are left out.
+    pub(crate) async fn new(file: &ConnectionFile, channel: &ChannelId) -> Self {
+        let mut survey = Self::of_admins(listeners(file).await.unwrap_or_default(), channel);
+        let mut others = ConnectionFile {
+            admin_tls: None,
+            ..file.clone()
+        };
+        others.orderers.retain(|node| node.admin.is_none());
+        let others = Nodes::from_file(&others).map(|nodes| nodes.access);
+        survey.nodes.extend(others.unwrap_or_default());
+        survey
+    }
+
+    /// Each listener comes with its node's address.
+    pub(crate) fn of_admins(
+        admins: impl IntoIterator<Item = (String, AdminClient)>,
+        channel: &ChannelId,
+    ) -> Self {
+        let node = |(name, admin)| NodeAccess {
+            name,
+            operations: None,
+            admin: Some(admin),
+        };
+        Self {
+            channel: channel.clone(),
+            nodes: admins.into_iter().map(node).collect(),
+        }
+    }
+
+    /// Returns the reports of the nodes that respond.
+    pub(crate) async fn reports(&self) -> Reports {
+        let queries = self
+            .nodes
+            .iter()
+            .map(|node| timeout(RESPONSE_TIMEOUT, self.query(node)));
+        join_all(queries).await.into_iter().flatten().flatten().collect()
+    }
+
+    async fn query(&self, node: &NodeAccess) -> Option<Report> {
+        let info = match &node.admin {
+            Some(admin) if is_silent(admin.url()) => return None,
+            Some(admin) => match admin.info(&self.channel).await {
+                Err(AdminError::Refused { status: 404, .. }) => None,
+                info => Some(info.ok()?),
+            },
+            // A node that is starting omits channels, so an absent channel proves nothing here.
+            None => {
+                let channels = node.operations.as_ref()?.readiness().await.ok()?.channels;
+                let mut infos = channels.into_iter().map(|channel| channel.info);
+                Some(infos.find(|info| info.name == self.channel.as_str())?)
+            }
+        };
+        Some(Report::new(&node.name, info))
+    }
+}
+
+/// Finds the role of a node as any reader of the channel can.
+pub(crate) async fn role_by_deliver(target: &Target, signer: &EnvelopeSigner) -> Role {
+    if is_silent(&target.address.to_string()) {
+        return Role::Unreachable("no response".to_owned());
+    }
+    match timeout(RESPONSE_TIMEOUT, ask_for_newest_block(target, signer)).await {
+        Ok(role) => role.unwrap_or_else(|failure| Role::Unreachable(failure.to_string())),
+        Err(_) => Role::Unreachable(format!("no response within {RESPONSE_TIMEOUT:?}")),
+    }
+}
+
+/// A follower responds like a node that has not joined. A consenter that cannot order serves only best-effort requests.
+async fn ask_for_newest_block(target: &Target, signer: &EnvelopeSigner) -> Result<Role, Failure> {
+    let connection = target.connect().await?;
+    let newest = |best_effort| fetch(&connection, signer, Position::Newest, best_effort);
+    match newest(false).await {
+        Ok(_) => Ok(Role::Voter),
+        Err(error @ DeliverError::Refused { status: 404 | 503 }) => Ok(match newest(true).await {
+            Ok(_) => Role::Stalled(error.to_string()),
+            Err(_) => Role::Follower("it is a follower, or has not joined the channel".to_owned()),
+        }),
+        Err(error) => Err(error.into()),
+    }
+}
