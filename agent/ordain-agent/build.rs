@@ -28,15 +28,21 @@ const API: [&str; 9] = [
     "agent/watcher.proto",
 ];
 /// Calls that were added to a released service. Their server methods get a default, so that existing implementations still compile.
-const ADDED_CALLS: [&str; 5] = [
+const ADDED_CALLS: [&str; 6] = [
     "list_findings",
+    "pay_checked_invoice",
     "run_once",
     "move_watched",
     "start_watching_multi_ledger",
     "list_watched_multi_ledger",
 ];
 /// Types that can get more fields or variants without breaking Rust clients.
-const NON_EXHAUSTIVE: [&str; 3] = ["RunOnceRequest", "RunOnceRequest.operation", "SinglePayment"];
+const NON_EXHAUSTIVE: [&str; 4] = [
+    "PayCheckedInvoiceRequest",
+    "RunOnceRequest",
+    "RunOnceRequest.operation",
+    "SinglePayment",
+];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {

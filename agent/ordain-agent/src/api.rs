@@ -21,6 +21,10 @@ pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
 /// repeating the call will not reveal the outcome, and otherwise `undecided` or absent.
 pub const OUTCOME: &str = "ordain-outcome";
 
+/// Response header of `RunOnce` and of the calls that pay invoices: `AMOUNT ASSET ACCOUNT`, followed by the payee's name
+/// if it has one in ASCII.
+pub const PAID: &str = "ordain-paid";
+
 /// Response header set by calls that move funds on an ordering channel. It has one `CHANNEL BLOCK TXID` value for each
 /// channel.
 pub const RECEIPT: &str = "ordain-receipt";

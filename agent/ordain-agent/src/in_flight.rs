@@ -39,14 +39,17 @@ pub(crate) async fn unless_pending<T, F: Future<Output = Result<T, String>>>(
     }
 }
 
+/// Returns the asset of a payment, which may omit the only asset of its `channel`.
+pub(crate) fn asset<'a>(channel: &'a PaymentChannel, payment: &'a Payment) -> &'a str {
+    match channel.balances.first() {
+        Some(only) if payment.asset.is_empty() => &only.asset,
+        _ => &payment.asset,
+    }
+}
+
 /// Returns a human-readable description of a payment in `channel`.
 pub(crate) fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
-    let only_asset = channel.balances.first().map_or("", |balance| &balance.asset);
-    let asset = if payment.asset.is_empty() {
-        only_asset
-    } else {
-        &payment.asset
-    };
+    let asset = asset(channel, payment);
     let text = format!("a payment of {} {asset} to {}", payment.amount, partner(channel));
     if payment.reference.is_empty() {
         return text;

@@ -1,13 +1,16 @@
 //! Selects a payment channel, sub-channel, swap channel or resolution by the name that a user gives.
 
 use cli::Failure;
-use tonic::Response;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response};
 
 use crate::api::v1::{PaymentChannel, SubChannel, SwapChannel};
 use crate::format::SHORT_ID_LENGTH;
 
 /// Response header of the lists of channels, with a value for each partner whose name is also an ID prefix.
 const RESERVED_NAME: &str = "ordain-reserved-name";
+/// Request header of the lists of channels, with the name that the caller is about to look up.
+const WANTED_NAME: &str = "ordain-wanted-name-bin";
 
 /// An object that users select by its ID, an ID prefix or its partner.
 pub(crate) trait Target {
@@ -26,6 +29,11 @@ pub(crate) trait Target {
     fn is_active(&self) -> bool {
         true
     }
+}
+
+/// A target that has a partner.
+pub(crate) trait Named: Target {
+    fn set_partner_name(&mut self, name: &str);
 }
 
 /// Returns the only target that `name` can mean. A name in `reserved` belongs to a partner, so it selects no other
@@ -67,8 +75,28 @@ fn is_hex(name: &str) -> bool {
     name.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
+/// Whether `name` has the form of an ID, an ID prefix or an account.
+pub(crate) fn is_id_prefix(name: &str) -> bool {
+    name.len() >= SHORT_ID_LENGTH && is_hex(name)
+}
+
 fn has_prefix(target: &impl Target, name: &str) -> bool {
-    name.len() >= SHORT_ID_LENGTH && is_hex(name) && target.id().starts_with(&name.to_ascii_lowercase())
+    is_id_prefix(name) && target.id().starts_with(&name.to_ascii_lowercase())
+}
+
+/// Creates a request for a list in which [`find`] is to look up `name`.
+pub(crate) fn list_request<M>(message: M, name: &str) -> Request<M> {
+    let mut request = Request::new(message);
+    let name = MetadataValue::from_bytes(name.as_bytes());
+    request.metadata_mut().insert_bin(WANTED_NAME, name);
+    request
+}
+
+/// Returns the name of a [`list_request`], or an empty string.
+pub(crate) fn wanted_name<M>(request: &Request<M>) -> String {
+    let name = request.metadata().get_bin(WANTED_NAME);
+    let name = name.and_then(|name| name.to_bytes().ok()).unwrap_or_default();
+    String::from_utf8_lossy(&name).into_owned()
 }
 
 /// Creates a response from which [`reserved_names`] reads the `partners` whose names start the ID of a listed target.
@@ -110,6 +138,12 @@ impl Target for PaymentChannel {
     }
 }
 
+impl Named for PaymentChannel {
+    fn set_partner_name(&mut self, name: &str) {
+        name.clone_into(&mut self.partner_name);
+    }
+}
+
 impl Target for SwapChannel {
     const KIND: &str = "swap channel";
     const LIST: &str = "swap list";
@@ -124,6 +158,12 @@ impl Target for SwapChannel {
 
     fn is_active(&self) -> bool {
         self.stage != "closing"
+    }
+}
+
+impl Named for SwapChannel {
+    fn set_partner_name(&mut self, name: &str) {
+        name.clone_into(&mut self.partner_name);
     }
 }
 

@@ -15,7 +15,7 @@ use state::wire::settlement::{Balances, Lock, Sub, SubState};
 pub struct PaymentChannelInfo {
     pub id: Id,
     pub partner: Account,
-    /// The partner's configured name.
+    /// The partner's name in the current settings, or else its account.
     pub partner_name: String,
     pub assets: Vec<AssetBalance>,
     /// The sub-channels with their balances.
@@ -71,7 +71,7 @@ impl Payments {
         });
         PaymentChannelInfo {
             partner: handle.partner,
-            partner_name: handle.partner_name.clone(),
+            partner_name: self.name_of(handle.partner),
             assets: shares(&family, state.balances.as_ref(), &state.locks),
             subs: subs.collect(),
             stage: shown.to_owned(),

@@ -11,6 +11,7 @@
 //! | [`pair`] | how two members agree on states; no I/O |
 //! | [`link`], [`links`] | connections between agents |
 //! | `member_tls` | TLS sessions, agent certificates and their issuers |
+//! | `partners` | the accounts that the names in the settings mean |
 //! | `instances` | detection of two agents that use the same account key |
 //! | `task`, `callers` | the task of one payment channel, and the callers that wait for it |
 //! | `received` | the numbered log of received payments |
@@ -55,6 +56,7 @@ mod member_tls;
 mod migration;
 mod opening;
 pub mod pair;
+mod partners;
 pub mod preimages;
 mod received;
 mod records;
@@ -99,6 +101,7 @@ pub use instances::OtherAgent;
 use links::{Links, PeerEvent};
 pub use opening::Opening;
 use pair::RequestError;
+use partners::Partners;
 pub use received::RECEIVED_KEPT;
 use received::ReceivedLog;
 pub use records::record_key;
@@ -190,8 +193,7 @@ struct Shared {
     unknown_channels: UnknownChannels,
     /// The number of remote guards that must confirm each state.
     confirmations: NonZeroUsize,
-    /// Partner accounts, keyed by configured name. An account is known after the first connection.
-    partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
+    partners: Partners,
     handles: Mutex<BTreeMap<Id, Arc<ChannelHandle>>>,
     accepting: Mutex<limits::PendingAcceptances>,
     /// Held while a record is stored and added, so that an ID never gets two tasks. Acceptances share the lock, because
@@ -215,8 +217,6 @@ struct Shared {
 struct ChannelHandle {
     commands: mpsc::Sender<Command>,
     partner: Account,
-    /// The partner's configured name.
-    partner_name: String,
     /// MSP ID of the partner's organisation if the partner opened the payment channel; empty if unknown.
     organisation: String,
     /// Dispute window in beats.
@@ -265,6 +265,18 @@ impl Payments {
         unknown_channels: UnknownChannels,
         confirmations: NonZeroUsize,
     ) -> Result<Self, StoreError> {
+        Self::start_with_addresses(parts, unknown_channels, confirmations, &BTreeMap::new())
+    }
+
+    /// Like `start_with_confirmations`, with the address of each partner, so that its account is known after a restart.
+    #[doc(hidden)]
+    pub fn start_with_addresses(
+        parts: Parts,
+        unknown_channels: UnknownChannels,
+        confirmations: NonZeroUsize,
+        addresses: &BTreeMap<String, String>,
+    ) -> Result<Self, StoreError> {
+        let partners = Partners::start(parts.partners, addresses, &parts.store, &parts.life)?;
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
@@ -279,7 +291,7 @@ impl Payments {
             terms: parts.terms,
             unknown_channels,
             confirmations,
-            partners: parts.partners,
+            partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),
             adding: tokio::sync::RwLock::default(),

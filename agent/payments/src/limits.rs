@@ -71,13 +71,13 @@ impl Payments {
             let (who, unopened_max, channels_max) = (who[index], UNOPENED_MAX[index], CHANNELS_MAX[index]);
             if taken.unopened >= unopened_max {
                 return Err(format!(
-                    "the agent has reached its limit of {unopened_max} payment channels that {who} but that \
+                    "the partner's agent has reached its limit of {unopened_max} payment channels that {who} but that \
                      are not yet in a block; finish opening those channels, or wait until they expire"
                 ));
             }
             if taken.channels >= channels_max {
                 return Err(format!(
-                    "the agent has reached its limit of {channels_max} payment channels that {who}; close \
+                    "the partner's agent has reached its limit of {channels_max} payment channels that {who}; close \
                      some of those channels"
                 ));
             }
@@ -90,9 +90,10 @@ impl Payments {
                 let has = taken.deposits.get(asset).copied().unwrap_or(0);
                 if *amount > 0 && has.saturating_add(*amount) > limit {
                     return Err(format!(
-                        "the agent has deposited {has} {asset} into payment channels that {who}, and its \
-                         limit is {limit}; close one of those channels, request a smaller deposit, or wait \
-                         20 minutes for any unopened channel to expire"
+                        "the partner's agent cannot deposit {amount} {asset}: its limit is {limit} for all \
+                         payment channels that {who}, and it has deposited {has} so far; request a smaller \
+                         deposit, close one of those channels, or wait 20 minutes for any unopened channel to \
+                         expire"
                     ));
                 }
             }

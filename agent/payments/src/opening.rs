@@ -208,46 +208,6 @@ impl Payments {
         })
     }
 
-    /// Returns the account of the member with this name in the settings. Available once the two agents have connected.
-    pub fn account_of(&self, name: &str) -> Option<Account> {
-        let named = self.0.partners.get(name).and_then(|account| *account.borrow());
-        named.or_else(|| {
-            let handles = self.0.handles.lock();
-            let mut with = handles.values();
-            let with = with.find(|handle| handle.partner_name == name);
-            with.map(|handle| handle.partner)
-        })
-    }
-
-    /// Returns the names of the partners in the settings.
-    #[doc(hidden)]
-    pub fn partner_names(&self) -> Vec<String> {
-        self.0.partners.keys().cloned().collect()
-    }
-
-    /// Returns whether the member with this account is connected or has a payment channel with the local member.
-    pub fn has_met(&self, account: Account) -> bool {
-        let mut named = self.0.partners.values();
-        self.0.links.is_connected(account)
-            || named.any(|named| *named.borrow() == Some(account))
-            || self
-                .0
-                .handles
-                .lock()
-                .values()
-                .any(|handle| handle.partner == account)
-    }
-
-    /// Looks up a connected member by its configured name or its account.
-    pub(super) fn partner(&self, name: &str) -> Result<Account, PaymentError> {
-        let known = self.0.partners.get(name).and_then(|account| *account.borrow());
-        let account = known.or_else(|| name.parse().ok());
-        let connected = account.filter(|account| self.0.links.is_connected(*account));
-        connected.ok_or_else(|| PaymentError::NoPartner {
-            name: name.to_owned(),
-        })
-    }
-
     /// Responds to another member's offer. Does not wait for the disk, so that other members' messages are not delayed.
     pub(super) fn offered(&self, from: Account, offer: Offer) {
         let params = offer.params.unwrap_or_default();
@@ -349,7 +309,7 @@ impl Payments {
             let allowed = self.0.terms.accept.get(name).copied().unwrap_or(0);
             if *amount > allowed {
                 return Err(format!(
-                    "the agent deposits at most {allowed} {name} automatically, but {amount} was requested"
+                    "the partner's agent deposits at most {allowed} {name} automatically, but {amount} was requested"
                 ));
             }
             let balance = self.0.replica.read(|state| asset::balance(state, own, name));
@@ -375,12 +335,6 @@ impl Payments {
             );
         }
         Ok(())
-    }
-
-    pub(super) fn name_of(&self, account: Account) -> String {
-        let mut partners = self.0.partners.iter();
-        let known = partners.find(|(_, known)| *known.borrow() == Some(account));
-        known.map_or_else(|| account.to_string(), |(name, _)| name.clone())
     }
 
     pub(super) fn on_response(&self, from: Account, id: &Id, response: Result<Bytes, String>) {

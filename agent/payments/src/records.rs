@@ -60,6 +60,7 @@ impl Payments {
         let id = channel_id(params);
         let partner = params.account(other(record.part()))?;
         self.0.guards.own.set_reserved(&id, true);
+        self.0.partners.note_recorded(&record.partner, partner);
         let window = params.window;
         let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
         let closing = Ct::new();
@@ -70,7 +71,6 @@ impl Payments {
         let handle = Arc::new(ChannelHandle {
             commands,
             partner,
-            partner_name: record.partner.clone(),
             organisation: record.organisation.clone(),
             window,
             family: watch::Sender::new(Arc::new(Family::from_pair(&pair))),
@@ -133,6 +133,7 @@ impl Payments {
         while let Some(event) = peer_events.recv().await {
             match event {
                 PeerEvent::Connected(account) => {
+                    self.0.partners.note_connected(account);
                     let handles: Vec<_> = self.0.handles.lock().values().cloned().collect();
                     for handle in handles.into_iter().filter(|handle| handle.partner == account) {
                         self.send_without_blocking(&handle, Command::Connected);

@@ -94,7 +94,7 @@ impl Payments {
         let restored = handles.values().filter(|handle| {
             handle.is_restored.load(Ordering::Relaxed) && !handle.family.borrow().is_unchecked
         });
-        restored.map(|handle| handle.partner_name.clone()).collect()
+        restored.map(|handle| self.name_of(handle.partner)).collect()
     }
 
     /// Fails if this agent has evidence that its records are not the latest for its account.

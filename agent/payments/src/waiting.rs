@@ -27,7 +27,7 @@ impl Payments {
     /// Returns a human-readable reason why a payment made now would be delayed, or `None` if there is no known reason.
     pub fn waits_for(&self, id: &Id) -> Option<String> {
         let handle = self.handle(id).ok()?;
-        let partner = &handle.partner_name;
+        let partner = self.name_of(handle.partner);
         if let Some(address) = self.0.links.instances().refused_by(handle.partner) {
             return Some(format!(
                 "{partner} is connected to another agent with this account, at {address}"
@@ -59,7 +59,7 @@ impl Payments {
         let unguarded = handles
             .values()
             .filter(|handle| handle.guarded.has_only_partner());
-        unguarded.map(|handle| handle.partner_name.clone()).collect()
+        unguarded.map(|handle| self.name_of(handle.partner)).collect()
     }
 
     /// Returns the remote guards that are not accepting states.

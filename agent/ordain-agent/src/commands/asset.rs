@@ -6,8 +6,9 @@ use serde_json::json;
 
 use super::keys::{self, KeyArg};
 use super::orders::Recipient;
-use super::receipts::Receipts;
-use super::{AgentArgs, arguments, orders};
+use super::receipts::{Paid, Receipts};
+use super::waiting::OptionalLimit;
+use super::{Agent, AgentArgs, arguments, orders};
 use crate::api::v1::run_once_request::Operation;
 use crate::api::v1::{ChannelRequest, IssueRequest, RedeemRequest, TransferRequest};
 
@@ -56,6 +57,8 @@ enum Action {
         again: bool,
         #[command(flatten)]
         key: KeyArg,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// Transfer funds to another account.
     ///
@@ -83,6 +86,8 @@ enum Action {
         again: bool,
         #[command(flatten)]
         key: KeyArg,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// Redeem an amount with the issuer, who pays it out off-chain.
     #[command(after_long_help = "Example:
@@ -101,20 +106,26 @@ enum Action {
         again: bool,
         #[command(flatten)]
         key: KeyArg,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
 }
 
 impl Args {
-    pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let channel = agent.channel();
-        let has_key = match &self.action {
-            Action::List { .. } => false,
-            Action::Issue { key, .. } | Action::Transfer { key, .. } | Action::Redeem { key, .. } => {
-                key.key.is_some()
+    async fn connect(&self, agent: &AgentArgs) -> Result<Agent, Failure> {
+        match &self.action {
+            Action::List { .. } => agent.connect().await,
+            Action::Issue { key, limit, .. }
+            | Action::Transfer { key, limit, .. }
+            | Action::Redeem { key, limit, .. } => {
+                keys::connect(limit.get().bound(agent.connect()), key.key.is_some()).await
             }
-        };
-        let mut api = keys::connect(agent.connect(), has_key).await?;
-        let (order, key, verb, asset, amount) = match self.action {
+        }
+    }
+
+    pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
+        let (mut api, channel) = (self.connect(agent).await?, agent.channel());
+        let (order, key, limit, verb, paid) = match self.action {
             Action::List { json } => {
                 let reply = api.list_assets(ChannelRequest { channel }).await?;
                 return list(reply.into_inner().assets, json);
@@ -126,17 +137,19 @@ impl Args {
                 new_account,
                 again,
                 key: KeyArg { key },
+                limit,
             } => {
+                let paid = Paid::new(amount, &asset, to.as_deref().unwrap_or_default());
                 let to = to.map(|to| Recipient::read(&to, new_account)).transpose()?;
                 let request = IssueRequest {
                     channel: channel.clone(),
                     known_only: to.as_ref().is_some_and(|to| to.known_only),
                     account: to.map(|to| to.name).unwrap_or_default(),
-                    asset: asset.clone(),
+                    asset,
                     amount,
                     once: !again,
                 };
-                (Operation::Issue(request), key, "issued", asset, amount)
+                (Operation::Issue(request), key, limit, "issued", paid)
             }
             Action::Transfer {
                 asset,
@@ -146,18 +159,20 @@ impl Args {
                 new_account,
                 again,
                 key: KeyArg { key },
+                limit,
             } => {
+                let paid = Paid::new(amount, &asset, &to);
                 let to = Recipient::read(&to, new_account)?;
                 let request = TransferRequest {
                     channel: channel.clone(),
-                    asset: asset.clone(),
+                    asset,
                     to: to.name,
                     amount,
                     note,
                     known_only: to.known_only,
                     once: !again,
                 };
-                (Operation::Transfer(request), key, "transferred", asset, amount)
+                (Operation::Transfer(request), key, limit, "transferred", paid)
             }
             Action::Redeem {
                 asset,
@@ -165,22 +180,22 @@ impl Args {
                 to,
                 again,
                 key: KeyArg { key },
+                limit,
             } => {
+                let paid = Paid::new(amount, &asset, &to);
                 let request = RedeemRequest {
                     channel: channel.clone(),
-                    asset: asset.clone(),
+                    asset,
                     amount,
                     to,
                     once: !again,
                 };
-                (Operation::Redeem(request), key, "redeemed", asset, amount)
+                (Operation::Redeem(request), key, limit, "redeemed", paid)
             }
         };
-        let response = orders::send(&mut api, &channel, order, key).await?;
-        Receipts::read(&response).print(
-            &format!("{verb} {amount} {asset}"),
-            json!({"asset": asset, "amount": amount}),
-        )
+        let response = orders::send(&api, &channel, order, key, limit.get()).await?;
+        let paid = Paid::read(&response).unwrap_or(paid);
+        Receipts::read(&response).print(&format!("{verb} {paid}"), paid.add_to(json!({})))
     }
 }
 

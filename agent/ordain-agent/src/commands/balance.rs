@@ -1,10 +1,12 @@
 //! `ordain-agent balance`
 
+use std::collections::BTreeMap;
+
 use cli::{Failure, output};
 use serde_json::json;
 
-use super::AgentArgs;
-use crate::api::v1::ListBalancesRequest;
+use super::{AgentArgs, payment_channels};
+use crate::api::v1::{Balance, ListBalancesRequest, PaymentChannel};
 
 /// Show the balances of an account.
 ///
@@ -24,11 +26,13 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
+        let is_own = self.account.is_none();
         let request = ListBalancesRequest {
             channel: agent.channel(),
             account: self.account.unwrap_or_default(),
         };
-        let response = agent.connect().await?.list_balances(request).await?;
+        let mut api = agent.connect().await?;
+        let response = api.list_balances(request).await?;
         let balances = response.into_inner().balances;
         if self.json {
             let by_asset = balances
@@ -37,12 +41,42 @@ impl Args {
             let by_asset: serde_json::Map<_, _> = by_asset.collect();
             return output::json(&json!({"balances": by_asset}));
         }
-        if balances.is_empty() {
-            return output::line("nothing");
+        table(balances)?;
+        if is_own {
+            let channels = payment_channels::list(&mut api, &agent.channel()).await;
+            for (asset, amount) in own_funds(&channels.unwrap_or_default()) {
+                eprintln!(
+                    "not included: {amount} {asset} in payment channels; see ordain-agent payment list"
+                );
+            }
         }
-        let rows = balances
-            .into_iter()
-            .map(|balance| [balance.asset, balance.amount.to_string()]);
-        output::table(["asset", "amount"], &rows.collect::<Vec<_>>())
+        Ok(())
     }
+}
+
+fn table(balances: Vec<Balance>) -> Result<(), Failure> {
+    if balances.is_empty() {
+        return output::line("nothing");
+    }
+    let rows = balances
+        .into_iter()
+        .map(|balance| [balance.asset, balance.amount.to_string()]);
+    output::table(["asset", "amount"], &rows.collect::<Vec<_>>())
+}
+
+/// Sums this member's balances in payment channels and their sub-channels, by asset.
+fn own_funds(channels: &[PaymentChannel]) -> BTreeMap<&str, u128> {
+    let mut sums = BTreeMap::new();
+    for channel in channels {
+        let in_subs = channel.sub_channels.iter().flat_map(|sub| &sub.balances);
+        for balance in channel
+            .balances
+            .iter()
+            .chain(in_subs)
+            .filter(|balance| balance.own > 0)
+        {
+            *sums.entry(balance.asset.as_str()).or_default() += u128::from(balance.own);
+        }
+    }
+    sums
 }

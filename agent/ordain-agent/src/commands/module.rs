@@ -12,7 +12,8 @@ use serde_json::json;
 use services::member::MESSAGE_BYTES_MAX;
 use tonic::transport::Channel;
 
-use super::{AgentArgs, outcome};
+use super::waiting::OptionalLimit;
+use super::{Agent, AgentArgs, orders, outcome};
 use crate::api::ModulesClient;
 use crate::api::v1::{GetModuleRecordRequest, ListModuleRecordsRequest, SubmitMessageRequest};
 
@@ -39,6 +40,8 @@ enum Action {
         module: String,
         /// File with the encoded message, or - for standard input.
         file: PathBuf,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// Write the raw value of a record to standard output.
     #[command(after_long_help = "Example:
@@ -70,16 +73,22 @@ enum Action {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let (mut api, channel) = (ModulesClient::new(agent.transport().await?), agent.channel());
+        let transport = match self.action {
+            Action::Send { limit, .. } => limit.get().bound(agent.transport()).await?,
+            _ => agent.transport().await?,
+        };
+        let (mut api, channel) = (ModulesClient::new(transport.clone()), agent.channel());
         match self.action {
-            Action::Send { module, file } => {
+            Action::Send { module, file, limit } => {
                 let data = read(&file)?;
                 let request = SubmitMessageRequest {
-                    channel,
+                    channel: channel.clone(),
                     module,
                     data,
                 };
-                let response = outcome::call(api.submit_message(request), "module list").await?;
+                let (agent, sending) = (Agent::new(transport), api.submit_message(request));
+                let response =
+                    orders::send_without_key(&agent, &channel, limit.get(), sending, "module list").await?;
                 let code = response.into_inner().code;
                 match code.as_str() {
                     "OK" | "SAME" => {

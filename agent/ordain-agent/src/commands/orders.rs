@@ -9,9 +9,9 @@ use services::account::{Account, Checksum};
 use services::state::operations::{KEY_ID, random_key};
 use tokio::signal;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Code, Response};
+use tonic::{Code, Response, Status};
 
-use super::waiting::{BLOCK_QUIET_TIME, QUIET_TIME};
+use super::waiting::{BLOCK_QUIET_TIME, Limit, NO_BLOCK, QUIET_TIME};
 use super::{Agent, keys, outcome};
 use crate::api::v1::run_once_request::Operation;
 use crate::api::v1::{ChannelRequest, Done, OpenOrder, RunOnceRequest, TakeBackOrderRequest};
@@ -97,20 +97,56 @@ pub(super) fn describe(order: &OpenOrder) -> String {
 /// Sends an order, reports progress, and cancels the order on Ctrl-C if possible. An order without a chosen key gets a
 /// random one, which identifies it among identical orders.
 pub(super) async fn send(
-    api: &mut Agent,
+    api: &Agent,
     channel: &str,
     order: Operation,
     chosen: Option<String>,
+    limit: Limit,
 ) -> Result<Response<Done>, Failure> {
     let is_chosen = chosen.is_some();
+    if !is_chosen {
+        limit.check_before_call()?;
+    }
     let key = chosen.unwrap_or_else(random_key);
     let mut response = pin!(call(api.clone(), order.clone(), &key, is_chosen));
     let progress = report_progress(api.clone(), channel, &order);
-    tokio::select! {
-        response = &mut response => response,
-        never = progress => match never {},
-        Ok(()) = signal::ctrl_c() => Err(cancel(api, channel, &order, &key).await),
-    }
+    let sending = async {
+        tokio::select! {
+            response = &mut response => response,
+            never = progress => match never {},
+            Ok(()) = signal::ctrl_c() => Err(cancel(&mut api.clone(), channel, &order, &key).await),
+        }
+    };
+    wait(api, channel, limit, sending, &keys::undecided_hint(&key)).await
+}
+
+/// Makes a call that has no key and waits for a block. `command` shows its outcome.
+pub(super) async fn send_without_key<T>(
+    api: &Agent,
+    channel: &str,
+    limit: Limit,
+    call: impl Future<Output = Result<T, Status>>,
+    command: &str,
+) -> Result<T, Failure> {
+    limit.check_before_call()?;
+    let hint = outcome::check_with(command);
+    wait(api, channel, limit, outcome::call(call, command), &hint).await
+}
+
+/// Waits for a call until the timeout. The oldest pending order explains a delay, because the others wait for it.
+async fn wait<T>(
+    api: &Agent,
+    channel: &str,
+    limit: Limit,
+    call: impl Future<Output = Result<T, Failure>>,
+    hint: &str,
+) -> Result<T, Failure> {
+    let explain = async {
+        let open = open(&mut api.clone(), channel).await?;
+        let reason = open.first().map_or(NO_BLOCK, |order| &order.waits_for);
+        Ok(limit.timed_out(reason).hint(hint))
+    };
+    limit.call(call, explain, hint).await
 }
 
 async fn call(

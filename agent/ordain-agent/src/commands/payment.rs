@@ -26,7 +26,7 @@ use crate::lookup::partner;
 #[command(after_long_help = "Examples:
   ordain-agent payment open south eur --own 10000 --theirs 10000
   ordain-agent payment send south 250
-  ordain-agent payment send --invoice $INVOICE --via bank,shop
+  ordain-agent payment send south 250 --invoice $INVOICE
   ordain-agent payment finish south")]
 pub(crate) struct Args {
     #[command(subcommand)]

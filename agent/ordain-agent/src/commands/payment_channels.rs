@@ -23,7 +23,8 @@ pub(super) async fn find(
     limit: Limit,
 ) -> Result<PaymentChannel, Failure> {
     let channel = channel.to_owned();
-    let listing = async { Ok(api.list_payment_channels(ChannelRequest { channel }).await?) };
+    let request = lookup::list_request(ChannelRequest { channel }, name);
+    let listing = async { Ok(api.list_payment_channels(request).await?) };
     let response = limit.bound(listing).await?;
     let reserved = lookup::reserved_names(&response);
     lookup::find(response.into_inner().payment_channels, name, &reserved)

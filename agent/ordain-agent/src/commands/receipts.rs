@@ -1,4 +1,4 @@
-//! Prints the transaction id and the block of a call that moved money, from the response header [`RECEIPT`].
+//! Prints the result of a call that moved money, from the response headers [`PAID`] and [`RECEIPT`].
 
 use std::fmt;
 
@@ -7,7 +7,60 @@ use serde_json::{Value, json};
 use tonic::Response;
 
 use super::outcome::undecided;
-use crate::api::RECEIPT;
+use crate::api::{PAID, RECEIPT};
+
+/// The amount, the asset and the payee of a transfer or payment.
+pub(super) struct Paid {
+    amount: u64,
+    asset: String,
+    /// The account, if the agent has reported it.
+    payee: Option<String>,
+    payee_name: String,
+}
+
+impl Paid {
+    /// Describes a request, in case the agent does not report what it has paid.
+    pub(super) fn new(amount: u64, asset: &str, payee_name: &str) -> Self {
+        Self {
+            amount,
+            asset: asset.to_owned(),
+            payee: None,
+            payee_name: payee_name.to_owned(),
+        }
+    }
+
+    pub(super) fn with_account(self, account: &str) -> Self {
+        let payee = Some(account.to_owned());
+        Self { payee, ..self }
+    }
+
+    pub(super) fn read<T>(response: &Response<T>) -> Option<Self> {
+        let mut words = response.metadata().get(PAID)?.to_str().ok()?.splitn(4, ' ');
+        let (amount, asset, account) = (words.next()?.parse().ok()?, words.next()?, words.next()?);
+        Some(Self::new(amount, asset, words.next().unwrap_or(account)).with_account(account))
+    }
+
+    pub(super) fn add_to(&self, mut result: Value) -> Value {
+        result["amount"] = json!(self.amount);
+        result["asset"] = json!(self.asset);
+        result["payee"] = json!(self.payee);
+        result["payee_name"] = json!(self.payee_name);
+        result
+    }
+}
+
+impl fmt::Display for Paid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.amount)?;
+        if !self.asset.is_empty() {
+            write!(f, " {}", self.asset)?;
+        }
+        if !self.payee_name.is_empty() {
+            write!(f, " to {}", self.payee_name)?;
+        }
+        Ok(())
+    }
+}
 
 struct Transaction {
     channel: String,

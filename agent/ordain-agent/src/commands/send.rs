@@ -8,32 +8,36 @@ use services::state::operations::random_key;
 use tonic::{Code, Status};
 
 use super::keys::{self, KeyArg};
-use super::receipts::Receipts;
+use super::receipts::{Paid, Receipts};
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, outcome, payment_channels};
 use crate::api::v1::run_once_request::Operation;
-use crate::api::v1::{PayInvoiceRequest, PayRequest, Payment, RunOnceRequest, SinglePayment};
+use crate::api::v1::{
+    PayCheckedInvoiceRequest, PayInvoiceRequest, PayRequest, Payment, PaymentChannel, RunOnceRequest,
+    SinglePayment,
+};
 use crate::{in_flight, lookup};
 
 /// Pay a partner within a payment channel, or pay an invoice through intermediaries.
 ///
 /// The payment is off-chain, so it has no transaction id or block number. The intermediaries listed in --via lock the
 /// amount until the recipient accepts it; otherwise it is refunded. An invoice is paid only once, even if the command
-/// is repeated.
+/// is repeated. Specify the payee and the amount with --invoice, so that any other invoice is refused.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment send south 250
   ordain-agent payment send south 250 --asset eur --reference 'order 17' --key order-17
-  ordain-agent payment send --invoice $INVOICE --via bank,shop")]
+  ordain-agent payment send south 250 --invoice $INVOICE
+  ordain-agent payment send ACCOUNT 250 --asset eur --invoice $INVOICE --via bank,shop")]
 pub(super) struct Args {
-    /// Payment channel: partner, id or id prefix.
-    #[arg(required_unless_present = "invoice")]
+    /// Payment channel: partner, id or id prefix. With --invoice, the expected payee: partner or account.
+    #[arg(required_unless_present = "invoice", requires = "amount")]
     to: Option<String>,
     /// Amount, in the asset's unit.
     #[arg(required_unless_present = "invoice", value_parser = arguments::amount)]
     amount: Option<u64>,
     /// Name of the asset, if the payment channel holds several.
-    #[arg(long, value_name = "ASSET", default_value = "")]
+    #[arg(long, value_name = "ASSET", default_value = "", requires = "to")]
     asset: String,
     /// Payment reference, visible only to the partner.
     #[arg(long, value_name = "TEXT", default_value = "")]
@@ -41,8 +45,8 @@ pub(super) struct Args {
     /// Id or id prefix of the sub-channel to pay in.
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     sub: Option<String>,
-    /// Invoice printed by the recipient's `payment request`.
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["to", "amount", "asset", "reference", "sub", "key"])]
+    /// Invoice printed by the recipient's `payment request`. Without a payee and an amount, any invoice is paid.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["reference", "sub", "key"])]
     invoice: Option<String>,
     /// Intermediaries, nearest first. Specify each intermediary by its account, or by its name in the previous member's
     /// settings.
@@ -64,18 +68,15 @@ impl Args {
 
     pub(super) async fn run(self, api: &mut Agent, channel: String) -> Result<(), Failure> {
         if let Some(invoice) = self.invoice {
-            let mut waiting = CommandWaiter::new(api, &channel, Subject::Route, self.limit);
-            let request = PayInvoiceRequest {
+            let request = PayCheckedInvoiceRequest {
                 channel,
                 invoice,
                 via: self.via,
+                payee: self.to.unwrap_or_default(),
+                amount: self.amount.unwrap_or_default(),
+                asset: self.asset,
             };
-            let paying = async { Ok(api.pay_invoice(request).await?.into_inner()) };
-            let check_hint = "to check the outcome, repeat the command with the same invoice (an invoice is never paid twice)";
-            let outcome_hint = format!("the payment will either complete or be refunded; {check_hint}");
-            let paid = waiting.wait(paying, &outcome_hint, check_hint).await?;
-            let text = format!("paid; receipt {}", paid.receipt);
-            return Receipts::default().print(&text, json!({"receipt": paid.receipt}));
+            return pay_invoice(api, request, self.amount.is_some(), self.limit).await;
         }
         let to = self.to.unwrap_or_default();
         let payment = Payment {
@@ -99,7 +100,8 @@ impl Args {
         }
         let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(found.id.clone()), self.limit);
         waiting.until_possible("nothing was paid").await?;
-        let paid = json!({"id": found.id, "amount": payment.amount});
+        let paid = describe(&found, &payment);
+        let result = paid.add_to(json!({"id": found.id}));
         // Without a reference, the agent's check would make concurrent commands wait for each other.
         let once = !self.again && !payment.reference.is_empty();
         let payment = SinglePayment {
@@ -116,7 +118,51 @@ impl Args {
              not cancel it; do not send it again while ordain-agent payment list shows it as in flight, and check \
              the balance afterwards";
         waiting.work(pay(api, payment), outcome_hint).await??;
-        Receipts::default().print("paid", paid)
+        Receipts::default().print(&format!("paid {paid}"), result)
+    }
+}
+
+fn describe(channel: &PaymentChannel, payment: &Payment) -> Paid {
+    let asset = in_flight::asset(channel, payment);
+    Paid::new(payment.amount, asset, lookup::partner(channel)).with_account(&channel.partner)
+}
+
+/// Pays an invoice. Unless `is_checked` is set, the expectations in `request` are ignored.
+async fn pay_invoice(
+    api: &mut Agent,
+    request: PayCheckedInvoiceRequest,
+    is_checked: bool,
+    limit: Limit,
+) -> Result<(), Failure> {
+    let mut waiting = CommandWaiter::new(api, &request.channel, Subject::Route, limit);
+    let paying = async {
+        if is_checked {
+            return match api.pay_checked_invoice(request).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(None),
+                response => response.map(Some),
+            };
+        }
+        let request = PayInvoiceRequest {
+            channel: request.channel,
+            invoice: request.invoice,
+            via: request.via,
+        };
+        api.pay_invoice(request).await.map(Some)
+    };
+    let check_hint =
+        "to check the outcome, repeat the command with the same invoice (an invoice is never paid twice)";
+    let outcome_hint = format!("the payment will either complete or be refunded; {check_hint}");
+    let Some(response) = waiting.wait(paying, &outcome_hint, check_hint).await? else {
+        let failure = Failure::new("the agent is too old to check an invoice, so this command paid nothing");
+        return Err(failure.hint("restart the agent with this version"));
+    };
+    let receipt = &response.get_ref().receipt;
+    let result = json!({"receipt": receipt});
+    match Paid::read(&response) {
+        Some(paid) => {
+            Receipts::default().print(&format!("paid {paid}; receipt {receipt}"), paid.add_to(result))
+        }
+        None => Receipts::default().print(&format!("paid; receipt {receipt}"), result),
     }
 }
 
@@ -155,9 +201,13 @@ async fn pay(api: &mut Agent, payment: SinglePayment) -> Result<Result<(), Failu
 /// The agent selects the payment channel, because the first command's payment channel may be closed by now.
 async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Limit) -> Result<(), Failure> {
     let found = payment_channels::find(api, &payment.channel, &payment.to, limit).await;
+    let requested = payment.payment.clone().unwrap_or_default();
+    let asset = found
+        .as_ref()
+        .map_or(&requested.asset[..], |found| in_flight::asset(found, &requested));
+    let requested = Paid::new(requested.amount, asset, &payment.to);
     let subject = Subject::Channel(found.map(|found| found.id).unwrap_or_default());
     let mut waiting = CommandWaiter::new(api, &payment.channel, subject, limit);
-    let paid = json!({"key": key, "amount": payment.payment.as_ref().map(|payment| payment.amount)});
     let request = RunOnceRequest {
         key: key.to_owned(),
         operation: Some(Operation::Pay(payment)),
@@ -166,8 +216,9 @@ async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Lim
     let paying = async { Ok(api.run_once(request).await) };
     let hint = keys::undecided_hint(key);
     let response = waiting.wait(paying, &hint, &hint).await?;
-    response.map_err(|status| keys::failure(status, key, true))?;
-    Receipts::default().print("paid", paid)
+    let response = response.map_err(|status| keys::failure(status, key, true))?;
+    let paid = Paid::read(&response).unwrap_or(requested);
+    Receipts::default().print(&format!("paid {paid}"), paid.add_to(json!({"key": key})))
 }
 
 /// Checks the listed payments, because the command sends nothing to the agent while the payment channel is blocked.
@@ -220,7 +271,7 @@ mod tests {
     use tower::service_fn;
 
     use super::*;
-    use crate::api::v1::{ListPaymentChannelsResponse, PayResponse, PayResult, PaymentChannel};
+    use crate::api::v1::{ListPaymentChannelsResponse, PayResponse, PayResult};
 
     #[derive(Parser)]
     struct Command {
@@ -258,14 +309,19 @@ mod tests {
         Ok(respond(request, PayResponse { results }).await)
     }
 
-    #[tokio::test]
-    async fn payment_without_a_key_needs_no_key_from_the_agent() {
+    async fn connect_to_old_agent() -> (Agent, mpsc::Receiver<String>) {
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = format!("http://{}", incoming.local_addr().unwrap());
         let (sender, calls) = mpsc::channel();
         let agent = service_fn(move |request| old_agent(request, sender.clone()));
         tokio::spawn(Server::builder().serve_with_incoming(agent, incoming));
-        let mut api = Agent::new(Endpoint::from_shared(address).unwrap().connect().await.unwrap());
+        let api = Agent::new(Endpoint::from_shared(address).unwrap().connect().await.unwrap());
+        (api, calls)
+    }
+
+    #[tokio::test]
+    async fn payment_without_a_key_needs_no_key_from_the_agent() {
+        let (mut api, calls) = connect_to_old_agent().await;
         for (command, expected) in [
             ("send south 5", &["Pay"][..]),
             ("send south 5 --reference 17 --again", &["Pay"]),
@@ -276,5 +332,18 @@ mod tests {
             assert_eq!(result.map_err(|failure| failure.to_string()), Ok(()), "{command}");
             assert_eq!(calls.try_iter().collect::<Vec<_>>(), expected, "{command}");
         }
+    }
+
+    #[tokio::test]
+    async fn checked_invoice_is_never_sent_unchecked_to_an_older_agent() {
+        let (mut api, calls) = connect_to_old_agent().await;
+        let args = Command::parse_from("send south 5 --invoice 00".split(' ')).args;
+        let failure = args.run(&mut api, String::new()).await.unwrap_err();
+        assert!(
+            failure.to_string().contains("too old to check an invoice"),
+            "{failure}"
+        );
+        assert_eq!(failure.status(), outcome::FAILED);
+        assert_eq!(calls.try_iter().collect::<Vec<_>>(), ["PayCheckedInvoice"]);
     }
 }

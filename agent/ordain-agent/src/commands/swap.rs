@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use cli::{Failure, output};
 use serde_json::{Value, json};
-use tokio::time::sleep_until;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::receipts::Receipts;
-use super::waiting::Limit;
+use super::waiting::{Limit, OptionalLimit};
 use super::{AgentArgs, arguments, outcome};
 use crate::api::SwapsClient;
 use crate::api::v1::{
@@ -67,6 +66,8 @@ enum Action {
         /// How long the offer remains valid.
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = arguments::duration)]
         valid_for: Duration,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// Accept the partner's offer if it matches these amounts.
     #[command(after_long_help = "Example:
@@ -83,6 +84,8 @@ enum Action {
     Withdraw {
         /// Swap channel: partner, id or id prefix.
         with: String,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// List the swap channels with their balances and open offers.
     #[command(after_long_help = "Examples:
@@ -108,6 +111,8 @@ enum Action {
     Close {
         /// Swap channel: partner, id or id prefix.
         with: String,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
 }
 
@@ -148,11 +153,14 @@ fn millis(duration: Duration) -> u64 {
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
         let api = &SwapsClient::new(match self.action {
-            Action::Close { .. } => agent.urgent_transport().await?,
+            Action::Close { limit, .. } => limit.get().bound(agent.urgent_transport()).await?,
+            Action::Offer { limit, .. } | Action::Withdraw { limit, .. } => {
+                limit.get().bound(agent.transport()).await?
+            }
             Action::Open { limit, .. } | Action::Accept { limit, .. } | Action::Finish { limit, .. } => {
                 limit.bound(agent.transport()).await?
             }
-            _ => agent.transport().await?,
+            Action::List { .. } => agent.transport().await?,
         });
         let mut caller = api.clone();
         match self.action {
@@ -173,21 +181,11 @@ impl Args {
                 let response = wait(api, &partner, limit, opening, next).await?;
                 Receipts::read(&response).print_id(&response.get_ref().id)
             }
-            Action::Offer { terms, valid_for } => {
-                let (id, exchange) = terms.resolve(api).await?;
-                let valid_for_ms = millis(valid_for);
-                let request = OfferExchangeRequest {
-                    id: id.clone(),
-                    exchange,
-                    valid_for_ms,
-                };
-                outcome::call(caller.offer_exchange(request), "swap list").await?;
-                output::result(
-                    format_args!("offered for {}", format::duration(valid_for_ms)),
-                    &json!({"id": id, "valid_for_ms": valid_for_ms}),
-                )
-                .map_err(outcome::undecided)
-            }
+            Action::Offer {
+                terms,
+                valid_for,
+                limit,
+            } => offer(api, terms, valid_for, limit.get()).await,
             Action::Accept { terms, limit } => {
                 let (id, exchange) = limit.bound(terms.resolve(api)).await?;
                 let with = id.clone();
@@ -202,10 +200,11 @@ impl Args {
                     json!({"id": with, "version": version}),
                 )
             }
-            Action::Withdraw { with } => {
-                let id = find(api, &with).await?;
+            Action::Withdraw { with, limit } => {
+                let id = limit.get().bound(find(api, &with)).await?;
                 let withdrawing = caller.withdraw_offer(SwapChannelRequest { id: id.clone() });
-                outcome::call(withdrawing, "swap list").await?;
+                let next = "the partner may still accept the offer; check with ordain-agent swap list";
+                wait(api, &id, limit.get(), withdrawing, next).await?;
                 output::result("withdrawn", &json!({"id": id}))
             }
             Action::List { json: false } => table(&list(api).await?),
@@ -224,10 +223,11 @@ impl Args {
                     json!({"id": id}),
                 )
             }
-            Action::Close { with } => {
-                let id = find(api, &with).await?;
+            Action::Close { with, limit } => {
+                let id = limit.get().bound(find(api, &with)).await?;
                 let closing = caller.close_swap_channel(SwapChannelRequest { id: id.clone() });
-                outcome::call(closing, "swap list").await?;
+                let next = "the swap channel may still close; check with ordain-agent swap list";
+                wait(api, &id, limit.get(), closing, next).await?;
                 Receipts::default().print(
                     "closing; keep the agent running, and run ordain-agent swap list to see when the payout is due",
                     json!({"id": id}),
@@ -235,6 +235,23 @@ impl Args {
             }
         }
     }
+}
+
+async fn offer(api: &Api, terms: Terms, valid_for: Duration, limit: Limit) -> Result<(), Failure> {
+    let (id, exchange) = limit.bound(terms.resolve(api)).await?;
+    let valid_for_ms = millis(valid_for);
+    let request = OfferExchangeRequest {
+        id: id.clone(),
+        exchange,
+        valid_for_ms,
+    };
+    let next = "the offer may still be made; check with ordain-agent swap list";
+    wait(api, &id, limit, api.clone().offer_exchange(request), next).await?;
+    output::result(
+        format_args!("offered for {}", format::duration(valid_for_ms)),
+        &json!({"id": id, "valid_for_ms": valid_for_ms}),
+    )
+    .map_err(outcome::undecided)
 }
 
 /// Waits for a call on the swap channel named by `with`. `next` is the hint to show on timeout.
@@ -246,19 +263,9 @@ async fn wait<T>(
     next: &str,
 ) -> Result<Response<T>, Failure> {
     limit.check_before_call()?;
-    let timeout = async {
-        sleep_until(limit.deadline()).await;
-        match limit.bound(list(api)).await {
-            Ok(channels) => limit.timed_out(&delay_reason(channels, with)).hint(next),
-            Err(_) => limit.unanswered(&outcome::check_with("swap list")),
-        }
-    };
-    // The call continues during the listing, because dropping it could cancel a request in transit.
-    tokio::select! {
-        biased;
-        response = outcome::call(call, "swap list") => response,
-        late = timeout => Err(outcome::undecided(late)),
-    }
+    let explain = async { Ok(limit.timed_out(&delay_reason(list(api).await?, with)).hint(next)) };
+    let (call, check_hint) = (outcome::call(call, "swap list"), outcome::check_with("swap list"));
+    limit.call(call, explain, &check_hint).await
 }
 
 fn delay_reason(mut channels: Vec<SwapChannel>, with: &str) -> String {
@@ -276,7 +283,8 @@ async fn list(api: &Api) -> Result<Vec<SwapChannel>, Failure> {
 
 /// Returns the id of the swap channel with this id, id prefix or partner.
 async fn find(api: &Api, name: &str) -> Result<String, Failure> {
-    let response = api.clone().list_swap_channels(ListSwapChannelsRequest {}).await?;
+    let request = lookup::list_request(ListSwapChannelsRequest {}, name);
+    let response = api.clone().list_swap_channels(request).await?;
     let reserved = lookup::reserved_names(&response);
     Ok(lookup::find(response.into_inner().swap_channels, name, &reserved)?.id)
 }

@@ -17,6 +17,9 @@ pub(super) const BLOCK_QUIET_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after the timeout in which the agent can still report the reason for the delay.
 const REPORT_TIME: Duration = Duration::from_secs(1);
+/// The timeout of a command that waits indefinitely.
+const UNLIMITED: Duration = Duration::from_hours(100 * 365 * 24);
+pub(super) const NO_BLOCK: &str = "the transaction has not been included in a block yet";
 const NO_RESPONSE: &str = "the agent is not responding, or is still starting";
 
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -27,6 +30,26 @@ pub(super) struct Limit {
     timeout: Duration,
     #[arg(skip = Instant::now())]
     begin: Instant,
+}
+
+/// Like [`Limit`], without a default.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct OptionalLimit {
+    /// How long to wait for the agent, partners, guards and blocks, in total. Within another second, the command reports
+    /// whether the operation will still complete [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = arguments::duration)]
+    timeout: Option<Duration>,
+    #[arg(skip = Instant::now())]
+    begin: Instant,
+}
+
+impl OptionalLimit {
+    pub(super) fn get(self) -> Limit {
+        Limit {
+            timeout: self.timeout.unwrap_or(UNLIMITED),
+            begin: self.begin,
+        }
+    }
 }
 
 impl Limit {
@@ -54,7 +77,7 @@ impl Limit {
     }
 
     /// The timeout of a request that the agent may never have received.
-    pub(super) fn unanswered(self, check_hint: &str) -> Failure {
+    fn unanswered(self, check_hint: &str) -> Failure {
         self.timed_out(NO_RESPONSE).hint(check_hint)
     }
 
@@ -62,6 +85,27 @@ impl Limit {
     pub(super) async fn bound<T>(self, step: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let result = timeout_at(self.deadline() + REPORT_TIME, step).await;
         result.map_err(|_| self.unanswered("check the agent's process and its log"))?
+    }
+
+    /// Limits a call that moves funds. After the deadline, `explain` asks the agent for the cause of the delay;
+    /// `check_hint` is the advice if that fails.
+    pub(super) async fn call<T>(
+        self,
+        call: impl Future<Output = Result<T, Failure>>,
+        explain: impl Future<Output = Result<Failure, Failure>>,
+        check_hint: &str,
+    ) -> Result<T, Failure> {
+        let timeout = async {
+            sleep_until(self.deadline()).await;
+            let explained = self.bound(explain).await;
+            explained.unwrap_or_else(|_| self.unanswered(check_hint))
+        };
+        // The call continues during the explanation, because dropping it could cancel a request in transit.
+        tokio::select! {
+            biased;
+            response = call => response,
+            late = timeout => Err(outcome::undecided(late)),
+        }
     }
 
     async fn until_next_poll(self) {
@@ -194,10 +238,7 @@ impl CommandWaiter {
                     QUIET_TIME,
                 )
             }
-            _ => (
-                "the transaction has not been included in a block yet".to_owned(),
-                BLOCK_QUIET_TIME,
-            ),
+            _ => (NO_BLOCK.to_owned(), BLOCK_QUIET_TIME),
         }
     }
 
@@ -221,7 +262,11 @@ impl Subject {
     fn is(&self, channel: &PaymentChannel) -> bool {
         match self {
             Self::Channel(id) => channel.id == *id,
-            Self::Opening(partner) => channel.partner_name == *partner && channel.stage == "opening",
+            Self::Opening(partner) => {
+                let is_with =
+                    channel.partner_name == *partner || channel.partner.eq_ignore_ascii_case(partner);
+                is_with && channel.stage == "opening"
+            }
             Self::Route | Self::Block => false,
         }
     }

@@ -25,7 +25,7 @@ const KEYS: &[Key] = &[
     // PEM file with the members' TLS CAs. The CAs in the channel's config are always trusted too, so omitting a CA here
     // does not block the member that uses it.
     key("Channel.TLS.RootCAs", FILE, ""),
-    // Other members' agents, as `NAME=HOST:PORT`. Payment commands refer to partners by these names.
+    // Other members' agents, as `NAME=HOST:PORT`. In commands, a name means the account that answers at its address.
     key("Channel.Partners", Kind::Texts, ""),
     // Maximum amount that this member deposits in a payment channel opened by another member, as `ASSET=AMOUNT`. If
     // unset, the member deposits nothing.

@@ -1,6 +1,7 @@
 //! Simulates an agent process as a runtime with a paused clock. The agent is suspended while the runtime is not polled,
 //! and dropping the runtime simulates a crash.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -167,6 +168,11 @@ impl Agent {
     fn running(&self) -> Option<&Process> {
         let is_running = matches!(self.outage, None | Some((Outage::Isolate, _)));
         self.process.as_ref().filter(|_| is_running)
+    }
+
+    /// Sets `Channel.Partners` for the next start.
+    pub(super) fn set_partners(&mut self, partners: BTreeMap<String, String>) {
+        self.config.channels[0].partners = partners;
     }
 
     /// Copies the folder, like a disk snapshot.

@@ -11,6 +11,7 @@ use tracing::info;
 
 use super::chain::{Chain, DOLLAR, EURO, FRANC, GOLD, YEN};
 use super::intentions::Intentions;
+use super::member::names::Names;
 use super::network::{MEMBER, key};
 use super::partner::Partner;
 use crate::api::v1::ReceivedPayment;
@@ -29,6 +30,9 @@ pub(super) struct Books {
     /// The number of the next payment to read from the agent's log.
     pub(super) next_payment: u64,
     pub(super) intentions: Intentions,
+    pub(super) names: Names,
+    /// The first response that the member has found to be wrong.
+    violation: Option<&'static str>,
     /// The confirmed exchanges, by swap channel and preceding version.
     pub(super) exchanges: BTreeSet<(String, u64)>,
     /// Invoices for the partner, with their amounts.
@@ -79,6 +83,13 @@ impl Books {
         }
     }
 
+    pub(super) fn expect(&mut self, holds: bool, violation: &'static str) {
+        if !holds {
+            info!("{violation}");
+            self.violation.get_or_insert(violation);
+        }
+    }
+
     pub(super) fn has_received(&self, reference: &Bytes) -> bool {
         self.received.contains(reference)
     }
@@ -89,6 +100,9 @@ impl Books {
 
     /// Compares the books with the ordering channels, after everything is paid out.
     pub(super) fn audit(&self, chains: &[&Chain], partner: &Partner) -> Result<(), String> {
+        if let Some(violation) = self.violation {
+            return Err(violation.to_owned());
+        }
         if let Some(reference) = &self.duplicate {
             return Err(format!("the payment {reference:?} was reported twice"));
         }

@@ -75,6 +75,12 @@ impl Switch {
         self.has_traffic.swap(false, Ordering::Relaxed)
     }
 
+    pub(super) fn listen(&self, org: &'static str) -> mpsc::Receiver<Peer> {
+        let (listener, incoming) = mpsc::channel(BACKLOG);
+        self.listeners.lock().insert(org, listener);
+        incoming
+    }
+
     pub(super) fn dial(&self, from: &str, to: &str) -> io::Result<Peer> {
         let listener = self.listeners.lock().get(to).cloned();
         let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -146,9 +152,7 @@ impl simulation::Host for Host {
     }
 
     fn listen(&self) -> mpsc::Receiver<Peer> {
-        let (listener, incoming) = mpsc::channel(BACKLOG);
-        self.switch.listeners.lock().insert(self.org, listener);
-        incoming
+        self.switch.listen(self.org)
     }
 
     fn wall_clock(&self) -> SystemTime {

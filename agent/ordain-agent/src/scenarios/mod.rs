@@ -17,6 +17,8 @@
 //! - Every collected payment is reported once, unless the agent's records are replaced by an old copy. The member reads
 //!   every reported payment from its stored position, unless the records are rolled back without `restore`.
 //! - Every account can still transfer at the end, every channel can be closed, and no message stays pending.
+//! - A name pays only its owner in the current settings, and an unknown name uses up no key. An invoice that differs from
+//!   the member's expectation is refused.
 //! - No agent accepts a relayed connection.
 //!
 //! They hold under these assumptions from `docs/services/trust.md`, which the scenarios respect:

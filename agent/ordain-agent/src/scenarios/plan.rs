@@ -60,6 +60,7 @@ pub(super) enum Feature {
     LostRecords,
     Restores,
     LostGuardRecords,
+    Names,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +76,8 @@ pub(super) enum Event {
     MemberOutage(&'static [Outage]),
     GuardOutage(&'static [Outage]),
     CopyFolder,
+    /// The member's agent restarts with other names for the partner and the guards.
+    ReassignNames,
     /// A guard returns with the records of its first start, and does not notify the member.
     GuardLosesRecords,
     /// Makes a node faulty until the next fault or recovery event. A height in the fault is a percentage of the chain's
@@ -119,7 +122,7 @@ const ORDERS: &[Event] = &[
 ];
 
 /// Each feature, with the probability that a seed enables it, and its events.
-const FEATURES: [(Feature, f64, &[Event]); 21] = [
+const FEATURES: [(Feature, f64, &[Event]); 22] = [
     (
         Feature::Payments,
         1.0,
@@ -273,6 +276,16 @@ const FEATURES: [(Feature, f64, &[Event]); 21] = [
     ),
     (Feature::Restores, 0.8, &[MemberOutage(&[Outage::Restore])]),
     (Feature::LostGuardRecords, 0.3, &[Event::GuardLosesRecords]),
+    (
+        Feature::Names,
+        0.25,
+        &[
+            Event::ReassignNames,
+            Member(Action::PayByName),
+            Member(Action::PayByName),
+            Event::MemberPaysInvoice,
+        ],
+    ),
 ];
 
 impl Feature {
@@ -284,6 +297,7 @@ impl Feature {
                 &[Event::CopyFolder, Partner(Move::Pay)],
                 &[Partner(Move::Pay)],
             ],
+            Self::Names => &[&[Member(Action::PayByName)]],
             Self::Forwarding => &[OPENINGS],
             Self::SubChannels => &[&[Member(Action::OpenSub)]],
             Self::Swaps => &[

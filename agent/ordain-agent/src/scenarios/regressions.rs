@@ -11,17 +11,17 @@ use super::plan::{Feature, Plan, Setting};
 use super::{Coverage, Networks};
 
 fn run(is_bft: bool, events: &[(u64, Event)]) {
-    run_with(&Coverage::default(), is_bft, events);
+    run_with(&Coverage::default(), is_bft, 0, events);
 }
 
 /// Runs events, each after a delay in milliseconds, with several seeds for the partner's choices.
-fn run_with(coverage: &Coverage, is_bft: bool, events: &[(u64, Event)]) {
+fn run_with(coverage: &Coverage, is_bft: bool, guards: usize, events: &[(u64, Event)]) {
     let networks = Networks::create();
     for seed in 0..4 {
         let setting = Setting {
             seed,
             is_bft,
-            guards: 0,
+            guards,
             confirmations: 1,
             features: vec![Feature::Payments, Feature::Orders],
             partner_answers_recall: false,
@@ -46,11 +46,12 @@ pub(super) fn exercise_rare_calls(coverage: &Coverage) {
         (5000, Member(Action::UseModule)),
         (0, Member(Action::Read)),
         (2000, Partner(Move::Pay)),
+        (0, Event::MemberPaysInvoice),
         (5000, OrdererFault(0, Fault::Refusing)),
         (500, Member(Action::Transfer)),
         (500, Member(Action::CancelOrder)),
     ];
-    run_with(coverage, false, &events);
+    run_with(coverage, false, 0, &events);
 }
 
 #[test]
@@ -140,4 +141,17 @@ fn old_state_is_refuted_although_blocks_only_trickle() {
     events.extend([(200, Event::MemberEarns); 50]);
     events.extend([(200, Partner(Move::Close)), (300_000, Event::OrderersRecover)]);
     run(false, &events);
+}
+
+#[test]
+fn reassigned_name_pays_only_its_new_owner() {
+    let mut events = vec![(0, Partner(Move::Open))];
+    for _ in 0..4 {
+        events.extend([(5000, Member(Action::PayByName)); 2]);
+        events.push((1000, Event::ReassignNames));
+    }
+    let coverage = Coverage::default();
+    // The guard is another member that answers at its address.
+    run_with(&coverage, false, 1, &events);
+    assert!(!coverage.missing().contains("Agent/RunOnce"), "no name was paid");
 }

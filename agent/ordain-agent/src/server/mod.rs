@@ -13,9 +13,9 @@
 //! | [`findings`] | diagnostics for each channel |
 //! | `certificates` | expiry and reload |
 //! | `checks` | validation of requests before they reach the channel |
-//! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `contracts`, `votes` | the API handlers |
+//! | `service`, `status`, `streams`, `orders`, `pay`, `payments`, `invoices`, `contracts`, `votes` | the API handlers |
 //! | `closed`, `modules`, `watcher` | closed payment channels; modules and payment channels of applications |
-//! | `parse` | accounts and ids in requests |
+//! | `parse`, `names` | accounts, ids and partners' names in requests |
 //! | `outcomes`, `once` | what a call reports about money; calls with a key |
 //! | `partners` | problems between the agent, its partners and its guards |
 //! | [`relay`] | metered services, with their calls |
@@ -35,9 +35,11 @@ mod closed;
 mod contracts;
 pub(crate) mod findings;
 mod freshness;
+mod invoices;
 mod listener;
 mod metrics;
 mod modules;
+mod names;
 mod once;
 mod operations;
 mod orders;

@@ -3,14 +3,14 @@
 use services::account::Account;
 use services::member::{self, AssetOrder, Member};
 use services::modules::{asset, setup};
-use services::state::operations::{Key, Outcome, Pending};
+use services::state::operations::{Key, Outcome, Paid, Pending};
 use services::state::receipt;
 use services::wire::asset::Total;
 use services::wire::setup::asset::Source;
 use services::{Code, StateTx};
 use tonic::Status;
 
-use super::{checks, outcomes};
+use super::{checks, names, outcomes};
 use crate::api::v1::{IssueRequest, ListOpenOrdersResponse, OpenOrder, RedeemRequest, TransferRequest};
 use crate::refusal::failed;
 
@@ -89,6 +89,13 @@ async fn send(
     key: Option<Key>,
     among: Pending,
 ) -> OrderResult {
+    if let (Some(key), AssetOrder::Issue { to } | AssetOrder::Transfer { to, .. }) = (&key, order) {
+        key.set_paid(Paid {
+            payee: to.to_bytes(),
+            asset: asset.to_owned(),
+            amount,
+        });
+    }
     let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
         if once { check_once(new, open) } else { Ok(()) }
     };
@@ -123,20 +130,9 @@ pub(super) fn list(member: &Member) -> ListOpenOrdersResponse {
 }
 
 /// Resolves `text`, an account or a partner's name, to an account. `field` names the request field in errors.
-pub(super) fn recipient(
-    member: &Member,
-    field: &str,
-    text: &str,
-    known_only: bool,
-) -> Result<Account, Status> {
-    if let Some(partner) = member.payments().account_of(text) {
-        return Ok(partner);
-    }
-    let account = text.parse::<Account>().map_err(|error| {
-        Status::invalid_argument(format!(
-            "invalid {field} '{text}': {error}, and no connected partner has this name"
-        ))
-    })?;
+fn recipient(member: &Member, field: &str, text: &str, known_only: bool) -> Result<Account, Status> {
+    let account = names::account(member.payments(), field, text)?;
+    let known_only = known_only && !member.payments().is_partner_name(text);
     if known_only && !member.has_seen(account).map_err(failed)? {
         return Err(failed(format!(
             "the account {account} is unknown to the channel and to all partners; if it is mistyped, the \

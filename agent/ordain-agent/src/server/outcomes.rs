@@ -44,6 +44,7 @@ pub(super) fn swap_error(status: Status, error: &SwapError) -> Status {
         SwapError::Unknown { .. }
         | SwapError::NoAsset { .. }
         | SwapError::AmbiguousAsset { .. }
+        | SwapError::AmbiguousPartner { .. }
         | SwapError::NotTwoLedgers
         | SwapError::NoModule { .. }
         | SwapError::NotOpen(_)
@@ -96,6 +97,12 @@ pub(super) fn respond(member: &Member, outcome: &Outcome) -> Result<Response<Don
         Outcome::Lost => failed(LOST),
     };
     Err(mark(status, outcome))
+}
+
+/// Marks the refusal of a request that no earlier call can complete.
+pub(super) fn refused(refusal: Status) -> Status {
+    let outcome = Outcome::failed(refusal.message());
+    mark(refusal, &outcome)
 }
 
 pub(super) fn undecided(reason: String) -> Status {

@@ -9,13 +9,13 @@ use cli::Failure;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use services::member::PaymentError;
-use services::state::operations::{Key, Outcome, Pending};
+use services::state::operations::{Key, Outcome, Paid, Pending};
 use services::wire::payments::Pay;
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
 use super::parse::id;
-use super::{outcomes, payments};
+use super::{names, outcomes, payments};
 use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment, SinglePayment};
 use crate::{in_flight, lookup};
 
@@ -64,7 +64,8 @@ pub(super) async fn once(
     }
     let not_found = |failure: Failure| Status::not_found(failure.to_string());
     let partners = channel.member.payments().partner_names();
-    let found = lookup::find(payments::list(channel), &request.to, &partners).map_err(not_found)?;
+    let listed = names::apply(&[channel.member.payments()], &request.to, payments::list(channel))?;
+    let found = lookup::find(listed, &request.to, &partners).map_err(not_found)?;
     let payment = request.payment.clone().unwrap_or_default();
     let sub = match request.sub.as_str() {
         "" => None,
@@ -76,6 +77,11 @@ pub(super) async fn once(
         .map(|balance| balance.asset.clone())
         .collect();
     let (id, pay) = (id(&found.id)?, pay(&payment, &assets)?);
+    key.set_paid(Paid {
+        payee: hex::decode(&found.partner).unwrap_or_default().into(),
+        asset: assets.get(pay.asset as usize).cloned().unwrap_or_default(),
+        amount: pay.amount,
+    });
     let is_duplicate =
         |other: &Pay| request.once && in_flight::repeats(&payment, &other.reference, other.amount);
     let attempt = || async {

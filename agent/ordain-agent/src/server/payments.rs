@@ -1,58 +1,18 @@
-//! Calls for invoices and sub-channels, and the API representation of payment channels.
+//! Calls for sub-channels, and the API representation of payment channels.
 
 use std::collections::BTreeMap;
 
-use services::member::{AssetBalance, PaymentChannelInfo, PaymentError};
+use services::member::{AssetBalance, PaymentChannelInfo};
 use services::wire::payments::Pay;
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
-use super::outcomes::{payment_error, undecided};
+use super::outcomes::payment_error;
 use super::parse::id;
 use crate::api::v1::{
-    Done, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest, PayInvoiceResponse, Payment,
-    PaymentChannel, PaymentChannelBalance, RequestPaymentRequest, RequestPaymentResponse, SubChannel,
-    SubChannelRequest,
+    Done, OpenSubChannelRequest, OpenSubChannelResponse, Payment, PaymentChannel, PaymentChannelBalance,
+    SubChannel, SubChannelRequest,
 };
-use crate::refusal::failed;
-
-pub(super) async fn request(
-    channels: &Channels,
-    request: &RequestPaymentRequest,
-) -> Result<RequestPaymentResponse, Status> {
-    let payments = channels.get(&request.channel)?.member.payments();
-    let invoice = payments.request(&request.asset, request.amount).await;
-    let invoice = invoice.map_err(failed)?;
-    Ok(RequestPaymentResponse {
-        invoice: invoice.to_string(),
-        hash: hex::encode(invoice.hash),
-    })
-}
-
-pub(super) async fn pay_invoice(
-    channels: &Channels,
-    request: &PayInvoiceRequest,
-) -> Result<PayInvoiceResponse, Status> {
-    let channel = channels.get(&request.channel)?;
-    let payments = channel.member.payments();
-    let invoice = payments.read_invoice(&request.invoice);
-    let invoice = invoice.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let receipt = payments.send_over(&request.via, &invoice).await;
-    let receipt = receipt.map_err(|error| {
-        let may_succeed = payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_));
-        if may_succeed {
-            undecided(format!(
-                "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"
-            ))
-        } else {
-            payment_error(error)
-        }
-    })?;
-    channel.sent.inc();
-    Ok(PayInvoiceResponse {
-        receipt: hex::encode(receipt),
-    })
-}
 
 pub(super) async fn open_sub(
     channels: &Channels,

@@ -20,14 +20,16 @@ use super::channels::Channels;
 use super::outcomes::payment_error;
 use super::parse::{account, id};
 use super::pay::PayCall;
-use super::{checks, contracts, once, orders, outcomes, payments, receipts, status, streams};
+use super::{
+    checks, contracts, invoices, names, once, orders, outcomes, payments, receipts, status, streams,
+};
 use crate::api::v1::agent_server::Agent;
 use crate::api::v1::{
     Asset, Balance, ChannelRequest, Done, GetSetupResponse, GetStatusRequest, GetStatusResponse,
     IssueRequest, ListAssetsResponse, ListBalancesRequest, ListBalancesResponse, ListContractsResponse,
     ListFindingsResponse, ListOpenOrdersResponse, ListPaymentChannelsResponse, OpenPaymentChannelRequest,
-    OpenPaymentChannelResponse, OpenSubChannelRequest, OpenSubChannelResponse, PayInvoiceRequest,
-    PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
+    OpenPaymentChannelResponse, OpenSubChannelRequest, OpenSubChannelResponse, PayCheckedInvoiceRequest,
+    PayInvoiceRequest, PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
     ReadEventsResponse, ReadPaymentsRequest, ReadPaymentsResponse, ReadRecordsResponse, ReadStatementRequest,
     ReadStatementResponse, RedeemRequest, RequestPaymentRequest, RequestPaymentResponse, RunOnceRequest,
     SubChannelRequest, SubmitSetupRequest, TakeBackOrderRequest, TakeBackOrderResponse, TransferRequest,
@@ -188,7 +190,7 @@ impl Agent for Service {
         let member = &self.channels.get(&request.channel)?.member;
         let account = match request.account.as_str() {
             "" => member.account(),
-            named => orders::recipient(member, "account", named, false)?,
+            named => names::account(member.payments(), "account", named)?,
         };
         let balances = member.balances(account).map_err(failed)?.into_iter();
         let balances = balances.map(|(asset, amount)| Balance { asset, amount });
@@ -282,22 +284,33 @@ impl Agent for Service {
         request: Request<ChannelRequest>,
     ) -> RpcResult<ListPaymentChannelsResponse> {
         let channel = self.channels.get(&request.get_ref().channel)?;
-        let partners = channel.member.payments().partner_names();
+        let payments = channel.member.payments();
+        let listed = names::apply(
+            &[payments],
+            &lookup::wanted_name(&request),
+            payments::list(channel),
+        )?;
         let message = |payment_channels| ListPaymentChannelsResponse { payment_channels };
-        Ok(lookup::list_response(payments::list(channel), partners, message))
+        Ok(lookup::list_response(listed, payments.partner_names(), message))
     }
 
     async fn request_payment(
         &self,
         request: Request<RequestPaymentRequest>,
     ) -> RpcResult<RequestPaymentResponse> {
-        let invoice = payments::request(&self.channels, request.get_ref()).await;
+        let invoice = invoices::request(&self.channels, request.get_ref()).await;
         invoice.map(Response::new)
     }
 
     async fn pay_invoice(&self, request: Request<PayInvoiceRequest>) -> RpcResult<PayInvoiceResponse> {
-        let receipt = payments::pay_invoice(&self.channels, request.get_ref()).await;
-        receipt.map(Response::new)
+        invoices::pay_unchecked(&self.channels, request.get_ref()).await
+    }
+
+    async fn pay_checked_invoice(
+        &self,
+        request: Request<PayCheckedInvoiceRequest>,
+    ) -> RpcResult<PayInvoiceResponse> {
+        invoices::pay_checked(&self.channels, request.get_ref()).await
     }
 
     async fn open_sub_channel(

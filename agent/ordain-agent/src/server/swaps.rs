@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use super::channels::{Channel, Channels};
 use super::contracts::millis;
 use super::parse::id;
-use super::receipts;
+use super::{names, receipts};
 use crate::api::v1::{self, Done, swaps_server};
 use crate::finding::{self, Code};
 use crate::format::short;
@@ -59,11 +59,13 @@ impl swaps_server::Swaps for Service {
 
     async fn list_swap_channels(
         &self,
-        _request: Request<v1::ListSwapChannelsRequest>,
+        request: Request<v1::ListSwapChannelsRequest>,
     ) -> RpcResult<v1::ListSwapChannelsResponse> {
-        let swap_channels = self.swaps()?.list().into_iter().map(to_api).collect();
+        let listed = self.swaps()?.list().into_iter().map(to_api).collect();
         let channels = self.channels.running();
-        let partners = channels.flat_map(|(_, channel)| channel.member.payments().partner_names());
+        let channels: Vec<_> = channels.map(|(_, channel)| channel.member.payments()).collect();
+        let swap_channels = names::apply(&channels, &lookup::wanted_name(&request), listed)?;
+        let partners = channels.iter().flat_map(|payments| payments.partner_names());
         let message = |swap_channels| v1::ListSwapChannelsResponse { swap_channels };
         Ok(lookup::list_response(swap_channels, partners.collect(), message))
     }
@@ -144,9 +146,10 @@ fn done(result: Result<(), SwapError>) -> RpcResult<Done> {
 fn status(error: SwapError) -> Status {
     let status = match error {
         SwapError::Unknown { .. } => Status::not_found(error.to_string()),
-        SwapError::NoAsset { .. } | SwapError::AmbiguousAsset { .. } | SwapError::NotTwoLedgers => {
-            Status::invalid_argument(error.to_string())
-        }
+        SwapError::NoAsset { .. }
+        | SwapError::AmbiguousAsset { .. }
+        | SwapError::AmbiguousPartner { .. }
+        | SwapError::NotTwoLedgers => Status::invalid_argument(error.to_string()),
         _ => failed(&error),
     };
     super::outcomes::swap_error(status, &error)

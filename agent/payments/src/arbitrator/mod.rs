@@ -145,7 +145,7 @@ impl PaymentChannels for Payments {
     }
 
     fn partner_name(&self, id: &Id) -> Option<String> {
-        Some(self.handle(id).ok()?.partner_name.clone())
+        Some(self.name_of(self.handle(id).ok()?.partner))
     }
 }
 

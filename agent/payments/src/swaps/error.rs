@@ -20,6 +20,11 @@ pub enum SwapError {
     #[error("several ordering channels have the asset `{asset}`; specify the channel as well")]
     AmbiguousAsset { asset: String },
     #[error(
+        "the settings of the two ordering channels give the name {name} to different members; specify the \
+         account, or correct Channel.Partners"
+    )]
+    AmbiguousPartner { name: String },
+    #[error(
         "a swap channel requires two assets from two different ordering channels, with a positive deposit of each"
     )]
     NotTwoLedgers,

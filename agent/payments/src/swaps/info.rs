@@ -182,14 +182,30 @@ impl Swaps {
         }
     }
 
+    /// Each ordering channel has its own settings, so a name counts only if it means no other member on the swap
+    /// channel's ledgers.
     pub(super) fn partner_name(&self, channel: &Channel) -> String {
-        let (account, recorded) = (channel.partner(), &channel.record.partner);
+        let account = channel.partner();
+        let is_unambiguous = |name: &str| {
+            let ledgers = self.ledgers_of(&channel.agreement).into_iter().flatten();
+            let mut named = ledgers.filter_map(|ledger| ledger.payments.account_of(name));
+            named.all(|named| named == account)
+        };
         let ledgers = self.0.ledgers.iter();
-        let mut names = ledgers
-            .map(|ledger| ledger.payments.name_of(account))
-            .chain([recorded.clone()]);
-        let found = names.find(|name| !name.is_empty() && *name != account.to_string());
+        let mut names = ledgers.map(|ledger| ledger.payments.name_of(account));
+        let found = names.find(|name| *name != account.to_string() && is_unambiguous(name));
         found.unwrap_or_else(|| account.to_string())
+    }
+
+    /// Lets the name in a record of an earlier version count, unless the name has an account already.
+    pub(super) fn note_recorded_name(&self, channel: &Channel) {
+        let name = &channel.record.partner;
+        let ledgers = || self.ledgers_of(&channel.agreement).into_iter().flatten();
+        if ledgers().all(|ledger| !ledger.payments.0.partners.is_verified(name)) {
+            for ledger in ledgers() {
+                ledger.payments.0.partners.note_recorded(name, channel.partner());
+            }
+        }
     }
 
     /// Returns the channel name and asset name for each of the two ledgers.

@@ -142,8 +142,13 @@ impl Swaps {
             return Err(SwapError::NotTwoLedgers);
         }
         let is_named = |ledger: &&SwapLedger| terms.iter().any(|terms| terms.channel == ledger.tag().0[..]);
-        let mut ledgers = self.0.ledgers.iter().filter(is_named);
-        let account = ledgers.find_map(|ledger| ledger.payments.partner(partner).ok());
+        let ledgers = || self.0.ledgers.iter().filter(is_named);
+        let account = ledgers().find_map(|ledger| ledger.payments.partner(partner).ok());
+        let mut named = ledgers().filter_map(|ledger| ledger.payments.resolve(partner));
+        if account.is_some() && named.any(|named| Some(named) != account) {
+            let name = partner.to_owned();
+            return Err(SwapError::AmbiguousPartner { name });
+        }
         let name = partner.to_owned();
         Ok(account.ok_or(PaymentError::NoPartner { name })?)
     }
@@ -209,7 +214,7 @@ impl Swaps {
         let allowed = terms.accept.get(asset).copied().unwrap_or(0);
         if amount > allowed {
             return Err(format!(
-                "the agent deposits at most {allowed} {asset} automatically, but {amount} was requested \
+                "the partner's agent deposits at most {allowed} {asset} automatically, but {amount} was requested \
                  (Channel.Accept)"
             ));
         }
@@ -233,15 +238,16 @@ impl Swaps {
             let (count_max, limit) = (CHANNELS_MAX[at], terms.deposits_max(asset)[at]);
             if channels.len() >= count_max {
                 return Err(format!(
-                    "the agent has reached its limit of {count_max} swap channels that {who} opened; close \
+                    "the partner's agent has reached its limit of {count_max} swap channels that {who} opened; close \
                      some of those channels"
                 ));
             }
             let has = channels.iter().map(deposit).fold(0, u64::saturating_add);
             if amount > 0 && has.saturating_add(amount) > limit {
                 return Err(format!(
-                    "the agent has deposited {has} {asset} into swap channels that {who} opened, and its \
-                     limit is {limit}; close one of those channels, or request a smaller deposit"
+                    "the partner's agent cannot deposit {amount} {asset}: its limit is {limit} for all swap \
+                     channels that {who} opened, and it has deposited {has} so far; request a smaller deposit, \
+                     or close one of those channels"
                 ));
             }
         }

@@ -61,6 +61,7 @@ impl Swaps {
 
     fn remember(&self, channel: Channel) {
         let id = channel.agreement.id().clone();
+        self.note_recorded_name(&channel);
         let guards = self.guards_of(&channel.agreement).len();
         let (sender, entry) = watch::channel(Entry::new(channel, guards));
         self.0.own.lock().insert(id, sender);

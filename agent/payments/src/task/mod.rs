@@ -367,9 +367,9 @@ impl ChannelTask {
                  payment open to open a new one",
                 hex::encode(&self.id),
                 if is_old_copy {
-                    "a guard"
+                    "a guard".to_owned()
                 } else {
-                    &self.handle.partner_name
+                    self.payments.name_of(self.handle.partner)
                 }
             );
         }
@@ -401,6 +401,9 @@ impl ChannelTask {
                 let slot = slot(&self.id, sub.as_ref(), number);
                 key.bind(&slot, &mut effects.writes);
                 self.keys.insert(slot, key);
+            }
+            // The payment is listed as in flight, so it must survive a restart even while it waits for an earlier one.
+            if caller.awaits_payout && number.is_ok() {
                 effects.steps.step_mut(sub.as_ref()).is_changed = true;
             }
             caller.add(number);

@@ -419,7 +419,8 @@ async fn start_payments(
         terms: settings.terms.clone(),
     };
     let confirmations = options.guard_confirmations.unwrap_or(NonZeroUsize::MIN);
-    let payments = Payments::start_with_confirmations(parts, options.unknown_channels, confirmations)?;
+    let payments =
+        Payments::start_with_addresses(parts, options.unknown_channels, confirmations, &settings.partners)?;
     let parts = arbitrator::Parts {
         life: tasks.clone(),
         key: settings.key.clone(),

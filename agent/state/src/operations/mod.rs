@@ -31,6 +31,7 @@ use tokio::time::timeout;
 use crate::fold::{Code, Writes, key};
 use crate::receipt::Receipt;
 use crate::store::{Store, StoreError};
+pub use record::Paid;
 use record::Record;
 
 /// Followed by a key, this is the id by which its order is cancelled.
@@ -154,6 +155,7 @@ struct Reservation {
     keys: Keys,
     name: String,
     is_chosen: AtomicBool,
+    paid: Mutex<Option<Paid>>,
     running: Running,
     _release: watch::Sender<()>,
 }
@@ -221,6 +223,12 @@ impl Keys {
             .is_some_and(|record| record.is_done == Some(false)))
     }
 
+    /// Returns what the operation with this key pays, if that is stored.
+    #[doc(hidden)]
+    pub fn paid(&self, name: &str) -> Result<Option<Paid>, StoreError> {
+        Ok(self.read(name)?.and_then(|record| record.paid))
+    }
+
     /// Returns the slot of a running operation that has been stored.
     pub fn slot(&self, name: &str) -> Option<Vec<u8>> {
         self.0.running.lock().get(name)?.slot.get().cloned()
@@ -247,6 +255,7 @@ impl Keys {
         let record = self.read(&name)?.unwrap_or_default();
         let key = self.reserve(&mut self.0.running.lock(), &name, record.arguments);
         key.set_chosen(record.is_chosen);
+        *key.0.paid.lock() = record.paid;
         key.0.running.slot.get_or_init(|| slot.to_vec());
         Ok(key)
     }
@@ -278,6 +287,7 @@ impl Keys {
             check(&record.arguments)?;
             if let Some(order) = record.replayable {
                 let key = self.reserve(&mut running, name, record.arguments);
+                *key.0.paid.lock() = record.paid;
                 return Ok(Ok(Claim::Replayable(key, order)));
             }
             if !(record.is_duplicate && allows_duplicate) {
@@ -309,6 +319,7 @@ impl Keys {
             keys: self.clone(),
             name: name.to_owned(),
             is_chosen: AtomicBool::new(false),
+            paid: Mutex::default(),
             running,
             _release: release,
         }))
@@ -354,6 +365,12 @@ impl Key {
         self.0.is_chosen.store(is_chosen, Ordering::Relaxed);
     }
 
+    /// Call this before the operation is queued.
+    #[doc(hidden)]
+    pub fn set_paid(&self, paid: Paid) {
+        *self.0.paid.lock() = Some(paid);
+    }
+
     /// Marks the key as used. `writes` must also store the operation, which `slot` identifies after a restart.
     pub fn bind(&self, slot: &[u8], writes: &mut Writes) {
         self.0.running.slot.get_or_init(|| slot.to_vec());
@@ -375,6 +392,7 @@ impl Key {
         self.decide(&in_flight(), writes);
         let mut record = Record::new(self.0.running.arguments.clone(), &in_flight());
         record.replayable = Some(order);
+        record.paid.clone_from(&self.0.paid.lock());
         self.write(&record, writes);
     }
 
@@ -414,6 +432,9 @@ impl Key {
     fn record(&self, outcome: &Outcome, writes: &mut Writes) {
         let mut record = Record::new(self.0.running.arguments.clone(), outcome);
         record.is_chosen = self.is_chosen();
+        if matches!(outcome, Outcome::Done(_) | Outcome::Undecided(_)) {
+            record.paid.clone_from(&self.0.paid.lock());
+        }
         self.write(&record, writes);
     }
 

@@ -37,6 +37,22 @@ pub(super) struct Record {
     /// Absent up to 0.5.0, whose generated keys look like chosen ones.
     #[prost(bool, tag = "9")]
     pub(super) is_chosen: bool,
+    /// Absent up to 0.6.0, and once the operation has failed.
+    #[prost(message, optional, tag = "10")]
+    pub(super) paid: Option<Paid>,
+}
+
+/// What an operation pays, and to whom. A repeated call reports this even if the recipient's name has changed owners.
+#[derive(Clone, PartialEq, prost::Message)]
+#[doc(hidden)]
+pub struct Paid {
+    /// The recipient's account.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub payee: Bytes,
+    #[prost(string, tag = "2")]
+    pub asset: String,
+    #[prost(uint64, tag = "3")]
+    pub amount: u64,
 }
 
 impl Record {
@@ -60,6 +76,7 @@ impl Record {
             is_duplicate: matches!(outcome, Outcome::Duplicate(_)),
             replayable: None,
             is_chosen: false,
+            paid: None,
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
+pub(super) fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
     let mut members = Members::new();
     runtime.block_on(members.start());
     let mut agents = MEMBERS.map(|name| members.agent(name));
@@ -20,7 +20,7 @@ fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
     (members, agents)
 }
 
-fn output(agent: &Agent, arguments: &[&str]) -> String {
+pub(super) fn output(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.run(arguments);
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
@@ -47,7 +47,7 @@ fn assert_outcome(agent: &Agent, command: &str, (status, field): Outcome) {
     );
 }
 
-fn restart(agent: &mut Agent) {
+pub(super) fn restart(agent: &mut Agent) {
     agent.kill();
     agent.launch();
     agent.wait_until_ready();
@@ -149,7 +149,7 @@ fn script_can_tell_the_outcomes_apart_and_an_added_key_pays_nothing() {
     assert_outcome(&north, with_key, UNDECIDED);
 }
 
-fn words(command: &str) -> Vec<&str> {
+pub(super) fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
@@ -257,6 +257,17 @@ fn timeout_ends_every_command_of_a_frozen_agent() {
         ("swap open south --own eur=5", 1),
         ("swap accept south --give eur=5 --get usd=5", 1),
         ("swap finish south", 1),
+        ("payment send south 5 --invoice 00", 4),
+        ("swap offer south --give eur=5 --get usd=5", 1),
+        ("swap withdraw south", 1),
+        ("swap close south", 1),
+        ("asset issue eur 5", 1),
+        ("asset transfer eur 5 --to south", 1),
+        ("asset transfer eur 5 --to south --key rent", 4),
+        ("asset redeem eur 5 --to DE02", 1),
+        ("relay stake eur 5", 1),
+        ("relay unstake eur 5", 1),
+        ("module send notes /dev/null", 1),
     ] {
         let output = north.run(&words(&format!("{command} --timeout 1ms")));
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -283,6 +294,9 @@ fn command_without_a_key_sends_nothing_after_its_timeout() {
         "payment open south eur --own 5",
         "payment close south",
         "swap open south --own eur=5",
+        "asset transfer eur 5 --to south",
+        "asset redeem eur 5 --to DE02",
+        "relay stake eur 5",
     ] {
         let output = north.run(&words(&format!("{command} --timeout 1ms")));
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -292,6 +306,46 @@ fn command_without_a_key_sends_nothing_after_its_timeout() {
     north.succeed(&words("payment finish south"));
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(all.expect("the balances"), [0, MONEY, 0]);
+}
+
+#[test]
+fn order_that_times_out_is_undecided_and_executed_once() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (mut members, [_bank, north, _south]) = start(&runtime);
+    let transfer = |arguments| {
+        format!(
+            "asset transfer eur {arguments} --to {}",
+            account(&members, "south")
+        )
+    };
+    let (first, rent) = (transfer("1 --new-account"), transfer("20 --key rent"));
+    north.succeed(&words(&first));
+    members.nodes().for_each(Node::kill);
+    for command in [&rent, "relay stake eur 99999999"] {
+        assert_outcome(&north, &format!("{command} --timeout 6s"), UNDECIDED);
+    }
+    members.nodes().for_each(Node::start);
+    north.succeed(&words(&rent));
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 21, 21]);
+}
+
+#[test]
+fn queued_payment_without_a_key_stays_listed_after_a_crash() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (members, [_bank, mut north, south]) = start(&runtime);
+    runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    south.pause();
+    for command in ["payment send south 5", "payment send south 70"] {
+        north.spawn_until_waiting(&words(command)).interrupt();
+    }
+    restart(&mut north);
+    let listed = output(&north, &["payment", "list"]);
+    assert!(listed.contains("in flight: a payment of 70 eur"), "{listed}");
+    south.resume();
+    north.succeed(&words("payment finish south --timeout 2m"));
+    let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
+    assert_eq!(all.expect("the balances"), [0, MONEY - 75, 75]);
 }
 
 /// Pays south, with the check for a payment in flight.

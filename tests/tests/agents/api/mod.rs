@@ -9,6 +9,7 @@
 //! | `copies` | a stale copy of an agent's folder replaces the original or runs alongside it |
 //! | `waiting` | the partner is offline or hangs |
 //! | `keys` | commands are repeated with their keys, or cancelled |
+//! | `names` | partners are renamed; invoices differ from the payer's expectation |
 //! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
 //! | `stored` | the node and the agents resume from data stored by the first release |
 //! | `upgrade` | agents of the last release and of this build pay and guard each other |
@@ -25,6 +26,7 @@ mod keys;
 mod killed;
 mod modules;
 mod multi_ledger;
+mod names;
 mod orderers;
 mod pruned;
 mod setup;

@@ -10,7 +10,8 @@ use relayer::Piece;
 use serde_json::json;
 
 use super::receipts::Receipts;
-use super::{AgentArgs, Relay, arguments, outcome};
+use super::waiting::OptionalLimit;
+use super::{Agent, AgentArgs, Relay, arguments, orders, outcome};
 use crate::api::v1::{OfferRequest, StakeRequest};
 
 /// Sell a metered service to other members, or buy one from them.
@@ -62,6 +63,8 @@ enum Action {
         /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     /// Withdraw a staked amount that no session has reserved.
     #[command(after_long_help = "Example:
@@ -72,6 +75,8 @@ enum Action {
         /// Amount, in the asset's unit.
         #[arg(value_parser = arguments::amount)]
         amount: u64,
+        #[command(flatten)]
+        limit: OptionalLimit,
     },
     Status(status::Args),
     Gateway(gateway::Args),
@@ -79,7 +84,12 @@ enum Action {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let transport = agent.transport().await?;
+        let transport = match self.action {
+            Action::Stake { limit, .. } | Action::Unstake { limit, .. } => {
+                limit.get().bound(agent.transport()).await?
+            }
+            _ => agent.transport().await?,
+        };
         let (mut api, channel) = (Relay::new(transport.clone()), agent.channel());
         match self.action {
             Action::Service(args) => args.run(transport, channel).await,
@@ -96,28 +106,32 @@ impl Args {
                 };
                 offer(&mut api, channel, service, url).await
             }
-            Action::Stake { asset, amount } => {
+            Action::Stake { asset, amount, limit } => {
                 let message = format!("staked {amount} {asset}");
                 let result = json!({"asset": asset, "amount": amount});
                 let request = StakeRequest {
-                    channel,
+                    channel: channel.clone(),
                     asset,
                     amount,
                 };
-                let staked = outcome::call(api.stake(request), "statement").await?;
+                let (agent, staking) = (Agent::new(transport), api.stake(request));
+                let staked =
+                    orders::send_without_key(&agent, &channel, limit.get(), staking, "statement").await?;
                 Receipts::read(&staked).print(&message, result)
             }
-            Action::Unstake { asset, amount } => {
+            Action::Unstake { asset, amount, limit } => {
                 let message = format!("unstaked {amount} {asset}");
                 let result = json!({"asset": asset, "amount": amount});
                 let request = StakeRequest {
-                    channel,
+                    channel: channel.clone(),
                     asset,
                     amount,
                 };
-                let taken = outcome::call(api.unstake(request), "statement").await;
+                let (agent, unstaking) = (Agent::new(transport), api.unstake(request));
+                let taken =
+                    orders::send_without_key(&agent, &channel, limit.get(), unstaking, "statement").await;
                 let taken = taken.map_err(|failure| match failure.status() {
-                    outcome::FAILED => {
+                    outcome::FAILED if failure.next().is_none() => {
                         failure.hint("run ordain-agent relay status to see the unreserved stake")
                     }
                     _ => failure,

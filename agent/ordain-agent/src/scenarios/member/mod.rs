@@ -3,6 +3,7 @@
 mod admin;
 pub(super) mod application;
 mod intentions;
+pub(super) mod names;
 mod orders;
 mod payments;
 mod swaps;
@@ -36,6 +37,7 @@ pub(super) enum Action {
     CancelOrder,
     Open,
     Pay,
+    PayByName,
     Finish,
     RequestPayment,
     OpenSub,
@@ -70,6 +72,7 @@ impl User {
             Action::CancelOrder => Box::pin(self.cancel_order()),
             Action::Open => Box::pin(self.open()),
             Action::Pay => Box::pin(self.intend(Kind::Pay, random)),
+            Action::PayByName => Box::pin(self.pay_by_name(random)),
             Action::Finish => Box::pin(self.finish()),
             Action::RequestPayment => Box::pin(self.request_payment(200 + random % 800)),
             Action::OpenSub => Box::pin(self.open_sub()),

@@ -1,11 +1,12 @@
 //! Payment channels, sub-channels and invoices.
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tonic::{Code, Status};
 
+use super::names::NAMES;
 use super::{DEPOSIT, Done, User, channel, in_channel};
 use crate::api::v1;
-use crate::scenarios::chain::{EURO, WINDOW_MS};
+use crate::scenarios::chain::{EURO, WINDOW_MS, YEN};
 use crate::scenarios::network::{PARTNER, key};
 use crate::scenarios::partner::PARTNER_DEPOSIT;
 
@@ -69,14 +70,45 @@ impl User {
     /// Repeats the call, which the command advises in order to learn the outcome.
     pub(in crate::scenarios) async fn pay_invoice(self, invoice: String, amount: u64) -> Done {
         self.books.lock().asset(EURO).expenses += amount;
+        let checked = v1::PayCheckedInvoiceRequest {
+            channel: channel(),
+            invoice: invoice.clone(),
+            payee: key(PARTNER).account().to_string(),
+            amount,
+            ..Default::default()
+        };
+        self.expect_other_invoices(&checked).await;
         let request = v1::PayInvoiceRequest {
             channel: channel(),
             invoice,
             via: Vec::new(),
         };
         let pay = || self.api.run("Agent/PayInvoice", &request);
-        join_all([pay(), pay()]).await;
+        let _ = join(self.api.run("Agent/PayCheckedInvoice", &checked), pay()).await; // the repetition reports the outcome
         pay().await
+    }
+
+    /// Sends requests that each differ from the invoice in one field.
+    async fn expect_other_invoices(&self, right: &v1::PayCheckedInvoiceRequest) {
+        let mut wrong = vec![right.clone(); 3];
+        wrong[0].amount -= 1;
+        YEN.clone_into(&mut wrong[1].asset);
+        wrong[2].payee = self.account.to_string();
+        for name in NAMES {
+            if !self.books.lock().names.means_partner(name) {
+                wrong.push(v1::PayCheckedInvoiceRequest {
+                    payee: name.to_owned(),
+                    ..right.clone()
+                });
+            }
+        }
+        for request in wrong {
+            let response = self.api.run("Agent/PayCheckedInvoice", &request).await;
+            let is_refused = response.is_err_and(|status| status.code() == Code::InvalidArgument);
+            self.books
+                .lock()
+                .expect(is_refused, "an unexpected invoice was not refused");
+        }
     }
 
     pub(super) async fn open_sub(self) -> Done {

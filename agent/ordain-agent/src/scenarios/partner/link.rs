@@ -5,7 +5,7 @@ use std::io;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use prost::Message as _;
-use sdk::connection::simulation::Socket;
+use sdk::connection::simulation::{Peer, Socket};
 use services::ChannelTag;
 use services::payments::link::{Incoming, Outgoing, PeerConnection, meet};
 use services::wire::payments::{Frame, PairMessage};
@@ -26,12 +26,21 @@ pub(super) enum Link {
 }
 
 impl Link {
+    /// Accepts a connection that the member has dialled.
+    pub(super) fn accept(peer: Peer, tag: ChannelTag) -> Self {
+        skip_session(peer).map_or(Self::Closed, |stream| Self::handshake(stream, tag))
+    }
+
+    fn handshake(stream: Stream, tag: ChannelTag) -> Self {
+        Self::Handshake(async move { meet(stream, &key(PARTNER), &tag, false).await }.boxed())
+    }
+
     /// Returns true when a new connection is ready.
     pub(super) fn connect(&mut self, switch: &Switch, tag: ChannelTag) -> bool {
         if matches!(self, Self::Closed)
             && let Ok(stream) = dial(switch, MEMBER)
         {
-            *self = Self::Handshake(async move { meet(stream, &key(PARTNER), &tag, false).await }.boxed());
+            *self = Self::handshake(stream, tag);
         }
         let Self::Handshake(handshake) = self else {
             return false;
@@ -110,7 +119,11 @@ impl Wiretap {
 }
 
 fn dial(switch: &Switch, to: &str) -> io::Result<Stream> {
-    let mut stream = switch.dial(PARTNER, to)?.socket;
+    skip_session(switch.dial(PARTNER, to)?)
+}
+
+fn skip_session(peer: Peer) -> io::Result<Stream> {
+    let mut stream = peer.socket;
     stream
         .read_exact(&mut [0; SESSION_BYTES])
         .now_or_never()

@@ -14,12 +14,14 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::connection::simulation::Peer;
 use services::modules::settlement::states::Id;
 use services::preimages::{Hash, Preimage};
 use services::wire::payments::pair_message::Kind;
 use services::wire::payments::request::Change;
 use services::wire::payments::{Finish, OtherInstance, PairMessage};
 use services::{AccountKey, ChannelTag, Code};
+use tokio::sync::mpsc;
 use tracing::info;
 
 use super::chain::{GOLD, POUND};
@@ -77,6 +79,7 @@ pub(super) struct Partner {
     switch: Arc<Switch>,
     ledgers: Vec<Arc<Orderers>>,
     link: Link,
+    incoming: mpsc::Receiver<Peer>,
     wiretap: Option<Wiretap>,
     /// Whether the partner responds when the member requests the latest state.
     answers_recall: bool,
@@ -100,6 +103,7 @@ impl Partner {
             switch: Arc::clone(switch),
             ledgers: ledgers.to_vec(),
             link: Link::Closed,
+            incoming: switch.listen(PARTNER),
             wiretap: None,
             answers_recall: setting.partner_answers_recall,
             messages_left: usize::MAX,
@@ -157,6 +161,9 @@ impl Partner {
 
     /// Connects to the member, and handles its messages. Fails if an agent mistakes the partner for another agent.
     pub(super) fn poll(&mut self) -> Result<(), String> {
+        if let Ok(peer) = self.incoming.try_recv() {
+            self.link = Link::accept(peer, self.tag);
+        }
         if self.link.connect(&self.switch, self.tag) {
             self.repeat();
         }

@@ -13,6 +13,8 @@ use crate::scenarios::agent::{Agent, Outage};
 use crate::scenarios::books::RATE;
 use crate::scenarios::chain::{DOLLAR, EURO, FRANC, YEN};
 use crate::scenarios::member::DEPOSIT;
+use crate::scenarios::member::names::NAMES;
+use crate::scenarios::network::{GUARDS, PARTNER};
 use crate::scenarios::orderers::Fault;
 use crate::scenarios::plan::{Custom, Event, outage_time};
 
@@ -55,6 +57,7 @@ impl World {
                 self.around.books.lock().intentions.note_copy();
             }
             Event::CopyFolder => {}
+            Event::ReassignNames => self.reassign_names(),
             Event::GuardLosesRecords => self.lose_guard_records(),
             Event::OrdererFault(node, fault) => {
                 orderers.set_fault(Some((node, self.at_current_height(fault))));
@@ -117,6 +120,27 @@ impl World {
         if index == 0 {
             self.note_member_outage(outage);
         }
+    }
+
+    /// A name can also be removed, or get the address of a guard that does not run.
+    fn reassign_names(&mut self) {
+        let was_healthy = self.member().is_healthy();
+        self.begin_outage(0, &[Outage::Crash]);
+        if !was_healthy || self.member().is_healthy() {
+            return;
+        }
+        let choices = [
+            Some(PARTNER),
+            Some(PARTNER),
+            Some(GUARDS[0]),
+            Some(GUARDS[1]),
+            None,
+        ];
+        let choose = |name| Some((name, (*choices.choose(&mut self.random)?)?));
+        let owners = NAMES.into_iter().filter_map(choose).collect();
+        info!("the names are {owners:?}");
+        let partners = self.around.books.lock().names.assign(owners);
+        self.agents[0].set_partners(partners);
     }
 
     /// The member's agent must have the newest states, and time to reconnect before the next outage.

@@ -19,6 +19,7 @@ use super::chain::{Chain, DOLLAR, EURO, FRANC, GOLD, INTERVAL, POUND, YEN};
 use super::coverage::Coverage;
 use super::host::Switch;
 use super::member::User;
+use super::member::names::NAMES;
 use super::network::{GUARDS, MEMBER, Networks, PARTNER, key};
 use super::orderers::Orderers;
 use super::partner::{PARTNER_DEPOSIT, Partner};
@@ -86,8 +87,14 @@ impl World {
             partner.sell(POUND);
         }
         let orgs = [MEMBER].into_iter().chain(GUARDS).take(1 + setting.guards);
-        let agents =
-            orgs.map(|org| Agent::start(org, settings::config(org, setting, &around.ledgers), &around));
+        let agents = orgs.map(|org| {
+            let mut config = settings::config(org, setting, &around.ledgers);
+            if org == MEMBER && setting.has(Feature::Names) {
+                let owners = [(NAMES[0], PARTNER)].into();
+                config.channels[0].partners = around.books.lock().names.assign(owners);
+            }
+            Agent::start(org, config, &around)
+        });
         Self {
             agents: agents.collect(),
             setting: setting.clone(),

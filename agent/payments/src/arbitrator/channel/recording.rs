@@ -66,11 +66,12 @@ impl ChannelArbitrator {
         };
         let closing = closing.unwrap_or_default();
         let partner = params.account(other(part));
+        let current_name = self.shared.parts.payments.partner_name(&self.id);
         Ok(Some(ClosedChannel {
             number: 0,
             id: self.id.clone(),
             partner: partner.map(state::Account::to_bytes).unwrap_or_default(),
-            partner_name: self.partner_name.clone(),
+            partner_name: current_name.unwrap_or_else(|| self.partner_name.clone()),
             kind: kind.into(),
             is_requested,
             version: seen.ledger.version,

@@ -140,7 +140,7 @@ impl Bob {
                 without: WithoutGuard::Wait,
             },
             heard: inbox,
-            partners: BTreeMap::new(),
+            partners: BTreeMap::from([("alice".to_owned(), watch::channel(Some(alice().account())).1)]),
             terms: Terms {
                 accept: BTreeMap::from([(EURO.to_owned(), ACCEPTED)]),
                 shortest_window: Duration::ZERO,

@@ -1,0 +1,129 @@
+//! The calls that create and pay invoices.
+
+use std::collections::BTreeSet;
+
+use services::member::{Invoice, PaymentError, Payments};
+use services::state::operations::Paid;
+use tonic::{Response, Status};
+
+use super::channels::{Channel, Channels};
+use super::outcomes::{self, payment_error, undecided};
+use super::{names, receipts};
+use crate::api::v1::{
+    PayCheckedInvoiceRequest, PayInvoiceRequest, PayInvoiceResponse, RequestPaymentRequest,
+    RequestPaymentResponse,
+};
+use crate::refusal::failed;
+
+pub(super) async fn request(
+    channels: &Channels,
+    request: &RequestPaymentRequest,
+) -> Result<RequestPaymentResponse, Status> {
+    let payments = channels.get(&request.channel)?.member.payments();
+    let invoice = payments.request(&request.asset, request.amount).await;
+    let invoice = invoice.map_err(failed)?;
+    Ok(RequestPaymentResponse {
+        invoice: invoice.to_string(),
+        hash: hex::encode(invoice.hash),
+    })
+}
+
+pub(super) async fn pay_unchecked(
+    channels: &Channels,
+    request: &PayInvoiceRequest,
+) -> Result<Response<PayInvoiceResponse>, Status> {
+    let channel = channels.get(&request.channel)?;
+    pay(channel, &read(channel, &request.invoice)?, &request.via).await
+}
+
+pub(super) async fn pay_checked(
+    channels: &Channels,
+    request: &PayCheckedInvoiceRequest,
+) -> Result<Response<PayInvoiceResponse>, Status> {
+    let channel = channels.get(&request.channel)?;
+    let (payments, invoice) = (channel.member.payments(), read(channel, &request.invoice)?);
+    match check(payments, &invoice, request) {
+        Ok(()) => pay(channel, &invoice, &request.via).await,
+        // A failure would invite the payer to ask for a new invoice, and to pay twice.
+        Err(refusal) if payments.may_pay(&invoice.hash) => Err(undecided(format!(
+            "an earlier attempt has paid this invoice or may still pay it, but {}",
+            refusal.message()
+        ))),
+        Err(refusal) => Err(outcomes::refused(refusal)),
+    }
+}
+
+fn read(channel: &Channel, text: &str) -> Result<Invoice, Status> {
+    let invoice = channel.member.payments().read_invoice(text);
+    invoice.map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+/// Compares an invoice with the payer's expectation.
+fn check(payments: &Payments, invoice: &Invoice, request: &PayCheckedInvoiceRequest) -> Result<(), Status> {
+    let payee = names::account(payments, "payee", &request.payee)?;
+    let asset = match request.asset.as_str() {
+        // A paid invoice moves nothing again, and its payment channel may be closed by now.
+        "" if payments.preimages().get(&invoice.hash).is_some() => Some(invoice.asset.clone()),
+        "" => only_asset(payments, request.via.first().unwrap_or(&request.payee)),
+        asset => Some(asset.to_owned()),
+    };
+    let actual = format!(
+        "the invoice is for {} {} to {}",
+        invoice.amount,
+        invoice.asset.escape_debug(),
+        payments.name_of(invoice.payee)
+    );
+    let Some(asset) = asset else {
+        return Err(Status::invalid_argument(format!(
+            "{actual}, and the expected asset is unclear, because there is no payment channel with {} or \
+             there are several assets; open a payment channel, or specify --asset",
+            request.via.first().unwrap_or(&request.payee)
+        )));
+    };
+    if (payee, request.amount, &asset) == (invoice.payee, invoice.amount, &invoice.asset) {
+        return Ok(());
+    }
+    Err(Status::invalid_argument(format!(
+        "{actual}, not {} {asset} to {}; correct the request, or ask the payee for the right invoice",
+        request.amount, request.payee
+    )))
+}
+
+/// Returns the asset of the payment channels with a partner, if they have exactly one. Closing ones count too, so that
+/// the partner cannot switch the asset by starting a close.
+fn only_asset(payments: &Payments, partner: &str) -> Option<String> {
+    let partner = payments.resolve(partner)?;
+    let channels = payments.list().into_iter().filter(|info| info.partner == partner);
+    let balances = channels.flat_map(|info| info.assets);
+    let mut assets: BTreeSet<_> = balances.map(|balance| balance.asset).collect();
+    assets.pop_first().filter(|_| assets.is_empty())
+}
+
+async fn pay(
+    channel: &Channel,
+    invoice: &Invoice,
+    via: &[String],
+) -> Result<Response<PayInvoiceResponse>, Status> {
+    let payments = channel.member.payments();
+    let receipt = payments.send_over(via, invoice).await;
+    let receipt = receipt.map_err(|error| {
+        let may_succeed = payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_));
+        if may_succeed {
+            undecided(format!(
+                "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"
+            ))
+        } else {
+            payment_error(error)
+        }
+    })?;
+    channel.sent.inc();
+    let response = Response::new(PayInvoiceResponse {
+        receipt: hex::encode(receipt),
+    });
+    let paid = Paid {
+        payee: invoice.payee.to_bytes(),
+        asset: invoice.asset.clone(),
+        amount: invoice.amount,
+    };
+    Ok(receipts::attach_paid(response, payments, &paid))
+}
