@@ -31,6 +31,7 @@ mod refusal;
 #[cfg(test)]
 mod tests;
 
+pub use raft::complete_snapshot;
 pub use refusal::Refusal;
 
 /// The file name suffix of a log file, which belongs in `Consensus.WALDir`.
@@ -75,7 +76,8 @@ pub fn import_log(
 }
 
 /// Converts Ordain's log of a channel with the consensus type `kind`. Returns the files that replace Fabric's, or
-/// `None` if Fabric's files stay. `snapshot_bytes` is a Raft channel's `SnapshotIntervalSize`.
+/// `None` if Fabric's files stay. `snapshot_bytes` is a Raft channel's `SnapshotIntervalSize`. Pass the files to
+/// [`complete_snapshot`].
 pub fn export_log(
     kind: &str,
     log: &LogState,
@@ -83,6 +85,10 @@ pub fn export_log(
     snapshot_bytes: usize,
 ) -> Result<Option<Files>, Refusal> {
     let id = log.identity.as_ref().map(|identity| identity.id);
+    // The channel has not started on this node, and Fabric starts it from the genesis block.
+    if id.is_none() && end.number() == BlockNumber::GENESIS {
+        return Ok(None);
+    }
     // During a certificate rotation, the config lists the member's ID with a key that the node does not have yet.
     let is_member = end.own.is_some() || end.members.iter().any(|member| Some(member.id) == id);
     match kind {

@@ -1,12 +1,15 @@
 //! Converts the Raft log of a channel.
 
+use prost::Message as _;
+use protos::wire::common::Block;
+use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ConsenterId};
 
 use super::raft_files::{self, block_of};
 use super::{Files, LogFiles, Refusal};
-use crate::raft::block_metadata;
 use crate::raft::ledger_only::loss_at;
 use crate::raft::membership::needs_removed_member;
+use crate::raft::{block_metadata, first_block_metadata, read_block_metadata};
 use crate::stopped::LedgerEnd;
 use crate::wal::{
     Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, MembersAt, VoterChange,
@@ -115,6 +118,7 @@ pub(super) fn export(log: &LogState, end: &LedgerEnd<'_>, snapshot_bytes: usize)
     if let Some(loss) = find_loss(log, end)? {
         return Err(Refusal::Lost(loss));
     }
+    check_consenter_ids(end)?;
     // Ordain stores its commit index lazily. The entry of a block is committed, unless the block was fetched.
     let written = written_index(end)?;
     let is_from_log = log
@@ -129,6 +133,41 @@ pub(super) fn export(log: &LogState, end: &LedgerEnd<'_>, snapshot_bytes: usize)
         return Err(Refusal::AheadOfLedger);
     }
     Ok(files(&log, log.checkpoint.as_ref()))
+}
+
+/// Fabric reads the consenters' IDs only from its newest block, and numbers them from 1 if that block has none.
+fn check_consenter_ids(end: &LedgerEnd<'_>) -> Result<(), Refusal> {
+    let current = BlockMetadata {
+        raft_index: 0,
+        ..ledger_metadata(end)?
+    };
+    let is_in_newest = matches!(read_block_metadata(end.newest), Ok(Some(_)));
+    if is_in_newest || current == first_block_metadata(end.members.len()) {
+        return Ok(());
+    }
+    Err(Refusal::Metadata(
+        "it is missing, so Fabric would assign other IDs to the consenters".to_owned(),
+    ))
+}
+
+/// Replaces the block in the snapshot of exported `files` with the ledger's copy, which `read_block` returns.
+///
+/// A block in the log has no consenter IDs. A Fabric member that lacks only this block stores the snapshot's copy, and
+/// would run under another ID after its next restart.
+pub fn complete_snapshot<E>(
+    files: &mut Files,
+    read_block: impl FnOnce(BlockNumber) -> Result<Option<Block>, E>,
+) -> Result<(), E> {
+    let Some(Ok(mut checkpoint)) = raft_files::snapshots(files).next() else {
+        return Ok(());
+    };
+    // The log of a removed channel can belong to another chain with the same name.
+    let header = Block::decode(checkpoint.block).unwrap_or_default().header;
+    if let Some(block) = read_block(checkpoint.block_number)?.filter(|block| block.header == header) {
+        checkpoint.block = block.encode_to_vec().into();
+        files.extend([raft_files::snapshot_file(&checkpoint)]);
+    }
+    Ok(())
 }
 
 pub(super) fn inactive_files(log: &LogState, tip: Option<BlockNumber>) -> Files {
@@ -172,10 +211,11 @@ fn is_ahead(log: &LogState, end: &LedgerEnd<'_>) -> bool {
 
 /// Returns the Raft index in the newest block.
 fn written_index(end: &LedgerEnd<'_>) -> Result<u64, Refusal> {
-    let metadata = block_metadata(end.metadata, end.members.len());
-    Ok(metadata
-        .map_err(|error| Refusal::Metadata(error.to_string()))?
-        .raft_index)
+    Ok(ledger_metadata(end)?.raft_index)
+}
+
+fn ledger_metadata(end: &LedgerEnd<'_>) -> Result<BlockMetadata, Refusal> {
+    block_metadata(end.metadata, end.members.len()).map_err(|error| Refusal::Metadata(error.to_string()))
 }
 
 fn find_loss(log: &LogState, end: &LedgerEnd<'_>) -> Result<Option<String>, Refusal> {

@@ -46,8 +46,9 @@ impl Refusal {
                  node again"
             ),
             Self::NoLog => format!(
-                "check Consensus.WALDir and the working directory; if they are correct, start {program}, and try \
-                 again after it has ordered a block"
+                "check Consensus.WALDir and the working directory, which Fabric uses if its orderer.yaml has no \
+                 Consensus section, even with ORDERER_CONSENSUS_WALDIR; if they are correct, start {program}, and \
+                 try again after it has ordered a block"
             ),
             Self::UnknownKey => format!(
                 "check the TLS settings, or finish the certificate rotation under {program}; if this node was removed \
@@ -55,7 +56,8 @@ impl Refusal {
             ),
             Self::NotVoting | Self::Lost(_) => {
                 format!(
-                    "start {program}, follow the advice of `ordain doctor`, and try again when the node votes"
+                    "start {program}, follow the advice of `ordain doctor`, and try again when the node votes; or \
+                     remove the channel from this node"
                 )
             }
             Self::Metadata(_)

@@ -7,7 +7,7 @@ use protos::{BlockNumber, ConsenterId};
 
 use super::{Ledger, assert_refused};
 use crate::fabric::raft_files::{self, CRC_SEED, ENTRY, LogFile, SNAPSHOT, entry_record, file_name};
-use crate::fabric::{Files, LOG_SUFFIX, Refusal, export_inactive_log};
+use crate::fabric::{Files, LOG_SUFFIX, Refusal, complete_snapshot, export_inactive_log, export_log};
 use crate::wal::{Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState, VoterChange};
 
 fn block(number: u64) -> Block {
@@ -58,7 +58,7 @@ fn files(text: &str, commit: u64) -> Files {
 fn ledger(number: u64, raft_index: u64, members: &[u64]) -> Ledger {
     let metadata = BlockMetadata {
         consenter_ids: members.to_vec(),
-        next_consenter_id: 9,
+        next_consenter_id: members.last().unwrap() + 1,
         raft_index,
     };
     let wrapped = Metadata {
@@ -255,4 +255,39 @@ fn export_starts_at_the_checkpoint_and_commits_it() {
     log.checkpoint = Some(checkpoint(4, 2, 2));
     let expected = raft_files::write(state(4), log.checkpoint.as_ref(), &log.entries[4..]);
     assert_eq!(ledger.export(&log).unwrap(), expected);
+}
+
+#[test]
+fn snapshot_gets_the_ledgers_copy_of_its_block() {
+    let mut stored = block(2);
+    stored.metadata.get_or_insert_default().metadata = vec![Bytes::from_static(b"consenter IDs")];
+    let other_chain = protos::block::next(BlockNumber(2), &[2; 32], Vec::new());
+    for (copy, expected) in [
+        (Some(stored.clone()), stored),
+        (Some(other_chain), block(2)),
+        (None, block(2)),
+    ] {
+        let mut files = raft_files::write(state(4), Some(&checkpoint(4, 2, 2)), &[]);
+        let read = |number| (number == BlockNumber(2)).then_some(copy).ok_or(number);
+        complete_snapshot(&mut files, read).unwrap();
+        let expected = Checkpoint {
+            block: expected.encode_to_vec().into(),
+            ..checkpoint(4, 2, 2)
+        };
+        assert_eq!(files, raft_files::write(state(4), Some(&expected), &[]));
+    }
+}
+
+#[test]
+fn newest_block_without_needed_ids_is_not_handed_back() {
+    let ledger = ledger(1, 3, &[1, 3]);
+    let log = ledger.import(&files("+1 +3 1", 3)).unwrap();
+    assert_refused!(ledger.export(&log), Refusal::Metadata(_));
+}
+
+#[test]
+fn member_without_a_log_is_handed_back_only_at_genesis() {
+    let export = |ledger: Ledger| export_log(ETCDRAFT, &LogState::default(), &ledger.end(), 0);
+    assert_eq!(export(ledger(0, 0, &[1, 2])).unwrap(), None);
+    assert_refused!(export(ledger(1, 3, &[1, 2])), Refusal::NotVoting);
 }
