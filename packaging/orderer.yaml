@@ -289,8 +289,8 @@ Admin:
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
-  # No effect: the API is always enabled.
-  Enabled:
+  # No effect: the API is always enabled, and false causes a warning.
+  Enabled: true
   # Maximum size of a request. It must be large enough for a config block.
   MaxRequestBodySize: 100 MB
 

@@ -62,7 +62,7 @@ mod locator;
 mod spare;
 
 pub use cursor::{Cursor, SeekStatus, Step};
-pub use fabric::{FabricAppender, FabricBlocks, FabricError, FabricTip};
+pub use fabric::{FabricAppender, FabricBlocks, FabricError, FabricPosition, FabricTip};
 pub use factory::{
     ChainImport, FactoryError, HookError, ImportError, IndexState, LedgerFactory, LedgerOptions, OpenError,
     RemovalHook, RemoveError,

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Measure the figures of docs/operating/migrate.md: the downtime of a takeover, and its effect on an application.
 
-`downtime` fills a sole Fabric node, and needs three times --gigabytes in TMPDIR. `application` compares two rolling
-restarts of Fabric with moving all nodes to Ordain and back, and needs --peer and Node.js with npm.
+`downtime` fills a sole Fabric node, and needs three times --gigabytes in TMPDIR. `index` times Fabric's start with
+many small blocks. `application` compares two rolling restarts of Fabric with moving all nodes to Ordain and back, and
+needs --peer and Node.js with npm.
 """
 
 import argparse
@@ -32,6 +33,9 @@ from settings import Node
 # With its signature and certificate, an envelope has about 100,000 bytes.
 LARGE_LEDGER = Load(channels=20, payload=99_000, block_envelopes=5, connections=20, in_flight=5)
 ENVELOPES_PER_GIGABYTE = 10_000
+SMALL_BLOCKS = Load(payload=16, block_envelopes=1, blocks_in_flight=256, connections=4)
+BLOCKS_PER_SEND = 10_000
+TRIAL_BLOCKS = 10
 
 
 class Trial:
@@ -90,7 +94,7 @@ def timed(step: str) -> Iterator[None]:
     subprocess.run("sync", check=True)
     started = time.monotonic()
     yield
-    print(f"{step}: {time.monotonic() - started:.1f} s", flush=True)
+    print(f"{step}: {time.monotonic() - started:.2f} s", flush=True)
 
 
 def measure_downtime(options: argparse.Namespace) -> None:
@@ -107,7 +111,7 @@ def measure_downtime(options: argparse.Namespace) -> None:
             trial.stop(node)
             with timed("hand-back with 100 MB of new blocks"):
                 trial.ledger(node, "hand-back")
-            with timed("Fabric's start with reindexing, until it leads"):
+            with timed("Fabric's following start, until it leads"):
                 trial.start(node, trial.fabric)
                 network.leader()
 
@@ -122,6 +126,35 @@ def measure_downtime(options: argparse.Namespace) -> None:
         round_trip("after --prepare")
         shutil.rmtree(node.home / "ledger/_ordain")
         round_trip("without --prepare")
+
+
+def measure_index(options: argparse.Namespace) -> None:
+    with fabric_network(options, SMALL_BLOCKS) as trial:
+        network, [node] = trial.network, trial.network.nodes
+
+        def time_start(label: str) -> None:
+            with timed(f"Fabric's start {label}, until it serves"):
+                trial.start(node, trial.fabric)
+            network.send(1)
+            trial.stop(node)
+
+        def order_under_ordain(blocks: int) -> None:
+            trial.start(node, trial.ordain)
+            for sent in range(0, blocks, BLOCKS_PER_SEND):
+                network.send(min(BLOCKS_PER_SEND, blocks - sent))
+            trial.stop(node)
+            with timed(f"hand-back of {blocks} blocks"):
+                trial.ledger(node, "hand-back")
+
+        network.send(1)
+        trial.stop(node)
+        order_under_ordain(options.blocks)
+        shutil.rmtree(node.home / "ledger/index")
+        time_start("without an index")
+        for _ in range(options.pairs):
+            time_start("after an ordinary stop")
+            order_under_ordain(TRIAL_BLOCKS)
+            time_start(f"after a trial of {TRIAL_BLOCKS} blocks")
 
 
 def observe_application(options: argparse.Namespace, load: Load, moves: bool) -> Figures:
@@ -145,14 +178,15 @@ def compare_applications(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    measurements = {"downtime": measure_downtime, "application": compare_applications}
+    measurements = {"downtime": measure_downtime, "index": measure_index, "application": compare_applications}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", type=existing, help="directory that contains orderer and ordain")
     parser.add_argument("measurement", choices=measurements)
     parser.add_argument("--fabric", type=existing, required=True, help="the orderer of Fabric 3")
     parser.add_argument("--peer", type=existing, help="Fabric's peer")
     parser.add_argument("--gigabytes", type=int, default=5, help="size of the ledgers (default: %(default)s)")
-    parser.add_argument("--pairs", type=int, default=3, help="runs of the application (default: %(default)s)")
+    parser.add_argument("--blocks", type=int, default=200_000, help="blocks for `index` (default: %(default)s)")
+    parser.add_argument("--pairs", type=int, default=3, help="runs of each comparison (default: %(default)s)")
     options = parser.parse_args()
     if options.measurement == "application" and not options.peer:
         parser.error("the application needs Fabric's peer; pass --peer")

@@ -1,12 +1,16 @@
-//! Appends blocks to a Fabric channel folder. Fabric finds them only after its index has been deleted.
+//! Appends blocks to a Fabric channel folder.
+//!
+//! Fabric's index names the last file of each channel. At startup, Fabric indexes the blocks that were added to that
+//! file, but it finds new files only without an index.
 
 use std::io;
 use std::sync::Arc;
 
-use protos::{SealedBlock, block_file};
+use protos::{BlockNumber, SealedBlock, block_file};
+use serde::{Deserialize, Serialize};
 
-use super::{FabricBlocks, FabricError};
-use crate::disk::{Directory, replace};
+use super::{FabricBlocks, FabricError, is_block_file};
+use crate::disk::{Directory, File, replace};
 use crate::segment::FOREIGN_PREFIX;
 
 /// The size at which Fabric starts a new file.
@@ -14,17 +18,37 @@ const FILE_BYTES: usize = 64 << 20;
 /// Fabric ignores files with this name.
 const UNFINISHED: &str = "unfinished.tmp";
 
-/// The last block in a Fabric channel folder, and the position after it.
+/// The end of a block in the last file of a Fabric channel folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FabricPosition {
+    block: u64,
+    file: usize,
+    end: u64,
+}
+
+/// The last block to keep in a Fabric channel folder, and the position after it.
 #[derive(Debug)]
 pub struct FabricTip {
     pub block: SealedBlock,
     file: usize,
     end: u64,
+    is_in_last_file: bool,
 }
 
 impl FabricTip {
     /// Returns `None` if the folder has no block, if one of its files is missing, or if its last block is corrupt.
     pub fn read(folder: Arc<dyn Directory>) -> Result<Option<Self>, FabricError> {
+        Self::at_or_before(folder, BlockNumber(u64::MAX))
+    }
+
+    /// Like [`read`](Self::read), but ignores the bytes after `position`. Returns `None` if the block no longer ends
+    /// there, or if the folder has a later file.
+    pub fn at(folder: Arc<dyn Directory>, position: FabricPosition) -> Result<Option<Self>, FabricError> {
+        let tip = Self::at_or_before(folder, BlockNumber(position.block))?;
+        Ok(tip.filter(|tip| tip.position() == Some(position)))
+    }
+
+    fn at_or_before(folder: Arc<dyn Directory>, number: BlockNumber) -> Result<Option<Self>, FabricError> {
         let mut blocks = FabricBlocks::open(folder)?;
         let count = blocks.remaining_files.len();
         if !(0..count)
@@ -34,7 +58,7 @@ impl FabricTip {
         {
             return Ok(None);
         }
-        let block = match blocks.read_at_or_before(protos::BlockNumber(u64::MAX)) {
+        let block = match blocks.read_at_or_before(number) {
             Err(FabricError::Record { .. }) => None,
             read => read?,
         };
@@ -42,35 +66,60 @@ impl FabricTip {
             block,
             file: count - blocks.remaining_files.len() - 1,
             end: current.offset,
+            is_in_last_file: blocks.remaining_files.is_empty(),
         }))
+    }
+
+    /// Returns `None` if a later file exists. Fabric then stopped while it started that file, and its index can name
+    /// either one.
+    pub fn position(&self) -> Option<FabricPosition> {
+        self.is_in_last_file.then(|| FabricPosition {
+            block: self.block.number().0,
+            file: self.file,
+            end: self.end,
+        })
     }
 }
 
-/// Writes blocks to new files. After a crash, each file is complete or absent.
+/// Writes blocks after a [`FabricTip`].
 #[derive(Debug)]
 pub struct FabricAppender {
     folder: Arc<dyn Directory>,
-    next_file: usize,
+    target: Target,
     records: Vec<u8>,
 }
 
+#[derive(Debug)]
+enum Target {
+    NewFiles { next: usize },
+    LastFile { file: Arc<dyn File>, end: u64 },
+}
+
 impl FabricAppender {
-    /// Removes any torn write after `tip`. Without a tip, the folder must have no block files.
-    pub fn after(folder: Arc<dyn Directory>, tip: Option<&FabricTip>) -> io::Result<Self> {
-        let next_file = tip.map_or(0, |tip| tip.file + 1);
-        if let Some(tip) = tip {
-            let file = folder.open(&file_name(tip.file))?;
-            file.truncate(tip.end)?;
-            file.sync()?;
-        }
+    /// Removes everything after `tip`, and writes new files. After a crash, each file is complete or absent. Without a
+    /// tip, the folder must have no block files.
+    pub fn in_new_files(folder: Arc<dyn Directory>, tip: Option<&FabricTip>) -> io::Result<Self> {
+        tip.map(|tip| truncate(&*folder, tip)).transpose()?;
+        let next = tip.map_or(0, |tip| tip.file + 1);
         for entry in folder.list()?.iter().rev() {
-            if entry.name.starts_with(FOREIGN_PREFIX) && entry.name >= file_name(next_file) {
+            if is_block_file(&entry.name) && entry.name >= file_name(next) {
                 folder.remove_file(&entry.name)?;
             }
         }
         Ok(Self {
             folder,
-            next_file,
+            target: Target::NewFiles { next },
+            records: Vec::new(),
+        })
+    }
+
+    /// Removes everything after `tip`, which must have a [position](FabricTip::position), and extends its file to any
+    /// size. After a crash, the bytes after `tip` are arbitrary, so a repetition must start [at](FabricTip::at) `tip`.
+    pub fn in_last_file(folder: Arc<dyn Directory>, tip: &FabricTip) -> io::Result<Self> {
+        let file = truncate(&*folder, tip)?;
+        Ok(Self {
+            folder,
+            target: Target::LastFile { file, end: tip.end },
             records: Vec::new(),
         })
     }
@@ -86,18 +135,28 @@ impl FabricAppender {
 
     /// Makes all appended blocks durable.
     pub fn sync(&mut self) -> io::Result<()> {
-        if !self.records.is_empty() {
-            replace(
-                &*self.folder,
-                UNFINISHED,
-                &file_name(self.next_file),
-                &[&self.records],
-            )?;
-            self.next_file += 1;
-            self.records.clear();
+        match &mut self.target {
+            _ if self.records.is_empty() => {}
+            Target::NewFiles { next } => {
+                replace(&*self.folder, UNFINISHED, &file_name(*next), &[&self.records])?;
+                *next += 1;
+            }
+            Target::LastFile { file, end } => {
+                file.write_at(*end, &[&self.records])?;
+                file.sync()?;
+                *end += self.records.len() as u64;
+            }
         }
+        self.records.clear();
         self.folder.sync_dir()
     }
+}
+
+fn truncate(folder: &dyn Directory, tip: &FabricTip) -> io::Result<Arc<dyn File>> {
+    let file = folder.open(&file_name(tip.file))?;
+    file.truncate(tip.end)?;
+    file.sync()?;
+    Ok(file)
 }
 
 fn file_name(number: usize) -> String {

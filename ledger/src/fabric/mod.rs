@@ -20,7 +20,7 @@ use crate::disk::{Directory, File, read_exact_at};
 use crate::segment::FOREIGN_PREFIX;
 use crate::segment::record::BLOCK_BYTES_MAX;
 
-pub use append::{FabricAppender, FabricTip};
+pub use append::{FabricAppender, FabricPosition, FabricTip};
 
 /// An error from reading a Fabric block for import.
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +99,7 @@ impl FabricBlocks {
         let mut remaining_files: Vec<_> = entries
             .into_iter()
             .map(|entry| entry.name)
-            .filter(|name| name.starts_with(FOREIGN_PREFIX))
+            .filter(|name| is_block_file(name))
             .collect();
         remaining_files.reverse();
         Ok(Self {
@@ -131,6 +131,12 @@ impl FabricBlocks {
             }
         }
         Ok(None)
+    }
+
+    /// Whether `name` only starts like a block file, as `blockfile_000000.bak` does. Fabric ignores such a file while
+    /// it has an index, but cannot rebuild the index beside it.
+    pub fn is_stray_file(name: &str) -> bool {
+        name.starts_with(FOREIGN_PREFIX) && !is_block_file(name)
     }
 
     /// Returns the number of unread bytes in all files.
@@ -303,6 +309,11 @@ impl CurrentFile {
     }
 }
 
+fn is_block_file(name: &str) -> bool {
+    let number = name.strip_prefix(FOREIGN_PREFIX).unwrap_or_default();
+    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// Skips a block's header, data and metadata. Returns `None` if `bytes` ends first.
 fn skip_block(bytes: &mut Bytes) -> Option<()> {
     block_file::header(bytes)?;
@@ -389,13 +400,61 @@ mod tests {
                 .truncate(length as u64)
                 .unwrap();
             let tip = FabricTip::read(Arc::clone(&folder)).unwrap().unwrap();
-            let mut appender = FabricAppender::after(Arc::clone(&folder), Some(&tip)).unwrap();
+            let mut appender = FabricAppender::in_new_files(Arc::clone(&folder), Some(&tip)).unwrap();
             for block in &blocks[usize::try_from(tip.block.height().0).unwrap()..] {
                 appender.append(&SealedBlock::seal(block).unwrap()).unwrap();
             }
             appender.sync().unwrap();
             assert_eq!(read(&folder).unwrap(), blocks, "{length}");
         }
+    }
+
+    #[test]
+    fn appending_in_the_last_file_replaces_any_interrupted_attempt() {
+        let blocks = chain(8);
+        let written: Vec<u8> = blocks[5..].iter().flat_map(block_file::record).collect();
+        for hole in (0..written.len()).step_by(7) {
+            let folder = folder(&blocks[..5]);
+            let tip = FabricTip::read(Arc::clone(&folder)).unwrap().unwrap();
+            let last = folder.open("blockfile_000001").unwrap();
+            let parts = [&written[..hole], &[0; 7], &written[hole..]];
+            last.write_at(last.len().unwrap(), &parts).unwrap();
+            let tip = FabricTip::at(Arc::clone(&folder), tip.position().unwrap());
+            let mut appender =
+                FabricAppender::in_last_file(Arc::clone(&folder), &tip.unwrap().unwrap()).unwrap();
+            for block in &blocks[5..] {
+                appender.append(&SealedBlock::seal(block).unwrap()).unwrap();
+                appender.sync().unwrap();
+            }
+            assert_eq!(read(&folder).unwrap(), blocks, "{hole}");
+            assert_eq!(folder.list().unwrap().len(), 2);
+        }
+    }
+
+    #[test]
+    fn later_file_or_truncation_invalidates_a_position() {
+        let folder = folder(&chain(5));
+        let tip = || FabricTip::read(Arc::clone(&folder)).unwrap().unwrap();
+        let position = tip().position().unwrap();
+        let is_valid = || FabricTip::at(Arc::clone(&folder), position).unwrap().is_some();
+        folder.create("blockfile_000002").unwrap();
+        assert!(tip().position().is_none() && !is_valid());
+        folder.remove_file("blockfile_000002").unwrap();
+        assert!(is_valid());
+        let last = folder.open("blockfile_000001").unwrap();
+        last.truncate(last.len().unwrap() - 1).unwrap();
+        assert!(!is_valid());
+    }
+
+    #[test]
+    fn backup_of_a_block_file_is_neither_read_nor_deleted() {
+        let folder = folder(&chain(5));
+        let backup = folder.create("blockfile_000002.bak").unwrap();
+        backup.write_at(0, &[b"old"]).unwrap();
+        assert_eq!(read(&folder).unwrap(), chain(5));
+        let tip = FabricTip::read(Arc::clone(&folder)).unwrap().unwrap();
+        FabricAppender::in_new_files(Arc::clone(&folder), Some(&tip)).unwrap();
+        assert!(folder.contains("blockfile_000002.bak").unwrap());
     }
 
     #[test]

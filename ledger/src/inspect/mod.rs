@@ -95,6 +95,15 @@ impl Inspection {
         self.first
     }
 
+    /// Continues at the start of the file that contains block `number`, or of the nearest file. Returns the number of
+    /// that file's first block.
+    pub fn seek_file(&mut self, number: BlockNumber) -> BlockNumber {
+        let later = self.segments.partition_point(|first| *first <= number);
+        (self.entered, self.current) = (later.saturating_sub(1), None);
+        self.expected = self.segments.get(self.entered).copied().unwrap_or(self.first);
+        self.expected
+    }
+
     pub(crate) fn folder(&self) -> &dyn Directory {
         &*self.folder
     }

@@ -4,8 +4,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use ::settings::Values;
+use ::settings::{SettingsError, Values};
 
+use super::keys::NOT_IN_FABRIC;
 use super::{Config, ConfigError, Environment};
 
 // These variables have no keys, because Fabric refuses an `orderer.yaml` with an unknown key.
@@ -74,6 +75,20 @@ impl fmt::Display for FabricVersion {
             Self::V3 => "3",
         })
     }
+}
+
+/// Returns the keys and sections in `file` that Fabric refuses, each with the one version that has it, if any.
+pub(crate) fn keys_unknown_to_fabric(
+    file: &Path,
+) -> Result<Vec<(&'static str, Option<FabricVersion>)>, SettingsError> {
+    let text = ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+        file: file.to_owned(),
+        source,
+    })?;
+    // Fabric ignores any key without a value.
+    let written = ::settings::table::written_with_values(file, &text)?;
+    let is_written = |(key, _): &(&str, _)| written.iter().any(|path| path.eq_ignore_ascii_case(key));
+    Ok(NOT_IN_FABRIC.iter().copied().filter(is_written).collect())
 }
 
 /// Moves the directories in `config` below Fabric's if the volume is shared, or is about to be.

@@ -5,6 +5,8 @@
 
 use settings::table::{Base, Key, Kind, Table, ignored, ignored_dependent, key, or_zero, unsupported};
 
+use super::fabric_volume::FabricVersion;
+
 /// Sections in which unknown keys only cause a warning, because Fabric accepts any key there. The sample file of
 /// Fabric 2.5 has an unused section `Kafka`.
 const OPEN_SECTIONS: &[&str] = &["Consensus", "General.BCCSP", "Kafka"];
@@ -191,7 +193,13 @@ pub const KEYS: &[Key] = &[
     key("Admin.TLS.ClientAuthRequired", Kind::Flag, "false"),
     key("Admin.TLS.ClientRootCAs", CWD_FILES, ""),
     key("Admin.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
-    ignored("ChannelParticipation.Enabled", Kind::Flag),
+    unsupported(
+        "ChannelParticipation.Enabled",
+        Kind::Flag,
+        "true",
+        "the channel participation API is always enabled, so anyone who may call the admin listener can add and remove \
+         channels",
+    ),
     or_zero(key(
         "ChannelParticipation.MaxRequestBodySize",
         Kind::Size,
@@ -201,6 +209,29 @@ pub const KEYS: &[Key] = &[
     key("Consensus.SnapDir", CWD_FILE, ""),
     or_zero(key("Consensus.EvictionSuspicion", Kind::Duration, "10m")),
     key("Consensus.TickIntervalOverride", Kind::Duration, ""),
+];
+
+/// The keys and sections that Fabric refuses, each with the one version that has it, if any.
+pub(super) const NOT_IN_FABRIC: &[(&str, Option<FabricVersion>)] = &[
+    ("General.Backoff", Some(FabricVersion::V3)),
+    ("General.Throttling", Some(FabricVersion::V3)),
+    ("General.Limits", None),
+    ("General.DiskGuard", None),
+    ("General.CertReloadInterval", None),
+    ("General.Broadcast", None),
+    ("General.Tracing", None),
+    (
+        "General.Cluster.ReplicationBackgroundRefreshInterval",
+        Some(FabricVersion::V2_5),
+    ),
+    ("General.Cluster.ReplicationPolicy", Some(FabricVersion::V3)),
+    ("General.Authentication.PublicChannels", None),
+    ("General.Authentication.SignWhenRefused", None),
+    ("FileLedger.CheckRate", None),
+    ("FileLedger.SegmentSize", None),
+    ("FileLedger.Retain", None),
+    ("FileLedger.Archive", None),
+    ("Kafka", Some(FabricVersion::V2_5)),
 ];
 
 /// The key table passed to the `settings` crate.
@@ -218,5 +249,15 @@ mod tests {
     #[test]
     fn every_key_has_unique_variable_and_valid_default() {
         assert_eq!(TABLE.faults(), Vec::<String>::new());
+    }
+
+    #[test]
+    fn every_new_key_is_listed_as_unknown_to_fabric() {
+        let is_listed = |key: &&Key| NOT_IN_FABRIC.iter().any(|(path, _)| key.path.starts_with(path));
+        let common = KEYS.iter().filter(|key| !is_listed(key)).count();
+        assert_eq!(
+            common, 86,
+            "add the new key to NOT_IN_FABRIC, unless Fabric has it"
+        );
     }
 }

@@ -131,6 +131,12 @@ impl FabricVolume {
         self.wal_dir.join(OWN_FOLDER).join("fenced")
     }
 
+    /// Records where Fabric's block files ended at the takeover. Every version deletes it with the fence, so it never
+    /// describes files that Fabric has changed since.
+    pub(crate) fn positions_file(&self) -> PathBuf {
+        self.log_marker().join("positions.json")
+    }
+
     fn spare_fence(&self) -> PathBuf {
         self.location.join(OWN_FOLDER).join("fence")
     }

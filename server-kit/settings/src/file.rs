@@ -18,6 +18,8 @@ pub(crate) struct Setting {
     /// The 1-based line number of the key.
     pub(crate) line: usize,
     pub(crate) raw: Raw,
+    /// Whether the value is missing or `null`, and not only empty.
+    pub(crate) is_null: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +95,7 @@ fn walk(prefix: &str, map: &Map, depth: usize, found: &mut Vec<Setting>) {
             path: path.clone(),
             line: *line,
             raw,
+            is_null: value.is_null(),
         });
         if let Value::Map(below) = &value.value
             && is_section

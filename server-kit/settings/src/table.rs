@@ -175,3 +175,13 @@ pub fn written(file: &Path, text: &str) -> Result<Vec<String>, SettingsError> {
     let settings = file::settings(file, text)?;
     Ok(settings.into_iter().map(|setting| setting.path).collect())
 }
+
+/// Like [`written`], but omits the keys whose value is missing or `null`.
+///
+/// # Errors
+/// Fails if `text` is not valid YAML.
+pub fn written_with_values(file: &Path, text: &str) -> Result<Vec<String>, SettingsError> {
+    let settings = file::settings(file, text)?.into_iter();
+    let with_values = settings.filter(|setting| !setting.is_null);
+    Ok(with_values.map(|setting| setting.path).collect())
+}

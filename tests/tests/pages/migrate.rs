@@ -9,6 +9,7 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     let mut book = Runbook::open("migrate.md", 1);
     book.run(&format!("{TAKE_OVER} start_network; order"));
     book.run("systemctl stop orderer; orderer ledger hand-back --fabric-version 3; rm -r $DATA/_ordain");
+    book.run("mkdir $DATA/index; touch $DATA/index/{CURRENT,LOCK}");
     book.follow("Take over a node", 1);
     book.follow("Take over a node", 2);
     book.run(&format!("{TAKE_OVER} systemctl start orderer"));
@@ -19,6 +20,7 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     let settings = book.follow("After the migration", 2);
     assert!(!settings.contains("do not match any key"), "{settings}");
     book.run("systemctl start orderer; order; ordain deliver > before");
+    book.follow("Go back to Fabric", 1);
     book.follow("Free the disk space", 0);
     book.follow("Go back to Fabric", 2);
     book.run(&format!(

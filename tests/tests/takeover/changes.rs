@@ -170,6 +170,13 @@ pub(crate) async fn pruned_blocks_come_from_the_archive_or_close_the_way_back() 
     assert!(output.contains("cannot be handed back to Fabric"), "{output}");
     let before = fabric_files(&cluster);
     assert_ledger_tool(&cluster, &["hand-back"], 1, "Fabric needs every block");
+    cluster.launch(&[0]);
+    assert_ledger_tool(
+        &cluster,
+        &["hand-back", "--dry-run"],
+        1,
+        "Fabric needs every block",
+    );
     assert!(fabric_files(&cluster) == before);
 }
 

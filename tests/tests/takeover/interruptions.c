@@ -1,5 +1,6 @@
 /* Preloaded into a command: counts the calls that change a file system. At call $FAULT_AT, the process dies if $FAULT is "crash",
-   in the middle of a write. Otherwise, that call and all later ones fail with ENOSPC. */
+   in the middle of a write. Otherwise, that call and all later ones fail with ENOSPC.
+   As on NFS, a deleted file that is still open keeps a hidden name in its folder. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <linux/fcntl.h>
@@ -7,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -57,7 +59,18 @@ int rename(const char *from, const char *to) { return CALL(SYS_renameat2, AT_FDC
 
 int mkdir(const char *path, mode_t mode) { return CALL(SYS_mkdirat, AT_FDCWD, path, mode); }
 
-int unlinkat(int folder, const char *path, int flags) { return CALL(SYS_unlinkat, folder, path, flags); }
+static int is_open(int folder, const char *path) {
+    struct stat file, other;
+    if (fstatat(folder, path, &file, AT_SYMLINK_NOFOLLOW) != 0 || !S_ISREG(file.st_mode)) return 0;
+    for (int fd = 0; fd < 256; fd++)
+        if (fstat(fd, &other) == 0 && other.st_dev == file.st_dev && other.st_ino == file.st_ino) return 1;
+    return 0;
+}
+
+int unlinkat(int folder, const char *path, int flags) {
+    if (folder != AT_FDCWD && is_open(folder, path)) return CALL(SYS_renameat2, folder, path, folder, ".nfs", 0);
+    return CALL(SYS_unlinkat, folder, path, flags);
+}
 
 int unlink(const char *path) { return unlinkat(AT_FDCWD, path, 0); }
 

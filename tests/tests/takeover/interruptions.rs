@@ -7,11 +7,13 @@ use std::process::Command;
 
 use tests::fixture::cluster::Cluster;
 
-use crate::nodes::{FENCE, assert_ledger_tool, fabric_files, take_over, truncate};
+use crate::index::index_files;
+use crate::nodes::{FENCE, assert_ledger_tool, copy_folder, fabric_files, files_below, take_over, truncate};
 use crate::stored::{order_in_both_channels, sole_node};
 
 /// Fewer calls would mean that the library intercepts too little.
 const CALLS_MIN: usize = 80;
+const APPEND_CALLS_MIN: usize = 60;
 
 struct Fault<'a> {
     library: &'a Path,
@@ -39,6 +41,8 @@ impl Fault<'_> {
             is_fenced() || (!is_owned() && fabric_files(cluster) == *valid),
             "{context}"
         );
+        let is_injected = String::from_utf8_lossy(&output.stderr).contains("fault injected");
+        assert!(is_injected || output.status.success(), "{context}");
         if !output.status.success() {
             let repeated = process
                 .env("FAULT_AT", i32::MAX.to_string())
@@ -52,7 +56,7 @@ impl Fault<'_> {
             "{context}"
         );
         assert!(fabric_files(cluster) == *valid, "{context}");
-        String::from_utf8_lossy(&output.stderr).contains("fault injected")
+        is_injected
     }
 }
 
@@ -65,19 +69,26 @@ fn outdate(cluster: &Cluster) {
     fs::rename(chains.join("second"), chains.join("removed")).expect("a folder");
 }
 
-async fn interrupt_each_call(kind: &str) {
-    let mut reference = sole_node();
-    let library = reference.folder().join("interruptions.so");
+fn build_library(cluster: &Cluster) -> PathBuf {
+    let library = cluster.folder().join("interruptions.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/takeover/interruptions.c");
     let built = Command::new("cc")
         .args(["-shared", "-fPIC", source, "-o"])
         .arg(&library)
         .status();
     assert!(built.expect("a C compiler").success());
+    library
+}
+
+async fn interrupt_each_call(kind: &str) {
+    let mut reference = sole_node();
+    let library = build_library(&reference);
     let original = fabric_files(&reference);
     assert_ledger_tool(&reference, &["take-over"], 0, "took over");
     assert_ledger_tool(&reference, &["hand-back"], 0, "handed back");
-    let returned = fabric_files(&reference);
+    let mut returned = fabric_files(&reference);
+    // The changes of `outdate` invalidate the index.
+    returned.retain(|path, _| !path.starts_with("data/index"));
     take_over(&mut reference, 0).await.expect("a takeover");
     order_in_both_channels(&reference).await;
     reference.stop(&[0]);
@@ -100,6 +111,51 @@ async fn interrupt_each_call(kind: &str) {
             break;
         }
     }
+}
+
+/// Interrupts a hand-back that appends new blocks to Fabric's last files.
+async fn interrupt_each_append(kind: &str) {
+    let mut cluster = sole_node();
+    let (library, member) = (build_library(&cluster), &cluster.members[0]);
+    let [folder, chains] = [member.folder().to_owned(), member.data_folder().join("chains")];
+    let (index, names) = (index_files(&cluster), files_below(&chains));
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    order_in_both_channels(&cluster).await;
+    cluster.stop(&[0]);
+    let backup = cluster.folder().join("backup");
+    copy_folder(&folder, &backup);
+    let restore = || {
+        fs::remove_dir_all(&folder).expect("a folder");
+        copy_folder(&backup, &folder);
+        assert_ledger_tool(&cluster, &["accept-copy"], 0, "");
+    };
+    restore();
+    assert_ledger_tool(&cluster, &["hand-back"], 0, "will keep its index");
+    assert!(index_files(&cluster) == index);
+    let returned = fabric_files(&cluster);
+    for at in 1.. {
+        restore();
+        let fault = Fault {
+            library: &library,
+            kind,
+            at,
+        };
+        let is_interrupted = fault.interrupt(&cluster, "hand-back", &returned);
+        assert_eq!(files_below(&chains), names, "at call {at}");
+        if !is_interrupted {
+            assert!(at > APPEND_CALLS_MIN, "only {at} calls");
+            eprintln!("{kind}: interrupted at {at} calls");
+            break;
+        }
+    }
+}
+
+pub(crate) async fn crash_while_appending_keeps_the_index() {
+    interrupt_each_append("crash").await;
+}
+
+pub(crate) async fn full_disk_while_appending_keeps_the_index() {
+    interrupt_each_append("full disk").await;
 }
 
 pub(crate) async fn crash_at_each_write_loses_nothing() {

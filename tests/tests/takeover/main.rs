@@ -5,6 +5,8 @@
 //! | `nodes` | switches a node between the programs, and checks that it votes |
 //! | `stored` | the volumes in `tests/vectors/fabric`, and how Fabric records them |
 //! | `changes` | channels that are joined, removed or pruned between two conversions |
+//! | `index` | when a hand-back keeps Fabric's block index |
+//! | `way_back` | states that a hand-back must accept, the snapshot that it writes, and its dry run |
 //! | `refusals` | volumes that must not be converted |
 //! | `interruptions` | a crash or a full disk at each write of both conversions |
 //! | `random` | random round trips with Fabric |
@@ -13,11 +15,13 @@
 //! `ORDAIN_FABRIC_ORDERER`, and Fabric 2.5's orderer in `ORDAIN_FABRIC_2_ORDERER`.
 
 mod changes;
+mod index;
 mod interruptions;
 mod nodes;
 mod random;
 mod refusals;
 mod stored;
+mod way_back;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -40,6 +44,14 @@ fn main() -> ExitCode {
         changes::pruned_blocks_come_from_the_archive_or_close_the_way_back,
         changes::older_import_resumes_and_skips_finished_channels,
         changes::only_a_removed_consenter_converts_without_its_log,
+        index::index_is_kept_while_only_the_last_files_grow,
+        index::index_is_deleted_unless_the_files_are_as_recorded,
+        index::index_on_another_mount_is_emptied,
+        way_back::snapshot_has_the_ledgers_copy_of_its_block,
+        way_back::missing_snapshot_folder_and_unstarted_channel_are_handed_back,
+        way_back::dry_run_beside_the_node_names_keys_and_unchecked_states,
+        refusals::takeover_needs_listeners_that_can_start,
+        refusals::takeover_needs_all_folders_on_one_mount,
         refusals::unmounted_or_restored_ledger_volume_keeps_the_logs,
         refusals::fabrics_volume_needs_the_variable_and_the_lock,
         refusals::damaged_volume_is_unchanged_and_converts_after_repair,
@@ -49,6 +61,8 @@ fn main() -> ExitCode {
         refusals::hand_back_discards_accepted_envelopes_only_on_request,
         interruptions::crash_at_each_write_loses_nothing,
         interruptions::full_disk_at_each_write_loses_nothing,
+        interruptions::crash_while_appending_keeps_the_index,
+        interruptions::full_disk_while_appending_keeps_the_index,
     ];
     let fabric = cases![
         stored::new_volumes_vote_after_round_trips,

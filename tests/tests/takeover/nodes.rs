@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +12,7 @@ use client::broadcast::Acknowledge;
 use client::crypto::KeyType;
 use protos::ChannelId;
 use protos::block::Hash;
+use tempfile::TempDir;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -40,15 +43,8 @@ impl Fabric {
         let mut spec = spec.for_fabric();
         spec.key = KeyType::P256;
         spec.options.snapshot_interval_size = 4 << 10;
-        // Fabric drops its BFT votes for a member until it has redialed it. With the default backoff, a restarted
-        // member can catch up before that, and the next stop then leaves no connected quorum.
-        let variables = [
-            ("ORDERER_GENERAL_BOOTSTRAPMETHOD", "none"),
-            ("ORDERER_GENERAL_BACKOFF_BASEDELAY", "100ms"),
-            ("ORDERER_GENERAL_BACKOFF_MAXDELAY", "100ms"),
-        ];
-        spec.variables
-            .extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let method = ("ORDERER_GENERAL_BOOTSTRAPMETHOD".to_owned(), "none".to_owned());
+        spec.variables.push(method);
         if self == Self::V2 {
             spec.capability = "V2_0";
         }
@@ -225,4 +221,32 @@ pub(crate) fn fabric_chain(cluster: &Cluster, node: usize, channel: &ChannelId) 
 pub(crate) fn truncate(file: &Path, length: impl FnOnce(&[u8]) -> usize) {
     let bytes = fs::read(file).expect("a file");
     fs::write(file, &bytes[..length(&bytes).min(bytes.len())]).expect("a writable file");
+}
+
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp runs").success());
+}
+
+/// Replaces `folder` with a link to a copy on another file system, which exists until the result is dropped.
+pub(crate) fn move_to_another_mount(folder: &Path) -> TempDir {
+    let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+    let mut candidates = ["/dev/shm", env!("CARGO_TARGET_TMPDIR")]
+        .map(Path::new)
+        .into_iter();
+    let other = candidates.find(|path| path.is_dir() && device(path) != device(folder));
+    let other = TempDir::new_in(other.expect("a second file system")).expect("a folder");
+    let copy = other.path().join("copy");
+    copy_folder(folder, &copy);
+    fs::remove_dir_all(folder).expect("a folder");
+    symlink(copy, folder).expect("a link");
+    other
+}
+
+/// Replaces the first occurrence of `old` in a node's `orderer.yaml`.
+pub(crate) fn edit_settings(cluster: &Cluster, node: usize, old: &str, new: &str) {
+    let file = cluster.members[node].folder().join("orderer.yaml");
+    let text = fs::read_to_string(&file).expect("the settings");
+    assert!(text.contains(old), "no {old:?} in: {text}");
+    fs::write(file, text.replacen(old, new, 1)).expect("a writable file");
 }

@@ -1,19 +1,20 @@
 //! Volumes that must not be converted. Each refusal leaves Fabric's files unchanged.
 
 use std::fs::{self, File};
+use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
 use client::broadcast::Acknowledge;
 use client::genesis::ConsensusKind;
+use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 
 use crate::nodes::{
-    FENCE, assert_ledger_tool, channel, fabric_files, files_below, hand_back, order_block,
-    start_without_variable, take_over, truncate,
+    FENCE, assert_ledger_tool, channel, copy_folder, edit_settings, fabric_files, files_below, hand_back,
+    move_to_another_mount, order_block, start_without_variable, take_over, truncate,
 };
-use crate::stored::{bft_nodes, order_in_both_channels, sole_node};
+use crate::stored::{order_in_both_channels, sole_node, unreachable_bft_nodes};
 
 pub(crate) fn lock_as_fabric(cluster: &Cluster) -> File {
     let lock = File::open(cluster.members[0].data_folder().join("index/LOCK")).expect("Fabric's lock file");
@@ -67,6 +68,50 @@ pub(crate) async fn fabrics_volume_needs_the_variable_and_the_lock() {
     assert_refused(&cluster, &["hand-back"], 0, "Fabric can start");
 }
 
+/// Asserts that `config check`, the dry run and the start all refuse the takeover, and leave the volume to Fabric.
+async fn assert_refused_everywhere(cluster: &mut Cluster, text: &str) {
+    let mut check = cluster.orderer_command(0, &["config", "check"]);
+    let report = check.env("ORDERER_FILELEDGER_FABRICDATA", "take-over").output();
+    let report = ended_with(1, &report.expect("orderer runs"));
+    assert!(report.contains(text), "{report}");
+    assert_refused(cluster, &["take-over", "--dry-run"], 1, text);
+    let error = take_over(cluster, 0).await.expect_err("a refusal");
+    assert!(error.contains(text), "{error}");
+    assert!(!cluster.members[0].data_folder().join("_ordain").exists());
+}
+
+pub(crate) async fn takeover_needs_listeners_that_can_start() {
+    let mut cluster = sole_node();
+    let addresses = cluster.members[0].addresses();
+    let [admin, operations] = [&addresses.admin, &addresses.operations].map(ToString::to_string);
+    edit_settings(&cluster, 0, &admin, &operations);
+    assert_refused_everywhere(&mut cluster, "have the same address").await;
+    edit_settings(&cluster, 0, &operations, &admin);
+
+    // The dry run must assume that Fabric is listening.
+    let other = TcpListener::bind(&admin).expect("a free port");
+    edit_settings(&cluster, 0, "{Enabled: true", "{Enabled: false");
+    assert_refused(
+        &cluster,
+        &["take-over", "--dry-run"],
+        0,
+        "warning: ChannelParticipation.Enabled",
+    );
+    let error = take_over(&mut cluster, 0).await.expect_err("a refusal");
+    assert!(error.contains(&format!("{admin} is in use")), "{error}");
+    assert!(!cluster.members[0].data_folder().join(FENCE).exists());
+    drop(other);
+    take_over(&mut cluster, 0).await.expect("a takeover");
+}
+
+pub(crate) async fn takeover_needs_all_folders_on_one_mount() {
+    for name in ["chains", "index", "chains/second"] {
+        let mut cluster = sole_node();
+        let _other = move_to_another_mount(&cluster.members[0].data_folder().join(name));
+        assert_refused_everywhere(&mut cluster, &format!("data/{name} is on another mount")).await;
+    }
+}
+
 pub(crate) async fn damaged_volume_is_unchanged_and_converts_after_repair() {
     let mut cluster = sole_node();
     for (folder, status, text) in [
@@ -86,13 +131,15 @@ pub(crate) async fn damaged_volume_is_unchanged_and_converts_after_repair() {
         fs::write(file, intact).expect("a file");
     }
     without(&cluster, &cluster.members[0].wal_folder().join("fixture"), || {
-        assert_refused(&cluster, &["take-over"], 1, "has no log");
+        for text in ["has no log", "wal/fixture"] {
+            assert_refused(&cluster, &["take-over"], 1, text);
+        }
     });
     take_over(&mut cluster, 0).await.expect("a takeover");
     order_in_both_channels(&cluster).await;
 
     // The second member has signed its newest block.
-    let mut forgetful = bft_nodes();
+    let mut forgetful = unreachable_bft_nodes();
     forgetful.members.swap(0, 1);
     for file in files_below(&forgetful.members[0].wal_folder()) {
         truncate(&file, |bytes| bytes.len() / 2);
@@ -134,14 +181,7 @@ pub(crate) async fn unmounted_or_restored_ledger_volume_keeps_the_logs() {
     fs::rename(&current, &data).expect("a folder");
 
     assert_ledger_tool(&cluster, &["take-over", "--prepare"], 0, "can be taken over");
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args([&data, &backup])
-            .status()
-            .expect("cp runs")
-            .success()
-    );
+    copy_folder(&data, &backup);
     assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
     without(&cluster, &data, || {
         fs::rename(&backup, &data).expect("a folder");

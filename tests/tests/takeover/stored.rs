@@ -150,9 +150,12 @@ pub(crate) fn sole_node() -> Cluster {
     Volumes::Sole.unpack(&vectors())
 }
 
-/// Unpacks four stopped BFT nodes, which the caller must not start.
-pub(crate) fn bft_nodes() -> Cluster {
-    Volumes::Bft.unpack(&vectors())
+/// Unpacks four stopped BFT nodes with free ports, at which they cannot reach each other.
+pub(crate) fn unreachable_bft_nodes() -> Cluster {
+    Cluster::unpack(
+        &Volumes::Bft.archive(&vectors()),
+        Fabric::V3.spec(ClusterSpec::bft(4)),
+    )
 }
 
 async fn assert_round_trips(mut cluster: Cluster) {
@@ -184,7 +187,7 @@ pub(crate) async fn raft_nodes_of_fabric_2_vote_after_round_trips() {
 }
 
 pub(crate) async fn bft_nodes_of_fabric_3_vote_after_round_trips() {
-    assert_round_trips(bft_nodes()).await;
+    assert_round_trips(Volumes::Bft.unpack(&vectors())).await;
 }
 
 pub(crate) async fn new_volumes_vote_after_round_trips() {

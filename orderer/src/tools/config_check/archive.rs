@@ -17,11 +17,16 @@ use crate::server::archive::{self, Bucket};
 
 const KEY: &str = "FileLedger.Archive";
 
-/// Checks the archive at `location`. `data` is the folder that holds the ledgers.
+/// Returns a problem if the node would not start with these settings. Sends no request.
+pub(super) fn invalid_settings(location: &ArchiveLocation, environment: &Environment) -> Option<Finding> {
+    let error = archive::open(location, environment).err()?;
+    Some(problem(Code::ArchiveUnusable, format!("{KEY}: {error}")))
+}
+
+/// Checks the archive at `location`, if its settings are valid. `data` is the folder that holds the ledgers.
 pub(super) fn findings(location: &ArchiveLocation, data: &Path, environment: &Environment) -> Vec<Finding> {
-    let opened = match archive::open(location, environment) {
-        Ok(opened) => opened,
-        Err(error) => return vec![problem(Code::ArchiveUnusable, format!("{KEY}: {error}"))],
+    let Ok(opened) = archive::open(location, environment) else {
+        return Vec::new();
     };
     let access = match location {
         ArchiveLocation::Folder(folder) => try_folder(folder),

@@ -16,6 +16,7 @@ use super::archive;
 use super::names;
 use super::report::{ok, problem, warning};
 use super::resources;
+use super::takeover;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::config::{Config, Environment, Listen, ServerTls};
@@ -29,15 +30,24 @@ use crate::tls::{Acceptor, OwnPairs, TlsError};
 /// Folders in `FileLedger.Location` that the node opens at startup. Any of them may belong to another user.
 const DATA_FOLDERS: [&str; 4] = ["chains", INDEX, "pendingops/join", "pendingops/remove"];
 
-/// Runs all checks in startup order.
-pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
+/// Runs the checks that can find a problem, in startup order. A takeover and its dry run use the same list.
+pub(in crate::tools) fn conditions(config: &Config, environment: &Environment) -> Vec<Finding> {
     let mut findings = vec![logging(environment)];
     findings.extend(log_format(environment));
     findings.extend(identity(config));
     findings.extend(listeners(config));
     findings.push(calls(config));
     findings.extend(folders(config));
+    findings.extend(takeover::problems(config));
     findings.extend(bootstrap_block(config));
+    let archive = config.ledger.archive.as_ref();
+    findings.extend(archive.and_then(|location| archive::invalid_settings(location, environment)));
+    findings
+}
+
+/// Runs all checks.
+pub(super) fn all(config: &Config, environment: &Environment) -> Vec<Finding> {
+    let mut findings = conditions(config, environment);
     if let Some(location) = &config.ledger.archive {
         findings.extend(archive::findings(location, &config.ledger.location, environment));
     }
@@ -204,22 +214,34 @@ fn listeners(config: &Config) -> Vec<Finding> {
     let all = all_listeners(config);
     let mut findings = Vec::new();
     for (at, listener) in all.iter().enumerate() {
-        let (name, listen) = (listener.name, listener.listen);
-        let same = all[..at]
-            .iter()
-            .find(|other| other.listen == listen && listen.port != 0);
-        if let Some(other) = same {
-            let text = format!(
-                "the {} listener and the {name} listener have the same address, {listen}",
-                other.name
-            );
-            findings.push(problem(Code::InvalidSetting, text));
-        } else {
-            findings.push(resources::address(name, listen));
-        }
+        let clash = all[..at].iter().find_map(|earlier| clash(earlier, listener));
+        findings.push(clash.unwrap_or_else(|| resources::address(listener.name, listener.listen)));
         findings.extend(tls(config, listener));
     }
     findings
+}
+
+fn clash(first: &Listener<'_>, second: &Listener<'_>) -> Option<Finding> {
+    if !resources::overlap(first.listen, second.listen) {
+        return None;
+    }
+    let cause = if first.listen == second.listen {
+        format!("have the same address, {}", first.listen)
+    } else {
+        format!("cannot both listen on {} and {}", first.listen, second.listen)
+    };
+    let text = format!(
+        "the {} listener and the {} listener {cause}",
+        first.name, second.name
+    );
+    let next = "give one of them another port; the admin listener's key is Admin.ListenAddress";
+    let has_admin = [first.name, second.name].contains(&"admin");
+    let finding = problem(Code::InvalidSetting, text);
+    Some(if has_admin {
+        finding.with_next(next)
+    } else {
+        finding
+    })
 }
 
 fn tls(config: &Config, listener: &Listener<'_>) -> Option<Finding> {

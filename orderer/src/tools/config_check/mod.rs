@@ -12,6 +12,7 @@
 //! | [`dry_run`] | dry run of the startup steps |
 //! | [`resources`] | folders and addresses |
 //! | `archive` | access to the archive, and whether it has the pruned blocks |
+//! | `takeover` | the conditions that apply only before a takeover |
 //! | `names` | server certificates without names |
 
 mod archive;
@@ -19,6 +20,7 @@ pub mod dry_run;
 mod names;
 pub mod report;
 pub mod resources;
+mod takeover;
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! Checks whether folders can be created and addresses can be bound.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
-use std::net::{TcpListener, ToSocketAddrs as _};
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -66,6 +66,24 @@ fn device(folder: &Path) -> Option<u64> {
     Some(existing(folder)?.metadata().ok()?.dev())
 }
 
+/// Whether a rename between the two folders, or their nearest existing parents, would cross a mount.
+pub(in crate::tools) fn are_on_different_mounts(one: &Path, other: &Path) -> bool {
+    (device(one), mount_id(one)) != (device(other), mount_id(other))
+}
+
+/// Distinguishes the bind mounts of one device.
+#[cfg(target_os = "linux")]
+fn mount_id(folder: &Path) -> Option<u64> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+    let status = statx(CWD, existing(folder)?, AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
+    (status.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(status.stx_mnt_id)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn mount_id(_folder: &Path) -> Option<u64> {
+    None
+}
+
 fn low_disk_warning(key: &str, folder: &Path, guard: &DiskGuard) -> Option<Finding> {
     let free = free_bytes(existing(folder)?).ok()?;
     (free < guard.resume_free_bytes).then(|| {
@@ -93,10 +111,31 @@ fn existing(folder: &Path) -> Option<&Path> {
     above.into_iter().find(|one| one.exists())
 }
 
+/// Returns the address that a listener would use: the first one of its host that belongs to this machine, or else the
+/// first one.
+fn resolve(listen: &Listen) -> io::Result<Option<SocketAddr>> {
+    let all: Vec<_> = listen.target().to_socket_addrs()?.collect();
+    let local = all.iter().find(|at| TcpListener::bind((at.ip(), 0)).is_ok());
+    Ok(local.or(all.first()).copied())
+}
+
+/// Whether only one of two listeners with these addresses can start.
+pub(super) fn overlap(one: &Listen, other: &Listen) -> bool {
+    let is_same_host = || {
+        one.host == other.host
+            || matches!((resolve(one), resolve(other)), (Ok(Some(one)), Ok(Some(other))) if one == other)
+    };
+    one.port == other.port && one.port != 0 && (one.is_wildcard() || other.is_wildcard() || is_same_host())
+}
+
+pub(in crate::tools) fn is_in_use(listen: &Listen) -> bool {
+    address("", listen).code == Code::PortInUse
+}
+
 /// Checks whether `listen` is a local address and its port is free.
 pub(in crate::tools) fn address(listener: &str, listen: &Listen) -> Finding {
     let (host, port) = listen.target();
-    let at = match (host, port).to_socket_addrs().map(|mut found| found.next()) {
+    let at = match resolve(listen) {
         Ok(Some(at)) => at,
         Ok(None) => {
             return problem(

@@ -305,6 +305,34 @@ fn two_listeners_at_one_address_are_found() {
 }
 
 #[test]
+fn wildcard_or_another_name_of_a_listeners_address_is_a_problem() {
+    for (general, admin, clashes) in [
+        ("127.0.0.1", "0.0.0.0:7123", true),
+        ("127.0.0.1", ":7123", true),
+        ("127.0.0.1", "127.1:7123", true),
+        ("127.0.0.1", "127.0.0.2:7123", false),
+    ] {
+        let report = World::good("")
+            .with("ORDERER_GENERAL_LISTENADDRESS", general)
+            .with("ORDERER_GENERAL_LISTENPORT", "7123")
+            .with("ORDERER_ADMIN_LISTENADDRESS", admin)
+            .check();
+        let text = report.text();
+        assert_eq!(text.contains("cannot both listen"), clashes, "{text}");
+        assert_eq!(report.would_start(), !clashes, "{text}");
+    }
+}
+
+#[test]
+fn disabled_participation_api_is_a_warning() {
+    for (value, warns) in [("false", true), ("true", false), ("", false)] {
+        let report = World::good(&format!("ChannelParticipation:\n  Enabled: {value}\n")).check();
+        let warnings = texts(&report, Severity::Warning).concat();
+        assert_eq!(warnings.contains("API is always enabled"), warns, "{value}");
+    }
+}
+
+#[test]
 fn address_in_use_is_only_a_warning() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address").to_string();

@@ -7,7 +7,7 @@ use client::diagnostics::{Code, Finding};
 
 use crate::config::{Config, Listen};
 use crate::tools::config_check::dry_run::all_listeners;
-use crate::tools::config_check::resources;
+use crate::tools::config_check::resources::is_in_use;
 
 /// Process name of a running node.
 const OWN_NAME: &str = "orderer";
@@ -30,7 +30,7 @@ struct Socket {
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let listeners = all_listeners(config)
         .into_iter()
-        .filter(|listener| is_taken(listener.listen));
+        .filter(|listener| is_in_use(listener.listen));
     listeners
         .map(|listener| {
             port_in_use(
@@ -40,10 +40,6 @@ pub(super) fn findings(config: &Config) -> Vec<Finding> {
             )
         })
         .collect()
-}
-
-fn is_taken(listen: &Listen) -> bool {
-    resources::address("", listen).code == Code::PortInUse
 }
 
 fn port_in_use(name: &str, listen: &Listen, holder: Option<&ListeningProcess>) -> Finding {
@@ -153,9 +149,9 @@ mod tests {
             host: "127.0.0.1".to_owned(),
             port,
         };
-        assert!(is_taken(&listen));
+        assert!(is_in_use(&listen));
         drop(listener);
-        assert!(!is_taken(&listen));
+        assert!(!is_in_use(&listen));
     }
 
     #[test]

@@ -40,17 +40,27 @@ impl Channel {
             return Ok(None);
         };
         let metadata = sequence.consenter_metadata().clone();
+        Self::new(config, newest.decode().map_err(damaged)?, metadata, own).map(Some)
+    }
+
+    /// `metadata` is the newest consenter metadata in the ledger.
+    pub(super) fn new(
+        config: Arc<Bundle>,
+        newest: Block,
+        metadata: ConsenterMetadata,
+        own: &OwnKey,
+    ) -> Result<Self, Failure> {
         let members = consenters(None)
             .members(&config, &metadata)
             .map_err(unsupported)?;
         let members = members.unwrap_or_default();
-        Ok(Some(Self {
+        Ok(Self {
             config,
-            newest: newest.decode().map_err(damaged)?,
+            newest,
             metadata,
             own: own.find_in(&members).cloned(),
             members,
-        }))
+        })
     }
 
     pub(super) fn kind(&self) -> &str {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use cli::{Failure, output};
 use serde_json::json;
 
-use super::Converter;
+use super::{Caller, Converter};
 use crate::config::environment;
 use crate::config::fabric_volume::{CONVERSION_VARIABLE, FabricVersion};
 use crate::server::file_modes;
@@ -32,15 +32,17 @@ that starts with ORDERER_FILELEDGER_FABRICDATA=hand-back performs the same steps
 and use its user, settings and working directory. The command is safe to repeat.
 
 Examples:
+  orderer ledger hand-back --dry-run        check the volume and orderer.yaml while the node runs
   orderer ledger hand-back
   orderer ledger hand-back --fabric-version 3
 
-Exit status: 0 Fabric can start; 1 the volume was refused, or an I/O error occurred; 2 a block is corrupt.";
+Exit status: 0 success; 1 the volume was refused, or an I/O error occurred; 2 a block is corrupt; 3 the dry run has
+accepted the volume, but Fabric would refuse keys of orderer.yaml.";
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = TAKE_OVER_HELP)]
 pub(in crate::tools::ledger) struct TakeOverArguments {
-    /// Check all channels and the disk space, without changing anything. Fabric may be running
+    /// Check the settings, all channels and the disk space, without changing anything. Fabric may be running
     #[arg(long)]
     dry_run: bool,
     /// Copy the blocks and check all channels, so that the takeover is fast. Fabric may be running
@@ -54,6 +56,9 @@ pub(in crate::tools::ledger) struct TakeOverArguments {
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HAND_BACK_HELP)]
 pub(in crate::tools::ledger) struct HandBackArguments {
+    /// Check all channels, the disk space and orderer.yaml, without converting anything. The node may be running
+    #[arg(long)]
+    dry_run: bool,
     /// The version of Fabric that will start, 2.5 or 3 [default: the version before the takeover]
     #[arg(long, value_name = "VERSION")]
     fabric_version: Option<FabricVersion>,
@@ -86,7 +91,11 @@ impl HandBackArguments {
         run(self.config.as_deref(), "hand-back", |converter| {
             check_user(&converter.fabric.location)?;
             let version = self.fabric_version.or(converter.fabric.version);
-            converter.hand_back(version, self.discard_envelopes)
+            if self.dry_run {
+                converter.check_hand_back(version, self.discard_envelopes)
+            } else {
+                converter.hand_back(version, self.discard_envelopes)
+            }
         })
     }
 }
@@ -108,7 +117,7 @@ fn run(
             .hint("use the node's orderer.yaml and its ORDERER_* variables")
     })?;
     file_modes::restrict_to_owner();
-    convert(&Converter::new(&config, fabric, |line| drop(output::step(line))))?;
+    convert(&Converter::new(&config, fabric, Caller::Command))?;
     let owner = if fabric.owner()? == Owner::Fabric {
         "fabric"
     } else {

@@ -1,86 +1,142 @@
 //! Adds the blocks of one of Ordain's channels to Fabric's files.
 
+use std::path::PathBuf;
+
 use cli::Failure;
 use ledger::disk::RealDisk;
-use ledger::{BlockReader, FabricAppender, FabricTip, Inspection};
-use protos::{BlockNumber, SealedBlock};
+use ledger::{FabricAppender, FabricBlocks, FabricPosition, FabricTip};
+use protos::wire::common::Block;
+use protos::{BlockNumber, Height};
 
 use super::Converter;
+use super::own_ledger::OwnLedger;
 use super::volume::{Sizes, at};
-use crate::tools::ledger::archived::ArchivedBlocks;
-use crate::tools::ledger::damaged;
 use crate::tools::ledger::fabric_data::chain_folder;
-use crate::tools::ledger::folder::Folder;
-
-const NEXT_PRUNED: &str = "Fabric needs every block: set FileLedger.Archive to an archive that has them, or remove the \
-    channel from this node and join it again without --recent";
-const NEXT_CORRUPT: &str =
-    "start Ordain, which repairs the block, and try again: docs/operating/recover.md#corrupt-blocks";
 
 pub(super) struct BlockExport {
-    reader: BlockReader,
-    /// The end of Fabric's files, if they hold a prefix of the chain.
-    tip: Option<FabricTip>,
+    ledger: OwnLedger,
+    height: Height,
+    /// Fabric's folder of the channel.
+    folder: PathBuf,
+    start: Start,
+}
+
+/// Where the export continues Fabric's files.
+enum Start {
+    /// In the file that Fabric's index names, at its end as of the takeover. This discards any interrupted attempt.
+    InLastFile(FabricTip),
+    /// In new files, after a prefix of the chain.
+    InNewFiles(FabricTip),
+    EmptyFolder,
 }
 
 impl BlockExport {
-    /// Checks that the blocks that Fabric lacks are available. Changes nothing.
-    pub(super) fn plan(converter: &Converter<'_>, reader: BlockReader) -> Result<Self, Failure> {
-        let folder = RealDisk::existing(&chain_folder(&converter.fabric.location, reader.channel()));
-        let tip = folder.ok().map(FabricTip::read).transpose()?.flatten();
-        let mut export = Self { reader, tip };
-        if !export.continues_tip(converter)? {
-            export.tip = None;
-            export.missing_blocks(converter)?.next().transpose()?;
+    /// Checks that the blocks that Fabric lacks are available. Changes nothing. `recorded` is the end of Fabric's files
+    /// at the takeover.
+    pub(super) fn plan(
+        converter: &Converter<'_>,
+        ledger: OwnLedger,
+        height: Height,
+        recorded: Option<FabricPosition>,
+    ) -> Result<Self, Failure> {
+        let mut export = Self {
+            folder: chain_folder(&converter.fabric.location, &ledger.name),
+            ledger,
+            height,
+            start: Start::EmptyFolder,
+        };
+        export.start = export.find_start(recorded)?;
+        if !export.is_incremental() {
+            export.ledger.block(BlockNumber::GENESIS)?;
         }
         Ok(export)
     }
 
-    fn continues_tip(&self, converter: &Converter<'_>) -> Result<bool, Failure> {
-        let Some(FabricTip { block: last, .. }) = &self.tip else {
-            return Ok(false);
+    fn find_start(&self, recorded: Option<FabricPosition>) -> Result<Start, Failure> {
+        let Ok(folder) = RealDisk::existing(&self.folder) else {
+            return Ok(Start::EmptyFolder);
         };
-        Ok(match self.missing_blocks(converter)?.next().transpose()? {
-            Some(next) => next.previous_hash() == last.hash(),
-            None => self
-                .reader
-                .tip()?
-                .is_some_and(|newest| newest.hash() == last.hash()),
+        // Ordain may have pruned the blocks that an interrupted attempt has exported, so an error is not final here.
+        if let Some(position) = recorded
+            && let Some(tip) = FabricTip::at(folder.clone(), position)?
+            && self.continues(&tip).unwrap_or(false)
+        {
+            return Ok(Start::InLastFile(tip));
+        }
+        Ok(match FabricTip::read(folder)? {
+            Some(tip) if self.continues(&tip)? => Start::InNewFiles(tip),
+            _ => Start::EmptyFolder,
         })
+    }
+
+    fn continues(&self, FabricTip { block: last, .. }: &FabricTip) -> Result<bool, Failure> {
+        if let Some(next) = self.ledger.block(last.number().next())? {
+            return Ok(next.previous_hash() == last.hash());
+        }
+        let own = self.ledger.block(last.number())?;
+        Ok(own.is_some_and(|own| own.hash() == last.hash()))
+    }
+
+    fn tip(&self) -> Option<&FabricTip> {
+        match &self.start {
+            Start::InLastFile(tip) | Start::InNewFiles(tip) => Some(tip),
+            Start::EmptyFolder => None,
+        }
     }
 
     /// Whether the export extends Fabric's files. Otherwise, it needs an empty folder.
     pub(super) fn is_incremental(&self) -> bool {
-        self.tip.is_some()
+        self.tip().is_some()
+    }
+
+    pub(super) fn keeps_index(&self) -> bool {
+        matches!(self.start, Start::InLastFile(_))
     }
 
     fn first_missing(&self) -> BlockNumber {
-        self.tip
-            .as_ref()
+        self.tip()
             .map_or(BlockNumber::GENESIS, |tip| tip.block.number().next())
     }
 
+    /// Returns the number of blocks that Fabric will index at its next start.
+    pub(super) fn blocks_to_index(&self, is_index_kept: bool) -> u64 {
+        let indexed = if is_index_kept { self.first_missing().0 } else { 0 };
+        self.height.0.saturating_sub(indexed)
+    }
+
+    /// Returns a block that Fabric will have after the export.
+    pub(super) fn block(&self, number: BlockNumber) -> Result<Option<Block>, Failure> {
+        let block = if number < self.first_missing() && number < self.ledger.first()? {
+            FabricBlocks::open(RealDisk::at(&self.folder))?.read_at_or_before(number)?
+        } else {
+            self.ledger.block(number)?
+        };
+        Ok(block.map(|block| block.decode()).transpose()?)
+    }
+
+    pub(super) fn close_files(&self) {
+        self.ledger.close_files();
+    }
+
     /// Assumes that archived blocks have the average size of those on disk.
-    pub(super) fn estimated_bytes(&self, converter: &Converter<'_>) -> u64 {
-        let (sizes, first) = (
-            Sizes::read(converter, self.reader.channel()),
-            self.reader.first().0,
-        );
-        let average = sizes.own / self.reader.height().0.saturating_sub(first).max(1);
+    pub(super) fn estimated_bytes(&self, converter: &Converter<'_>) -> Result<u64, Failure> {
+        let (sizes, first) = (Sizes::read(converter, &self.ledger.name), self.ledger.first()?.0);
+        let average = sizes.own / self.height.0.saturating_sub(first).max(1);
         let archived = average.saturating_mul(first.saturating_sub(self.first_missing().0));
         let exported = if self.is_incremental() { sizes.fabric } else { 0 };
-        sizes.own.saturating_sub(exported).saturating_add(archived)
+        Ok(sizes.own.saturating_sub(exported).saturating_add(archived))
     }
 
     pub(super) fn write(&self, converter: &Converter<'_>) -> Result<(), Failure> {
-        let (channel, height) = (self.reader.channel(), self.reader.height());
-        let path = chain_folder(&converter.fabric.location, channel);
-        let appender =
-            RealDisk::open(&path).and_then(|folder| FabricAppender::after(folder, self.tip.as_ref()));
-        let mut appender = appender.map_err(at(&path))?;
-        for block in self.missing_blocks(converter)? {
+        let (channel, height, path) = (&self.ledger.name, self.height, &self.folder);
+        let appender = RealDisk::open(path).and_then(|folder| match &self.start {
+            Start::InLastFile(tip) => FabricAppender::in_last_file(folder, tip),
+            Start::InNewFiles(_) | Start::EmptyFolder => FabricAppender::in_new_files(folder, self.tip()),
+        });
+        let mut appender = appender.map_err(at(path))?;
+        for block in self.ledger.blocks(self.first_missing())? {
             let block = block?;
-            appender.append(&block).map_err(at(&path))?;
+            appender.append(&block).map_err(at(path))?;
             converter.report_progress(|| {
                 format!(
                     "channel {channel}: exported {} of {height} blocks",
@@ -88,24 +144,7 @@ impl BlockExport {
                 )
             });
         }
-        self.reader.close_files();
-        appender.sync().map_err(at(&path))
-    }
-
-    fn missing_blocks(
-        &self,
-        converter: &Converter<'_>,
-    ) -> Result<impl Iterator<Item = Result<SealedBlock, Failure>>, Failure> {
-        let first = self.first_missing();
-        let (folder, channel) = (
-            Folder::from_config(converter.config.clone()),
-            self.reader.channel(),
-        );
-        let inspection = Inspection::open(folder.chain(channel)?)?;
-        let archived = ArchivedBlocks::open(&folder, channel, &inspection, first, None);
-        let mut archived = archived.map_err(|failure| failure.hint(NEXT_PRUNED))?;
-        let archived = std::iter::from_fn(move || archived.as_mut()?.next_block().transpose());
-        let local = self.reader.iter(first.max(self.reader.first()));
-        Ok(archived.chain(local.map(|block| block.map_err(|error| damaged(error).hint(NEXT_CORRUPT)))))
+        self.close_files();
+        appender.sync().map_err(at(path))
     }
 }

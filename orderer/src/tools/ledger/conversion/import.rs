@@ -19,8 +19,8 @@ use crate::tools::ledger::members::OwnKey;
 use crate::tools::ledger::sequence::Sequence;
 use crate::tools::ledger::staging::SYNC_BYTES;
 
-const NEXT_CORRUPT: &str = "with Fabric stopped, replace the channel's block files with those of another node and \
-    delete the directory `index`; or remove the channel from this node and join it again";
+const NEXT_CORRUPT: &str = "with Fabric stopped, replace the channel's block files with those of another node, \
+    delete the directory `index`, and then start Fabric once; or remove the channel from this node and join it again";
 
 pub(super) struct BlockImport<'a> {
     converter: &'a Converter<'a>,

@@ -4,7 +4,11 @@
 //! |---|---|
 //! | `command` | `orderer ledger take-over` and `hand-back` |
 //! | `take_over`, `hand_back` | the order of the steps |
+//! | `conditions` | whether the other program would start with the settings |
+//! | `plan` | what a hand-back would change, and whether it can |
 //! | `import`, `export` | one channel's blocks |
+//! | `own_ledger` | reads Ordain's blocks, also beside a running node |
+//! | `index` | whether Fabric's block index stays valid, and its deletion |
 //! | `channel` | the end of a ledger, and whether each program can run its config |
 //! | `volume` | Fabric's lock, log files and join files; free space |
 //!
@@ -12,16 +16,20 @@
 
 mod channel;
 mod command;
+mod conditions;
 mod export;
 mod hand_back;
 mod import;
+mod index;
+mod own_ledger;
+mod plan;
 mod take_over;
 mod volume;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use cli::Failure;
+use cli::{Failure, output};
 use protos::ChannelId;
 
 use crate::LOGGER;
@@ -39,7 +47,7 @@ pub(crate) fn at_startup(config: &Config) -> Result<(), String> {
     let Some(fabric) = &config.fabric else {
         return Ok(());
     };
-    let converter = Converter::new(config, fabric, |line| tracing::info!(target: LOGGER, "{line}"));
+    let converter = Converter::new(config, fabric, Caller::Node);
     let result = match fabric.conversion {
         None => Ok(()),
         Some(Conversion::TakeOver) => converter.take_over(),
@@ -51,27 +59,44 @@ pub(crate) fn at_startup(config: &Config) -> Result<(), String> {
     })
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caller {
+    /// A starting node, which has already opened its operations listener.
+    Node,
+    Command,
+}
+
 struct Converter<'a> {
     /// Names Ordain's directories.
     config: &'a Config,
     fabric: &'a FabricVolume,
-    output: fn(&str),
+    caller: Caller,
     reported_at: Cell<Instant>,
 }
 
 impl<'a> Converter<'a> {
-    fn new(config: &'a Config, fabric: &'a FabricVolume, output: fn(&str)) -> Self {
+    fn new(config: &'a Config, fabric: &'a FabricVolume, caller: Caller) -> Self {
         Self {
             config,
             fabric,
-            output,
+            caller,
             reported_at: Cell::new(Instant::now()),
         }
     }
 
     fn report(&self, line: &str) {
         self.reported_at.set(Instant::now());
-        (self.output)(line);
+        match self.caller {
+            Caller::Node => tracing::info!(target: LOGGER, "{line}"),
+            Caller::Command => drop(output::step(line)),
+        }
+    }
+
+    fn warn(&self, line: String) {
+        match self.caller {
+            Caller::Node => tracing::warn!(target: LOGGER, "{line}"),
+            Caller::Command => output::warn(&[line]),
+        }
     }
 
     fn report_progress(&self, line: impl FnOnce() -> String) {

@@ -10,6 +10,7 @@ use protos::ChannelId;
 
 use super::channel::{Channel, version_features};
 use super::import::BlockImport;
+use super::index::Positions;
 use super::volume::{Sizes, at, awaited_join, copy_joins};
 use super::{Converter, in_channel, megabytes};
 use crate::config::fabric_volume::FabricVersion;
@@ -40,11 +41,17 @@ struct Target<'a> {
 
 impl Converter<'_> {
     pub(super) fn dry_run(&self) -> Result<(), Failure> {
-        self.unless_owned(|| self.check(None))
+        self.unless_owned(|| {
+            self.check_settings()?;
+            self.check(None)
+        })
     }
 
     pub(super) fn prepare(&self) -> Result<(), Failure> {
-        self.unless_owned(|| self.check(Some(&self.open_copy()?)))
+        self.unless_owned(|| {
+            self.check_settings_except_addresses()?;
+            self.check(Some(&self.open_copy()?))
+        })
     }
 
     pub(super) fn take_over(&self) -> Result<(), Failure> {
@@ -52,10 +59,13 @@ impl Converter<'_> {
             let location = &self.fabric.location;
             self.check_mounted()?;
             let lock = self.lock_fabric()?;
+            self.check_settings()?;
+            self.check_ports_are_free()?;
             let ledgers = self.open_copy()?;
             let summary = self
                 .convert(&ledgers)
                 .inspect_err(|_| drop(self.remove_own_logs()))?;
+            let positions = Positions::from_files(self)?;
             self.fabric.install_fence().map_err(at(location))?;
             if lock.is_none() && !matches!(self.lock_fabric(), Ok(None)) {
                 self.fabric.remove_fence().map_err(at(location))?;
@@ -63,6 +73,7 @@ impl Converter<'_> {
                     Failure::new("Fabric has started during the takeover").hint("stop it, and try again")
                 );
             }
+            positions.record(self)?;
             let previous = summary.version.or(self.fabric.version);
             self.fabric
                 .set_owner(Owner::Ordain { previous })
@@ -231,6 +242,11 @@ impl Converter<'_> {
                 // The log of a busy channel is always ahead of blocks that were read earlier.
                 Refusal::AheadOfLedger if is_running => return Ok(Some((channel, None))),
                 _ if is_running && attempts.next().is_some() => {}
+                Refusal::NoLog => {
+                    let folder = self.fabric.wal_dir.join(name.as_str());
+                    let folder = std::path::absolute(&folder).unwrap_or(folder);
+                    return Err(refused(&refusal).append(&format!(" in {}", folder.display())));
+                }
                 refusal => return Err(refused(&refusal)),
             }
         }

@@ -20,7 +20,7 @@ use super::{Converter, megabytes};
 use crate::multichannel::manager::retry_while_locked;
 use crate::server::disk_guard::free_bytes;
 use crate::server::ownership::remove_folder;
-use crate::tools::ledger::fabric_data::{JOINS, chain_folder, join_file};
+use crate::tools::ledger::fabric_data::{CHAINS, JOINS, chain_folder, channels_in, join_file};
 use crate::tools::ledger::folder::entries;
 
 /// Fabric's block index, which it rebuilds if the folder is missing.
@@ -42,8 +42,8 @@ impl LogFiles for FabricLog {
 }
 
 impl Converter<'_> {
-    /// Takes the lock that a running Fabric holds. Returns `None` if Fabric has no index, as after a hand-back: Fabric
-    /// would panic on an index that contains only a lock file.
+    /// Takes the lock that a running Fabric holds. Returns `None` if Fabric has no index, because Fabric would panic on
+    /// an index that contains only a lock file.
     pub(super) fn lock_fabric(&self) -> Result<Option<File>, Failure> {
         let path = self.fabric.location.join(INDEX).join("LOCK");
         let file = match File::options().read(true).write(true).open(&path) {
@@ -86,21 +86,35 @@ impl Converter<'_> {
         }
     }
 
+    /// Returns the channels that have a folder in Fabric's data directory, including those that Fabric is removing.
+    pub(super) fn fabric_channels(&self) -> Result<BTreeSet<ChannelId>, Failure> {
+        let location = &self.fabric.location;
+        let mut names = channels_in(&location.join(CHAINS), "")?;
+        names.retain(|name| chain_folder(location, name).is_dir());
+        Ok(names)
+    }
+
     pub(super) fn own_log_folders(&self) -> [&Path; 2] {
         [&self.config.consensus.wal_dir, &self.config.consensus.snap_dir]
     }
 
-    /// Opens Ordain's logs for the duration of `work`. Their folders must exist: with other directories than at the
-    /// takeover, a hand-back would leave Fabric its outdated logs.
+    /// With another directory than at the takeover, a hand-back would leave Fabric its outdated logs. The folder of the
+    /// checkpoints may be missing, because they are only copies.
+    pub(super) fn check_own_logs_exist(&self) -> Result<(), Failure> {
+        let folder = &self.config.consensus.wal_dir;
+        if folder.is_dir() {
+            return Ok(());
+        }
+        Err(Failure::new(format!("{} is missing", folder.display()))
+            .hint("use the node's Consensus.WALDir and working directory"))
+    }
+
+    /// Opens Ordain's logs for the duration of `work`.
     pub(super) fn with_own_logs<T>(
         &self,
         work: impl FnOnce(&EngineLog) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let folders @ [wal_dir, snap_dir] = self.own_log_folders();
-        if let Some(missing) = folders.iter().find(|folder| !folder.is_dir()) {
-            return Err(Failure::new(format!("{} is missing", missing.display()))
-                .hint("use the node's Consensus.WALDir, Consensus.SnapDir and working directory"));
-        }
+        let [wal_dir, snap_dir] = self.own_log_folders();
         let logs = EngineLog::open(wal_dir, snap_dir)?;
         let result = work(&logs);
         // The engine panics if its final sync fails, although all writes are durable by then.
@@ -222,7 +236,7 @@ pub(super) fn copy_joins(from: &Path, to: &Path, channels: &BTreeSet<ChannelId>)
     Ok(())
 }
 
-fn write_file(path: &Path, content: &[u8]) -> Result<(), Failure> {
+pub(super) fn write_file(path: &Path, content: &[u8]) -> Result<(), Failure> {
     let file = AtomicFile::create(path, "~", 0o600);
     file.and_then(|file| file.write(content)).map_err(at(path))
 }
