@@ -7,6 +7,7 @@ use client::genesis::ConsensusKind;
 use protos::ChannelId;
 use protos::block::Hash;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -14,7 +15,9 @@ use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::variables;
 
-use crate::nodes::{FENCE, Fabric, channel, extend_known_chain, hand_back, order_block, take_over};
+use crate::nodes::{
+    FENCE, Fabric, channel, edit_settings, extend_known_chain, hand_back, order_block, take_over,
+};
 
 /// The refusals that a stop under load may cause. The previous program must resolve them.
 const TRANSIENT: [&str; 3] = [
@@ -22,6 +25,9 @@ const TRANSIENT: [&str; 3] = [
     "has not stored yet",
     "are not ordered yet",
 ];
+
+/// What `docs/operating/migrate.md` recommends for BFT. Fabric drops its votes for a member until it has redialed it.
+const BACKOFF: &str = "General:\n  Backoff: {BaseDelay: 100ms, MaxDelay: 200ms}\n";
 
 struct Channel {
     name: ChannelId,
@@ -52,6 +58,9 @@ impl Run {
             channels: Vec::new(),
         };
         let all = run.cluster.all();
+        for node in all.iter().filter(|_| run.is_bft()) {
+            edit_settings(&run.cluster, *node, "General:\n", BACKOFF);
+        }
         fabric.start(&mut run.cluster, &all);
         run.create("fixture", spec.consensus, &all).await;
         run.create("idle", spec.consensus, &all).await;
@@ -73,6 +82,10 @@ impl Run {
         });
     }
 
+    fn is_bft(&self) -> bool {
+        self.cluster.spec().consensus == ConsensusKind::Bft
+    }
+
     fn log(&self, step: &str) {
         let consensus = self.cluster.spec().consensus;
         eprintln!(
@@ -86,7 +99,7 @@ impl Run {
             self.random.random_range(0..self.cluster.members.len()),
             self.cluster.all(),
         );
-        match self.random.random_range(0..8) {
+        match self.random.random_range(0..9) {
             0 => self.switch_and_vote(&all).await,
             1 => {
                 let leader = self.cluster.leader().await;
@@ -99,6 +112,7 @@ impl Run {
                 let name = format!("late{}", self.channels.len());
                 self.create(&name, self.cluster.spec().consensus, &all).await;
             }
+            4 => self.hand_back_while_lagging(node).await,
             _ => self.switch_and_vote(&[node]).await,
         }
     }
@@ -136,10 +150,7 @@ impl Run {
 
     async fn switch_and_vote(&mut self, nodes: &[usize]) {
         let is_loaded = self.random.random_bool(0.7);
-        let refused = self.switch(nodes, is_loaded).await;
-        if !refused.is_empty() {
-            assert_eq!(self.switch(&refused, false).await, [0; 0], "refused again");
-        }
+        self.switch_with_retry(nodes, is_loaded).await;
         let others: Vec<_> = self
             .cluster
             .all()
@@ -149,6 +160,13 @@ impl Run {
         let first = self.random.random_range(0..others.len());
         for offset in 0..nodes.len().min(2) {
             self.order_without(others[(first + offset) % others.len()]).await;
+        }
+    }
+
+    async fn switch_with_retry(&mut self, nodes: &[usize], is_loaded: bool) {
+        let refused = self.switch(nodes, is_loaded).await;
+        if !refused.is_empty() {
+            assert_eq!(self.switch(&refused, false).await, [0; 0], "refused again");
         }
     }
 
@@ -172,6 +190,14 @@ impl Run {
         for node in nodes.iter().filter(|_| is_prepared) {
             ended_with(0, &self.cluster.ledger_tool(*node, &["take-over", "--prepare"]));
         }
+        let refused = self.stop_and_convert(nodes, is_killed).await;
+        load.stop().await;
+        self.settle().await;
+        refused
+    }
+
+    /// Orders no block. Returns the nodes that were refused.
+    async fn stop_and_convert(&mut self, nodes: &[usize], is_killed: bool) -> Vec<usize> {
         if is_killed {
             for node in nodes {
                 self.cluster.members[*node].node.kill();
@@ -188,8 +214,6 @@ impl Run {
                 refused.push(*node);
             }
         }
-        load.stop().await;
-        self.settle().await;
         refused
     }
 
@@ -213,6 +237,64 @@ impl Run {
         process.launch();
         assert_eq!(process.wait_for_end(TIMEOUT).code(), Some(2));
         assert!(process.stderr()[before..].contains(FENCE));
+    }
+
+    /// A Fabric member is down while the others run Ordain, and catches up from the files that their hand-backs write.
+    async fn hand_back_while_lagging(&mut self, lagging: usize) {
+        let mut others = self.cluster.all();
+        let mut misplaced = others.clone();
+        misplaced.retain(|node| self.taken_over.contains(node) == (*node == lagging));
+        self.switch_with_retry(&misplaced, false).await;
+        others.retain(|node| *node != lagging);
+        others.shuffle(&mut self.random);
+        // The members that remain must be a quorum without the lagging one.
+        let removed = (others.len() > if self.is_bft() { 3 } else { 2 }).then(|| others.remove(0));
+        // Fabric stores a snapshot's block only if it lacks no other, and reads it again only if no block follows.
+        let blocks = [0, 0, 1, 30][self.random.random_range(0..4)] + usize::from(removed.is_none());
+        self.log(&format!(
+            "{lagging} misses the removal of {removed:?} and {blocks} blocks"
+        ));
+        self.cluster.members[lagging].node.kill();
+        if let Some(removed) = removed {
+            self.remove_under_ordain(others[0], removed).await;
+        }
+        let name = self.cluster.channel().clone();
+        for _ in 0..blocks {
+            order_block(&self.cluster, &others, &name).await;
+        }
+        self.cluster.equal_heights(&others, &name).await;
+        let is_killed = self.random.random_bool(0.5);
+        self.stop_and_convert(&others, is_killed).await;
+
+        self.restart(lagging).await;
+        let members = self.channels[0].members.clone();
+        if self.is_bft() {
+            // A Fabric member notices its lag only when the others order a block.
+            order_block(&self.cluster, &members, &name).await;
+        }
+        self.cluster.equal_heights(&members, &name).await;
+        self.cluster.members[lagging].node.kill();
+        self.restart(lagging).await;
+        self.order_without(others[0]).await;
+        if let Some(removed) = removed {
+            self.cluster.until_follower(removed).await;
+            self.change_members(others[0], removed, true).await;
+            self.cluster.until_consenter(removed).await;
+        }
+    }
+
+    /// Orders no other block.
+    async fn remove_under_ordain(&mut self, through: usize, node: usize) {
+        let (cluster, before) = (&self.cluster, self.cluster.config_block(through).await.header);
+        if self.is_bft() {
+            cluster.remove_consenter(through, node);
+        } else {
+            cluster.remove(through, node).await;
+        }
+        let is_ordered = async || (cluster.config_block(through).await.header != before).then_some(());
+        cluster.wait_for_some("the removal", is_ordered).await;
+        cluster.until_follower(node).await;
+        self.channels[0].members.retain(|member| *member != node);
     }
 
     async fn switch_while_removed(&mut self, node: usize) {
@@ -243,7 +325,7 @@ impl Run {
             .into_iter()
             .filter(|one| is_member || *one != node)
             .collect();
-        if self.cluster.spec().consensus == ConsensusKind::Bft && !is_member {
+        if self.is_bft() && !is_member {
             // Fabric closes its connection to a removed BFT member, although its other channels still use it.
             order_block(&self.cluster, &self.channels[0].members, self.cluster.channel()).await;
             for other in self.cluster.all() {
@@ -257,11 +339,16 @@ impl Run {
     }
 }
 
-async fn round_trips(fabric: Fabric, spec: ClusterSpec) {
-    let mut run = Run::start(fabric, spec, variables::number("ORDAIN_SEED", 1)).await;
+/// Odd seeds have one more member than `members_min`, so that a member can be removed while another one is down.
+async fn round_trips(fabric: Fabric, spec: fn(usize) -> ClusterSpec, members_min: usize) {
+    let seed = variables::number("ORDAIN_SEED", 1);
+    let members = members_min + usize::from(seed % 2 == 1);
+    let mut run = Run::start(fabric, spec(members), seed).await;
     for _ in 0..variables::number("ORDAIN_STEPS", 10) {
         run.step().await;
     }
+    let lagging = run.random.random_range(0..members);
+    run.hand_back_while_lagging(lagging).await;
     for node in run.taken_over.clone() {
         run.switch_and_vote(&[node]).await;
     }
@@ -272,13 +359,13 @@ async fn round_trips(fabric: Fabric, spec: ClusterSpec) {
 }
 
 pub(crate) async fn raft_with_fabric_2() {
-    round_trips(Fabric::V2, ClusterSpec::with_members(3)).await;
+    round_trips(Fabric::V2, ClusterSpec::with_members, 3).await;
 }
 
 pub(crate) async fn raft_with_fabric_3() {
-    round_trips(Fabric::V3, ClusterSpec::with_members(3)).await;
+    round_trips(Fabric::V3, ClusterSpec::with_members, 3).await;
 }
 
 pub(crate) async fn bft_with_fabric_3() {
-    round_trips(Fabric::V3, ClusterSpec::bft(4)).await;
+    round_trips(Fabric::V3, ClusterSpec::bft, 4).await;
 }
