@@ -103,23 +103,30 @@ pub async fn bind(listen: &Listen) -> io::Result<TcpListener> {
 
 async fn bind_once(listen: &Listen) -> io::Result<TcpListener> {
     if !listen.is_wildcard() {
-        return TcpListener::bind(listen.target()).await;
+        let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
+        for address in tokio::net::lookup_host(listen.target()).await? {
+            bound = bound.or_else(|_| listen_on(address, false));
+        }
+        return bound;
     }
-    match bind_dual_stack(listen.port) {
+    match listen_on((Ipv6Addr::UNSPECIFIED, listen.port).into(), true) {
         Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, listen.port)).await
+            listen_on((Ipv4Addr::UNSPECIFIED, listen.port).into(), false)
         }
         bound => bound,
     }
 }
 
-fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
-    // The default depends on the system's settings.
-    socket.set_only_v6(false)?;
+/// Replaces `TcpListener::bind`, whose backlog is only 128.
+fn listen_on(address: SocketAddr, is_dual_stack: bool) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    if is_dual_stack {
+        // The default depends on the system's settings.
+        socket.set_only_v6(false)?;
+    }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
-    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }

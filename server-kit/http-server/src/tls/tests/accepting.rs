@@ -76,3 +76,14 @@ async fn wildcard_address_accepts_ipv4_and_ipv6() {
         }
     }
 }
+
+#[tokio::test]
+async fn specific_address_queues_a_burst_of_connections() {
+    let listen = settings::Listen::parse("127.0.0.1:0").unwrap();
+    let listener = crate::tls::bind(&listen).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    // Nothing accepts them, so a connection beyond the backlog times out.
+    for _ in 0..300 {
+        std::net::TcpStream::connect_timeout(&address, Duration::from_secs(20)).unwrap();
+    }
+}
