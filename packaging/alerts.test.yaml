@@ -66,7 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, channel: trade }
             exp_annotations:
-              summary: Only 4 members of channel trade respond to its leader
+              summary: Only 4 members of channel trade take part in ordering
               runbook: troubleshoot.md#membermissing
 
   - name: a member does not order, and it is neither quarantined nor without a leader

@@ -13,6 +13,10 @@ use crate::support::{Revalidate, RevalidateError};
 use crate::ticket::{Ticket, Tickets};
 use crate::transport::ClusterMessage;
 
+/// The reason that a member of any consensus type gives if its messages do not reach the leader.
+pub(crate) const LEADER_DOES_NOT_HEAR: &str = "the leader does not hear this node; next: check that this node can \
+    resolve and connect to the other consenters, and that they accept its certificate";
+
 /// Orders the envelopes of a channel. Created by a [`Consenter`](crate::Consenter).
 pub trait Chain: Send + Sync {
     /// Submits envelopes for ordering, in list order. Waits while the mailbox is full; if the future is dropped before
@@ -229,7 +233,8 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The leader of the current term, if known.
     pub leader: Option<ConsenterId>,
-    /// Members that the leader has recently heard from, itself included; empty while unknown.
+    /// The members that take part: the leader hears them, and they can acknowledge the next entry. Includes the leader,
+    /// and is empty while unknown.
     pub active: Vec<ConsenterId>,
     /// While there is no leader, the number of members that this member has recently heard from, including itself.
     pub answering: Option<usize>,

@@ -155,6 +155,11 @@ pub trait Transport: Send + Sync {
         true
     }
 
+    /// Whether the stream that carries [`MessageKind::Heartbeat`] messages to a peer is open.
+    fn is_connected_to(&self, _peer: ConsenterId) -> bool {
+        true
+    }
+
     /// Whether a peer closed the last submit stream and has rejected streams since, because it does not list this node
     /// as a consenter or does not have the channel.
     fn is_refused_by(&self, _peer: ConsenterId) -> bool {

@@ -83,7 +83,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Only {{ $value }} members of channel {{ $labels.channel }} respond to its leader"
+          summary: "Only {{ $value }} members of channel {{ $labels.channel }} take part in ordering"
           runbook: troubleshoot.md#membermissing
 
       - alert: NotOrdering

@@ -1,9 +1,10 @@
-//! The BFT-specific part of a chain. Submissions are accepted even without a leader or a quorum, and wait in the pool.
+//! The BFT-specific part of a chain. Submissions are accepted even during a view change or without a quorum, and wait in
+//! the pool. Only a member that neither its leader nor a quorum hears refuses them.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Mutex};
 
-use protos::status::ALREADY_PROCESSED;
+use protos::status::{ALREADY_PROCESSED, INTAKE_PAUSED};
 use protos::{ConsenterId, Envelope};
 
 use super::core::BftCore;
@@ -12,7 +13,7 @@ use super::identified::{IdentifiedSubmission, submitted_id};
 use super::inbox::Inbox;
 use super::opening::InitialState;
 use super::ordered::{OrderedRequests, TOO_OLD};
-use crate::chain::ReceiveError;
+use crate::chain::{LEADER_DOES_NOT_HEAR, ReceiveError};
 use crate::consenter::HandleChainError;
 use crate::driver::cluster;
 use crate::driver::shell::{ChainShell, Protocol, lock, open_core};
@@ -22,12 +23,17 @@ use crate::support::ConsenterSupport;
 use crate::transport::ClusterMessage;
 use crate::wal::SharedWal;
 
+/// Clients recognize the prefix, and try another node.
+static UNHEARD: LazyLock<String> = LazyLock::new(|| format!("{INTAKE_PAUSED}: {LEADER_DOES_NOT_HEAR}"));
+
 pub(super) struct BftProtocol {
     pub(super) inbox: Inbox,
     pub(super) message_bytes_max: AtomicUsize,
     pub(super) ordered: OrderedRequests,
     /// See [`BftCore::horizon`].
     pub(super) horizon: AtomicU64,
+    /// See [`BftCore::is_unheard`].
+    pub(super) is_unheard: AtomicBool,
     pub(super) state: Mutex<BftState>,
 }
 
@@ -43,6 +49,7 @@ pub(super) fn open(
         message_bytes_max: AtomicUsize::new(core.message_bytes_max()),
         ordered: OrderedRequests::default(),
         horizon: AtomicU64::new(core.horizon().0),
+        is_unheard: AtomicBool::new(false),
         state: Mutex::new(core.state()),
     };
     Ok(ChainShell::new(protocol, |link| {
@@ -59,6 +66,9 @@ impl Protocol for BftProtocol {
         let request = submitted_id(envelope)?;
         if self.ordered.contains(&request) {
             return Some(ALREADY_PROCESSED);
+        }
+        if self.is_unheard.load(Ordering::Relaxed) {
+            return Some(&UNHEARD);
         }
         // At level `accepted`, the client would not learn that the core has dropped the envelope.
         (envelope.absent_below()?.0 < self.horizon.load(Ordering::Relaxed)).then(|| TOO_OLD.as_str())

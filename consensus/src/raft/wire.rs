@@ -28,6 +28,14 @@ pub(super) struct VoteMetadata {
     pub(super) has_spare_vote: bool,
 }
 
+/// The field that a leader appends to its `etcdraft.ClusterMetadata`. Other implementations ignore it.
+#[derive(prost::Message)]
+pub(super) struct StalledMetadata {
+    /// The members that respond, but are not listed as active because they do not acknowledge entries.
+    #[prost(uint64, repeated, tag = "102")]
+    pub(super) ids: Vec<u64>,
+}
+
 /// An empty field 100 in `raftpb.Message`, with which a leader declares that it deduplicates idempotent submissions. A
 /// term has one leader process, so the declaration cannot outlive a downgrade. Other implementations ignore it.
 pub(super) const DEDUPLICATES: &[u8] = b"\xa2\x06\x00";

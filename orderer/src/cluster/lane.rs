@@ -177,6 +177,10 @@ impl Lane {
         Ok(())
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.state.lock().phase == Phase::Open
+    }
+
     /// Asks the link to open a connection and a stream before the first message is queued.
     pub(super) fn request_stream(self: &Arc<Self>) {
         let mut state = self.state.lock();

@@ -239,6 +239,11 @@ impl Transport for ChannelTransport {
         matches!(self.protocol, Protocol::Cluster) && !directory.is_other_software(&self.channel, to)
     }
 
+    fn is_connected_to(&self, peer: ConsenterId) -> bool {
+        let routes = self.routes.lock();
+        routes.get(&peer).is_some_and(|route| route.lanes[0].is_open())
+    }
+
     fn is_refused_by(&self, peer: ConsenterId) -> bool {
         let routes = self.routes.lock();
         let submit = routes.get(&peer).map(|route| route.links[2].shared());

@@ -47,6 +47,7 @@ mod monitor;
 mod new_view;
 mod nonces;
 mod pace;
+mod participation;
 mod pool;
 mod queue;
 mod receive;
@@ -89,6 +90,7 @@ use membership::Membership;
 use monitor::{Monitor, send_heartbeat};
 use new_view::NewViewExchange;
 use pace::Pace;
+use participation::{OwnState, Participation};
 use pool::Pool;
 use queue::Share;
 use round::Round;
@@ -121,6 +123,7 @@ pub struct BftCore {
     pace: Pace,
     sync: Synchronizer,
     lag: Lag,
+    participation: Participation,
     silence: Option<Silence>,
     shutdown: Shutdown,
     // These three fields carry the fields of `Step` from one step to the next.
@@ -158,6 +161,7 @@ impl BftCore {
             pace: Pace::default(),
             sync: Synchronizer::default(),
             lag: Lag::default(),
+            participation: Participation::default(),
             silence: start.may_have_forgotten.then(Silence::default),
             shutdown: Shutdown::new(start.halt_time),
             now: 0,
@@ -276,6 +280,7 @@ impl BftCore {
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
         self.discard_early_messages(ctx.now);
+        self.tick_participation(ctx);
         let state = self.snapshot();
         let members = &self.members;
         let config = self.members.config();
@@ -327,6 +332,16 @@ impl BftCore {
         }
     }
 
+    fn tick_participation(&mut self, ctx: &mut Step<'_>) {
+        let (state, votes) = (self.snapshot(), self.round.votes());
+        let own = OwnState {
+            decided: state.decided,
+            is_behind: self.lag.behind(state, votes, &self.members) > 0,
+            requested_at: self.sync.requested_at(),
+        };
+        self.participation.tick(own, votes, &self.members, ctx);
+    }
+
     fn tick_silence(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         let Some(silence) = &mut self.silence else {
@@ -351,7 +366,9 @@ impl BftCore {
         let config = members.config();
         let heartbeat_ticks = ticks(self.pace.extend(config.heartbeat_timeout, config));
         let complaints = Complaints {
-            is_leader_timed_out: self.monitor.is_leader_timed_out(heartbeat_ticks, ctx.now),
+            // A leader that ignores its followers would otherwise keep them all unready.
+            is_leader_timed_out: self.monitor.is_leader_timed_out(heartbeat_ticks, ctx.now)
+                || self.participation.is_unheard_by(state.leader),
             // Members that shut down together must not start a view change.
             is_leader_lost: !self.shutdown.has_deadline()
                 && self.failover.is_leader_lost(state, members, ctx.now),
@@ -430,6 +447,7 @@ impl BftCore {
         self.verifier.cancel();
         self.new_view.reset();
         self.monitor.note_block(ctx.now);
+        self.participation.note_block(self.members.own());
         if last.view_id < self.views.running() && last.latest_sequence > self.log.decided_at_start() {
             self.views.fall_back(last.view_id, ctx.now);
             self.log
@@ -477,6 +495,7 @@ impl BftCore {
             return self.shutdown.end(Ended::NotMember, ctx);
         }
         self.lag.retain_members(&self.members);
+        self.participation.retain_members(&self.members);
         self.monitor.retain_members(&self.members);
         self.sync.retain_members(&self.members);
         self.views.retain_members(&self.members);

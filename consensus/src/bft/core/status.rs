@@ -5,9 +5,9 @@ use protos::{ConsenterId, Height};
 use super::BftCore;
 use super::accepted::Phase;
 use super::shutdown::RunState;
-use super::step::Snapshot;
+use super::step::{Snapshot, ticks};
 use crate::bft::request::{Request, RequestId};
-use crate::chain::{ClusterStatus, Ended, Submission};
+use crate::chain::{ClusterStatus, Ended, LEADER_DOES_NOT_HEAR, Submission};
 use crate::consenter::Members;
 use crate::driver::backlog_limit::BacklogState;
 use crate::history::Lookup;
@@ -97,6 +97,9 @@ impl BftCore {
                 "waiting for consenter {leader} to start view {view}, which requires {quorum} consenters"
             ));
         }
+        if self.is_cut_off_from_leader() {
+            return Some(LEADER_DOES_NOT_HEAR.to_owned());
+        }
         // Right after startup, no member has sent a message yet.
         let is_known = self.now > self.members.activity_ticks();
         if is_known && active < quorum {
@@ -104,7 +107,8 @@ impl BftCore {
                 "{active} of {all} consenters are responding, {quorum} are needed"
             ));
         }
-        (!self.lag.has_caught_up(&self.members)).then(|| match self.behind() {
+        let is_behind = !self.lag.has_caught_up(&self.members) || self.participation.is_stalled(state.own);
+        is_behind.then(|| match self.behind() {
             0 => format!(
                 "comparing this member's height with the other consenters, which requires {quorum} of {all}"
             ),
@@ -115,6 +119,24 @@ impl BftCore {
         })
     }
 
+    /// Whether the leader of the running view does not respond to this member. A leader that has failed is replaced
+    /// after one heartbeat timeout, so a longer silence means that the other members still follow it.
+    fn is_cut_off_from_leader(&self) -> bool {
+        let (state, config) = (self.snapshot(), self.members.config());
+        let timeout = ticks(self.pace.extend(config.heartbeat_timeout, config));
+        let silent_since = self.now.checked_sub(2 * timeout);
+        let is_silent = silent_since.is_some_and(|tick| !self.members.is_seen_since(state.leader, tick));
+        state.is_in_view() && (is_silent || self.participation.is_unheard_by(state.leader))
+    }
+
+    /// Whether this member must refuse envelopes. The leader alone cannot cause that, because it may be Byzantine, and
+    /// other members would pass the envelopes on.
+    pub fn is_unheard(&self) -> bool {
+        let since = self.now.saturating_sub(self.members.activity_ticks());
+        self.is_cut_off_from_leader()
+            && self.participation.responses_since(since) + 1 < self.members.config().quorum()
+    }
+
     fn behind(&self) -> u64 {
         let behind = self
             .lag
@@ -122,10 +144,14 @@ impl BftCore {
         behind.max(self.ledger.is_writing().into())
     }
 
-    /// Member ids in the order of the current config, and the members known to be active. A member that has left the
+    /// Member ids in the order of the current config, and the members that take part. A member that has left the
     /// running view responds, but does not count towards its quorum.
     pub fn members(&self) -> Members {
         let mut members = self.members.summary(self.now);
+        let participation = &self.participation;
+        members
+            .active
+            .retain(|id| !participation.is_unheard_by(*id) && !participation.is_stalled(*id));
         if self.snapshot().is_in_view() {
             for departed in self.views.departed(self.members.config(), self.now) {
                 members.active.retain(|id| *id != departed);

@@ -45,6 +45,11 @@ impl Synchronizer {
         self.is_cancelled
     }
 
+    /// The tick of the last state request to all members.
+    pub(super) fn requested_at(&self) -> Option<u64> {
+        self.requested_at
+    }
+
     /// The number of finished syncs.
     pub(super) fn finished(&self) -> u64 {
         self.finished

@@ -274,6 +274,11 @@ impl ClusterDriver for Driver {
         let mut load = self.core.load();
         load.behind = load.behind.saturating_sub(fetched);
         self.shared.publish(status, self.core.members(), load);
+        let is_unheard = self.core.is_unheard();
+        self.shared
+            .protocol
+            .is_unheard
+            .store(is_unheard, Ordering::Relaxed);
         let horizon = self.core.horizon().0;
         self.shared.protocol.horizon.store(horizon, Ordering::Relaxed);
         let bytes_max = self.core.message_bytes_max();

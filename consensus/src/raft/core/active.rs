@@ -1,5 +1,7 @@
-//! The leader's list of active members, which it sends to followers together with the members seen so far
-//! (`seen_members`).
+//! Decides which members take part: the leader hears them, and they can acknowledge the next entry (ADR 016).
+//!
+//! The leader sends its list to the followers, together with the members seen so far (`seen_members`). Other leaders,
+//! such as Fabric's, list every member that they hear.
 
 use std::time::Duration;
 
@@ -12,38 +14,104 @@ use super::Notice;
 use super::context::{StepContext, View};
 use super::peer_tracker::PeerTracker;
 use super::seen_members::SeenMembers;
-use crate::raft::wire::{Outgoing, VoteMetadata};
+use crate::chain::LEADER_DOES_NOT_HEAR;
+use crate::raft::wire::{Outgoing, StalledMetadata, VoteMetadata};
 
 /// The longest interval at which an unchanged list is sent. A restarted follower needs the list to validate membership
 /// updates, and lets them wait only a few seconds for it.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
+/// The members that a leader hears.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Heard {
+    /// The members that take part.
+    active: Vec<ConsenterId>,
+    /// The members that do not acknowledge entries.
+    stalled: Vec<ConsenterId>,
+}
+
+impl Heard {
+    fn by_leader(view: View<'_>, tracker: &PeerTracker) -> Self {
+        let heard = tracker.recently_active(view).into_iter();
+        let (stalled, active) = heard.partition(|id| tracker.is_stalled(view, *id));
+        Self { active, stalled }
+    }
+
+    fn contains(&self, id: ConsenterId) -> bool {
+        self.active.contains(&id) || self.stalled.contains(&id)
+    }
+}
+
+/// Why a follower does not take part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absence {
+    /// The member has not reached the leader since it started.
+    Disconnected,
+    Unheard,
+    Stalled,
+}
+
+impl Absence {
+    pub(super) fn reason(self) -> &'static str {
+        match self {
+            Self::Disconnected => {
+                "this node has no connection to the leader; next: if this persists, check this node's log for \
+                 failed connections"
+            }
+            Self::Unheard => LEADER_DOES_NOT_HEAR,
+            Self::Stalled => {
+                "this node does not acknowledge the leader's entries; next: if this persists, check this node's \
+                 log, its disk and its link to the leader"
+            }
+        }
+    }
+}
+
 /// The list of active members, as sent by a leader or received by a follower.
 #[derive(Debug, Default)]
 pub(super) struct ActiveList {
     /// On the leader: the current list, and the number of ticks since it changed.
-    now: Vec<ConsenterId>,
+    now: Heard,
     stable: u32,
     /// On the leader: the most recently sent list, and when it was sent.
-    sent: Vec<ConsenterId>,
+    sent: Heard,
     sent_at: u64,
     /// Serialized `etcdraft.ClusterMetadata`, and the members that have received it.
     metadata: Bytes,
     sent_to: Vec<ConsenterId>,
     /// On a follower: the received list, and whether to log the next list even if it is unchanged.
-    received: Vec<ConsenterId>,
+    received: Heard,
     repeats_notice: bool,
+    own: OwnStanding,
+}
+
+/// What a member knows about itself. It outlasts a leader, because a new leader has no list at first.
+#[derive(Clone, Copy, Debug, Default)]
+struct OwnStanding {
+    /// A leader has heard this run. A list alone does not prove that, because it may describe the previous run.
+    is_confirmed: bool,
+    /// Until then: whether the transport lacks a connection to the leader.
+    is_disconnected: bool,
+    /// Ticks for which the received lists have omitted this member.
+    omitted_ticks: u64,
 }
 
 impl ActiveList {
     /// Resets the list after a change of leader.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn forget(&mut self, view: View<'_>) {
         *self = Self {
             sent_at: self.sent_at,
             sent_to: std::mem::take(&mut self.sent_to),
             repeats_notice: self.repeats_notice,
+            own: self.own,
             ..Self::default()
         };
+        if view.node.leads() {
+            self.own = OwnStanding {
+                is_confirmed: true,
+                ..OwnStanding::default()
+            };
+        }
     }
 
     /// Forces the next list to be logged even if it is unchanged, because tools wait for that line after a membership
@@ -54,13 +122,16 @@ impl ActiveList {
 
     /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
     /// last sent an election timeout ago. It is resent because a follower loses it on restart.
-    fn is_due(&mut self, list: Vec<ConsenterId>, view: View<'_>) -> bool {
+    fn is_due(&mut self, list: Heard, view: View<'_>) -> bool {
         self.stable = if list == self.now { self.stable + 1 } else { 0 };
         self.now = list;
+        let (now, sent) = (&self.now.active, &self.sent.active);
         // Operators wait for the list of a new channel, which cannot grow once it has all members.
         let is_complete =
-            view.apply.tip().number == BlockNumber::GENESIS && self.now.len() == view.members.ids().len();
-        let is_stable = is_complete || self.stable >= view.limits.stable_ticks;
+            view.apply.tip().number == BlockNumber::GENESIS && now.len() == view.members.ids().len();
+        // A returning member waits for the list.
+        let has_grown = (1..now.len()).contains(&sent.len()) && sent.iter().all(|id| now.contains(id));
+        let is_stable = is_complete || has_grown || self.stable >= view.limits.stable_ticks;
         let is_due = self.now != self.sent || view.clock.now - self.sent_at >= view.clock.election;
         if !is_stable || !is_due {
             return false;
@@ -77,16 +148,6 @@ impl ActiveList {
         }
         self.sent_to.push(to);
         self.metadata.clone()
-    }
-
-    /// Stores a received list. Returns whether it should be logged.
-    fn take(&mut self, active: &[ConsenterId]) -> bool {
-        let repeats_notice = std::mem::take(&mut self.repeats_notice);
-        if active == self.received && !repeats_notice {
-            return false;
-        }
-        self.received = active.to_vec();
-        true
     }
 
     /// Returns the `ClusterMetadata` to attach to a message. New members receive it with every message until they first
@@ -114,12 +175,12 @@ impl ActiveList {
         metadata.into()
     }
 
-    fn encode(view: View<'_>, seen: &SeenMembers, active: &[ConsenterId]) -> Bytes {
+    fn encode(view: View<'_>, seen: &SeenMembers, active: &[ConsenterId]) -> Vec<u8> {
         let metadata = ClusterMetadata {
             active_nodes: active.iter().map(|id| id.0).collect(),
             taken_part: Some(seen.to_message(view.node.id())),
         };
-        metadata.encode_to_vec().into()
+        metadata.encode_to_vec()
     }
 
     pub(super) fn tick(
@@ -130,16 +191,16 @@ impl ActiveList {
         ctx: &mut StepContext<'_>,
     ) {
         if !view.node.leads() {
+            self.own.omitted_ticks += u64::from(self.omits(view.node.id()));
             return;
         }
-        let list = tracker.recently_active(view);
         let repeat_ticks = view.clock.to_ticks(REPEAT_INTERVAL);
-        if self.is_due(list.clone(), view) {
+        if self.is_due(Heard::by_leader(view, tracker), view) {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
-            ctx.notice(Notice::ActiveNodes(list));
-        } else if list == self.sent && view.clock.now.is_multiple_of(repeat_ticks) {
-            self.sent_to.retain(|id| !list.contains(id));
+            ctx.notice(Notice::ActiveNodes(self.sent.active.clone()));
+        } else if self.now == self.sent && view.clock.now.is_multiple_of(repeat_ticks) {
+            self.sent_to.retain(|id| !self.sent.contains(*id));
         }
     }
 
@@ -147,7 +208,10 @@ impl ActiveList {
     /// at first.
     pub(super) fn refresh_metadata(&mut self, view: View<'_>, seen: &SeenMembers) {
         if view.node.leads() {
-            self.metadata = Self::encode(view, seen, &self.sent);
+            let ids = self.sent.stalled.iter().map(|id| id.0).collect();
+            let mut metadata = Self::encode(view, seen, &self.sent.active);
+            metadata.extend(StalledMetadata { ids }.encode_to_vec());
+            self.metadata = metadata.into();
             self.sent_to.clear();
         }
     }
@@ -159,33 +223,76 @@ impl ActiveList {
         seen: &mut SeenMembers,
         from: ConsenterId,
         active: Vec<u64>,
+        stalled: StalledMetadata,
         ctx: &mut StepContext<'_>,
     ) {
         if active.is_empty() || view.node.leader() != Some(from) {
             return;
         }
-        let active: Vec<_> = active.into_iter().map(ConsenterId).collect();
+        let [active, stalled] = [active, stalled.ids].map(|ids| ids.into_iter().map(ConsenterId).collect());
+        let list = Heard { active, stalled };
         let own = view.node.id();
-        for id in active.iter().filter(|id| **id != own) {
+        for id in list.active.iter().filter(|id| **id != own) {
             seen.mark_seen(*id);
         }
-        if self.take(&active) {
-            ctx.notice(Notice::ActiveNodesReceived(active));
+        if std::mem::take(&mut self.repeats_notice) || list.active != self.received.active {
+            ctx.notice(Notice::ActiveNodesReceived(list.active.clone()));
         }
+        if list.contains(own) {
+            self.own.omitted_ticks = 0;
+        }
+        self.received = list;
+    }
+
+    /// Asks the transport about its connection to the leader, until a leader has heard this run. Returns whether the
+    /// result has changed.
+    pub(super) fn check_connection(
+        &mut self,
+        view: View<'_>,
+        is_connected: impl Fn(ConsenterId) -> bool,
+    ) -> bool {
+        let Some(leader) = view.node.leader().filter(|_| !self.own.is_confirmed) else {
+            return false;
+        };
+        let is_connected = is_connected(leader);
+        self.own.is_confirmed = is_connected && self.received.contains(view.node.id());
+        std::mem::replace(&mut self.own.is_disconnected, !is_connected) == is_connected
     }
 
     /// Whether the leader reports that it receives nothing from `id`.
     pub(super) fn omits(&self, id: ConsenterId) -> bool {
-        !self.received.is_empty() && !self.received.contains(&id)
+        !self.received.active.is_empty() && !self.received.contains(id)
     }
 
-    /// Known active members. Members that the config has removed may still respond, or be in the leader's last list;
-    /// they are filtered out.
+    /// Returns why this member does not take part. A list may predate the member's return, so an omission counts only
+    /// once the leader has had time to replace that list.
+    pub(super) fn absence(&self, view: View<'_>) -> Option<Absence> {
+        if self.own.omitted_ticks > view.clock.election + u64::from(view.limits.stable_ticks) {
+            Some(Absence::Unheard)
+        } else if self.own.is_disconnected {
+            Some(Absence::Disconnected)
+        } else {
+            let is_stalled = self.received.stalled.contains(&view.node.id());
+            is_stalled.then_some(Absence::Stalled)
+        }
+    }
+
+    /// Whether the leader may not hear this member, so that submissions must wait. The first lists after a start
+    /// usually omit the member, and prove nothing.
+    pub(super) fn is_in_doubt(&self, view: View<'_>) -> bool {
+        self.own.is_disconnected || (self.own.is_confirmed && self.omits(view.node.id()))
+    }
+
+    /// The members that are known to take part. Members that the config has removed may still respond, or be in the
+    /// leader's last list; they are filtered out.
     pub(super) fn members(&self, view: View<'_>, tracker: &PeerTracker) -> Vec<ConsenterId> {
         let mut active = if view.node.leads() {
-            tracker.recently_active(view)
+            Heard::by_leader(view, tracker).active
         } else {
-            self.received.clone()
+            // Other leaders also list a member that is fetching blocks.
+            let takes_part = !view.apply.is_pulling() && self.absence(view).is_none();
+            let listed = self.received.active.iter().copied();
+            listed.filter(|id| takes_part || *id != view.node.id()).collect()
         };
         active.retain(|id| view.members.ids().contains(id));
         active

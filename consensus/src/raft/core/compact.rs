@@ -97,6 +97,8 @@ impl Checkpoints {
     ) -> Option<LogWrite> {
         self.swept_at = now;
         let old = std::mem::replace(&mut self.swept_index, node.window().last());
+        // An idle channel retains nothing for its followers, or one slow member could hold the log indefinitely.
+        let active = if old == self.swept_index { &[] } else { active };
         let base = self.base(node, &newest, 0, active).min(old);
         if node.window().bytes_through(base) < self.limits.sweep_bytes {
             return None;

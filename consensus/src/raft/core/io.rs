@@ -14,7 +14,7 @@ use super::voting::VotingStatus;
 use super::{Action, Notice, RaftCore};
 use crate::chain::Submission;
 use crate::raft::node::Ready;
-use crate::raft::wire::{self, Incoming, MessageClass, Refusal, VoteMetadata};
+use crate::raft::wire::{self, Incoming, MessageClass, Refusal, StalledMetadata, VoteMetadata};
 use crate::transport::{ClusterMessage, VectoredMessage};
 use crate::wal::{LogWrite, Loss, MembersAt};
 
@@ -34,14 +34,21 @@ impl RaftCore {
         match message {
             ClusterMessage::Consensus { payload, metadata } => {
                 let vote = VoteMetadata::decode(metadata.clone()).unwrap_or_default();
+                let stalled = StalledMetadata::decode(metadata.clone()).unwrap_or_default();
                 let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {
                     self.refusals
                         .refuse(view!(self), from, "cannot decode the cluster metadata", ctx);
                     ClusterMetadata::default()
                 });
                 self.consensus(from, &payload, metadata.taken_part.as_ref(), &vote, ctx);
-                self.active
-                    .receive(view!(self), &mut self.seen, from, metadata.active_nodes, ctx);
+                self.active.receive(
+                    view!(self),
+                    &mut self.seen,
+                    from,
+                    metadata.active_nodes,
+                    stalled,
+                    ctx,
+                );
             }
             ClusterMessage::Submit {
                 envelope,
@@ -83,6 +90,12 @@ impl RaftCore {
         }
         match read {
             Ok(incoming) => {
+                if matches!(
+                    incoming.class,
+                    MessageClass::Response | MessageClass::VoteResponse
+                ) {
+                    self.tracker.record_response(from, self.clock.now);
+                }
                 self.tracker.lag.record(view!(self), &incoming);
                 self.failover.note_message(&self.node, &incoming);
                 let is_from_ordain_leader =
@@ -195,6 +208,9 @@ impl RaftCore {
         for mut outgoing in messages {
             if self.node.leads() {
                 outgoing.payload.push(Bytes::from_static(wire::DEDUPLICATES));
+            }
+            if outgoing.is_snapshot {
+                self.tracker.note_snapshot(view!(self), outgoing.to);
             }
             let metadata = match self.state {
                 RunState::Running | RunState::Halting => {

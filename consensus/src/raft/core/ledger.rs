@@ -107,7 +107,8 @@ impl RaftCore {
         let block = open.number;
         ctx.resolve(std::mem::take(&mut open.tickets), Ok(block));
         self.note_written(ctx);
-        let active = self.active.members(view!(self), &self.tracker);
+        // A member that is fetching blocks needs the entries after its snapshot.
+        let active = self.tracker.responsive(view!(self));
         if let Some(write) =
             self.checkpoints
                 .count_block(open, &mut self.node, &self.apply, &self.config, &active)

@@ -20,7 +20,7 @@
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
 //! | `member` | consenter ids |
 //! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
-//! | `peer_tracker`, `active`, `refusals` | the leader and the peers; active members; rejected messages |
+//! | `peer_tracker`, `active`, `refusals` | the leader and the peers; the members that take part; rejected messages |
 //! | `failover` | the early election after the connections to the leader are lost |
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `lag`, `options` | how far this member is behind its leader; changes of the Raft options |
@@ -30,7 +30,7 @@
 //! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `snapshot`, `shutdown` and
 //! `status` (read-only queries).
 
-use protos::ChannelId;
+use protos::{ChannelId, ConsenterId};
 
 pub mod action;
 mod active;
@@ -144,6 +144,12 @@ impl RaftCore {
             RunState::RecordingLoss { .. } => self.handle_while_recording_loss(&event, ctx),
             RunState::Ended(_) | RunState::Failed => {}
         }
+    }
+
+    /// Lets a member that has just started check that its transport reaches the leader. Returns whether the status has
+    /// changed.
+    pub fn check_connection(&mut self, is_connected: impl Fn(ConsenterId) -> bool) -> bool {
+        self.active.check_connection(view!(self), is_connected)
     }
 
     /// After a log loss, the core stops once the loss is persisted or a halt times out.
@@ -275,6 +281,7 @@ impl RaftCore {
             self.node.campaign();
         }
         self.tick_failover();
+        self.tracker.track_progress(view!(self));
         self.sweep_log(ctx);
         self.eviction
             .refresh_config_if_unheard(view!(self), &self.active, ctx);
@@ -346,7 +353,7 @@ impl RaftCore {
         if !self.tracker.follow(view!(self), ctx) {
             return;
         }
-        self.active.forget();
+        self.active.forget(view!(self));
         if self.tracker.has_leader() {
             self.voting.leader_found();
             self.failover.leader_found();

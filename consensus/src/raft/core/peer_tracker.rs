@@ -31,6 +31,10 @@ pub(super) struct PeerTracker {
     old_until: u64,
     /// Tick of the last message from each member.
     last_seen: BTreeMap<ConsenterId, u64>,
+    /// Tick of the last response from each member. Unlike other messages, it shows that the member hears this one.
+    last_response: BTreeMap<ConsenterId, u64>,
+    /// On the leader: the progress of each member's log.
+    progress: BTreeMap<ConsenterId, Progress>,
     /// The last announced leader, and the tick at which it changed.
     leader: Option<ConsenterId>,
     leader_since: u64,
@@ -41,6 +45,13 @@ pub(super) struct PeerTracker {
     needs_new_members: bool,
     /// Tick of the last ledger comparison.
     compared_at: Option<u64>,
+}
+
+/// The last entry that a member has acknowledged, and the tick by which it must acknowledge a later committed entry.
+#[derive(Debug)]
+struct Progress {
+    matched: u64,
+    due_at: u64,
 }
 
 impl PeerTracker {
@@ -55,8 +66,53 @@ impl PeerTracker {
         self.last_seen.insert(from, now);
     }
 
+    pub(super) fn record_response(&mut self, from: ConsenterId, now: u64) {
+        self.last_response.insert(from, now);
+    }
+
     fn was_active_since(&self, id: ConsenterId, since: u64) -> bool {
         self.last_seen.get(&id).is_some_and(|tick| *tick >= since)
+    }
+
+    /// Called on each tick. Gives an election timeout to each member that advances or has all committed entries.
+    pub(super) fn track_progress(&mut self, view: View<'_>) {
+        if !view.node.leads() {
+            return;
+        }
+        let due_at = view.clock.now + view.clock.election;
+        self.progress.retain(|id, _| view.node.is_voter(*id));
+        for &id in view.node.voters() {
+            if !self.progress.contains_key(&id) || self.waiting_for(view, id).is_none() {
+                let matched = view.node.matched(id);
+                self.progress.insert(id, Progress { matched, due_at });
+            }
+        }
+    }
+
+    /// A member that needs a snapshot drops all entries until it has fetched the snapshot's blocks.
+    pub(super) fn note_snapshot(&mut self, view: View<'_>, to: ConsenterId) {
+        let matched = view.node.matched(to);
+        self.progress.insert(to, Progress { matched, due_at: 0 });
+    }
+
+    /// Returns the recorded progress of a follower that has not advanced since, although it lacks committed entries.
+    fn waiting_for(&self, view: View<'_>, id: ConsenterId) -> Option<&Progress> {
+        let matched = view.node.matched(id);
+        let is_behind = id != view.node.id() && matched < view.node.commit();
+        self.progress
+            .get(&id)
+            .filter(|progress| is_behind && progress.matched == matched)
+    }
+
+    /// Whether a member that this leader hears cannot acknowledge the next entry.
+    pub(super) fn is_stalled(&self, view: View<'_>, id: ConsenterId) -> bool {
+        let (now, election) = (view.clock.now, view.clock.election);
+        let responds =
+            id == view.node.id() || self.last_response.get(&id).is_some_and(|at| now - at <= election);
+        !responds
+            || self
+                .waiting_for(view, id)
+                .is_some_and(|progress| progress.due_at < now)
     }
 
     /// Whether there is a leader, as last announced.
@@ -74,7 +130,7 @@ impl PeerTracker {
 
     /// While a majority responds, the member with the newest log may still be waiting for its election timeout.
     pub(super) fn has_outage(&self, view: View<'_>) -> bool {
-        let has_majority = self.responsive_count(view) > view.members.ids().len() / 2;
+        let has_majority = self.responsive(view).len() > view.members.ids().len() / 2;
         let ticks_max = SHORT_ELECTION_TICKS + if has_majority { view.clock.election } else { 0 };
         self.has_lost_quorum || self.leaderless_for(view.clock.now) > ticks_max
     }
@@ -87,6 +143,7 @@ impl PeerTracker {
         }
         self.leader = to;
         self.offered_to = None;
+        self.progress.clear();
         self.leader_since = view.clock.now;
         self.vote_requested_at = None;
         self.needs_new_members = false;
@@ -147,10 +204,11 @@ impl PeerTracker {
         std::iter::once(view.node.id()).chain(active).collect()
     }
 
-    /// Number of recently active members, including this one.
-    pub(super) fn responsive_count(&self, view: View<'_>) -> usize {
-        let active = self.recently_active(view);
-        view.members.ids().iter().filter(|id| active.contains(id)).count()
+    /// The recently active members of the current config, including this one.
+    pub(super) fn responsive(&self, view: View<'_>) -> Vec<ConsenterId> {
+        let mut active = self.recently_active(view);
+        active.retain(|id| view.members.ids().contains(id));
+        active
     }
 
     /// Returns the best successor: a recently active member that is also in the new config.
@@ -207,7 +265,7 @@ impl PeerTracker {
     /// Returns why there is no leader, and whether the quorum is known to be lost.
     pub(super) fn no_leader_reason(&self, view: View<'_>) -> (String, bool) {
         let members = view.members.ids().len();
-        let responding = self.responsive_count(view);
+        let responding = self.responsive(view).len();
         let quorum = members / 2 + 1;
         if responding < quorum {
             let waited = self.leaderless_for(view.clock.now);

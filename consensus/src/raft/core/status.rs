@@ -3,6 +3,7 @@
 use protos::ConsenterId;
 
 use super::RaftCore;
+use super::active::Absence;
 use super::context::view;
 use super::shutdown::RunState;
 use super::voting::VotingStatus;
@@ -19,7 +20,7 @@ pub enum Intake {
     Paused,
     NoLeader {
         reason: String,
-        /// The quorum is lost, so waiting is unlikely to help.
+        /// The quorum is lost or the leader does not hear this member, so waiting is unlikely to help.
         known_lost: bool,
     },
 }
@@ -37,7 +38,7 @@ impl RaftCore {
                 .node
                 .leader()
                 .is_none()
-                .then(|| self.tracker.responsive_count(view!(self))),
+                .then(|| self.tracker.responsive(view!(self)).len()),
             trouble: self.problem(),
         }
     }
@@ -158,10 +159,9 @@ impl RaftCore {
             return Intake::NoLeader { reason, known_lost };
         }
         if let Some(reason) = self.outsider_reason() {
-            let reason = reason.to_owned();
             return Intake::NoLeader {
-                reason,
-                known_lost: false,
+                reason: reason.to_owned(),
+                known_lost: self.active.absence(view!(self)) == Some(Absence::Unheard),
             };
         }
         if self.accepts() {
@@ -175,6 +175,10 @@ impl RaftCore {
         if !self.members.ids().contains(&self.node.id()) {
             return Some("this node is no longer a consenter of the channel");
         }
+        if self.active.is_in_doubt(view!(self)) || self.active.absence(view!(self)) == Some(Absence::Unheard)
+        {
+            return Some(Absence::Unheard.reason());
+        }
         let has_log =
             self.voting.status() == VotingStatus::Voter || self.forwarding.target(view!(self)).is_some();
         (!has_log).then_some("this member has no log yet")
@@ -184,6 +188,12 @@ impl RaftCore {
     fn problem(&self) -> Option<String> {
         if let RunState::RecordingLoss { reason, .. } = &self.state {
             return Some(reason.clone());
+        }
+        let is_led = self.node.leader().is_some();
+        let absence = self.active.absence(view!(self)).filter(|_| is_led);
+        // The other states last as long as the member is not heard, so they would hide the cause.
+        if let Some(cause) = absence.filter(|absence| *absence != Absence::Stalled) {
+            return Some(cause.reason().to_owned());
         }
         if self.apply.is_pulling() {
             return Some("fetching blocks from other orderers".to_owned());
@@ -197,7 +207,6 @@ impl RaftCore {
                 self.members.name(from)
             ));
         }
-        let is_led = self.node.leader().is_some();
         let text = match self.voting.status() {
             VotingStatus::CheckingIfNew => {
                 "waiting for a majority of the consenters before the first election"
@@ -224,7 +233,10 @@ impl RaftCore {
                      {have} of {index}"
                 ));
             }
-            VotingStatus::Voter if is_led => return self.tracker.lag.problem(view!(self)),
+            VotingStatus::Voter if is_led => {
+                let lag = self.tracker.lag.problem(view!(self));
+                return lag.or_else(|| Some(absence?.reason().to_owned()));
+            }
             VotingStatus::Voter => return Some(self.tracker.no_leader_reason(view!(self)).0),
         };
         Some(text.to_owned())

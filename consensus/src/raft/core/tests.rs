@@ -21,6 +21,7 @@ mod membership;
 mod options;
 mod ordering;
 mod others;
+mod participation;
 mod rejoin;
 mod saved;
 mod search;

@@ -329,6 +329,10 @@ impl ClusterDriver for Driver {
     }
 
     fn publish(&mut self) {
+        let transport = &self.io.transport;
+        self.io.has_changed |= self
+            .core
+            .check_connection(|leader| transport.is_connected_to(leader));
         let intake = match self.core.intake() {
             Intake::Open | Intake::Paused if self.is_refused => Intake::NoLeader {
                 reason: "the leader does not recognize this node as a consenter".to_owned(),

@@ -104,7 +104,7 @@ struct ConsensusJson<'a> {
     term: u64,
     /// IDs of all members.
     members: Vec<u64>,
-    /// Members that the leader has heard from recently; empty if that is unknown.
+    /// Members that the leader hears and that can acknowledge the next entry; empty if that is unknown.
     active: Vec<u64>,
     /// Addresses in the order of `members`.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]

@@ -106,7 +106,7 @@ pub struct Consensus {
     /// All members, in the order in which the config lists them.
     #[serde(default)]
     pub members: Vec<u64>,
-    /// Members that the leader has heard from recently; empty if that is unknown.
+    /// Members that the leader hears and that can acknowledge the next entry; empty if that is unknown.
     #[serde(default)]
     pub active: Vec<u64>,
     /// Addresses of the members, in the order of `members`; empty if they are unknown.

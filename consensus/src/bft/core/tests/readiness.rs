@@ -55,3 +55,94 @@ fn false_report_does_not_make_a_member_unready() {
         assert_eq!(health(&world), (true, 0));
     }
 }
+
+/// The documented time within which all members know whether one of them takes part.
+fn detection_ticks(world: &World) -> u64 {
+    (2 * world.core(2).members.config().heartbeat_timeout.as_secs() + 15) * SECOND
+}
+
+fn is_active(world: &World, reporter: u64, id: u64) -> bool {
+    world.core(reporter).status().active.contains(&ConsenterId(id))
+}
+
+#[test]
+fn member_with_a_one_way_link_to_the_leader_does_not_take_part() {
+    for link in [(4, 1), (1, 4)] {
+        let mut world = World::running(1..=4);
+        order(&mut world, 1);
+        world.ticks(SECOND);
+        world.cut.insert(link);
+        world.ticks(detection_ticks(&world));
+        assert!(!world.core(4).is_unheard(), "{link:?}");
+        assert_eq!(health(&world), (false, 0), "{link:?}");
+        assert!(!is_active(&world, 1, 4), "{link:?}");
+        world.cut.clear();
+        world.ticks(detection_ticks(&world));
+        assert!(is_active(&world, 1, 4));
+        assert_eq!(health(&world), (true, 0));
+    }
+}
+
+#[test]
+fn cut_between_followers_is_reported_without_unreadiness() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.cut.insert((4, 3));
+    world.ticks(detection_ticks(&world));
+    assert_eq!(health(&world), (true, 0));
+    assert!(is_active(&world, 1, 4) && !is_active(&world, 3, 4));
+}
+
+#[test]
+fn member_that_cannot_fetch_is_not_active_but_accepts_envelopes() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.node(4).is_fetching_slow = true;
+    world.cut_off(4);
+    order(&mut world, 5);
+    world.cut.clear();
+    world.ticks(detection_ticks(&world));
+    assert_eq!(health(&world), (false, 5));
+    assert!((1..=4).all(|reporter| !is_active(&world, reporter, 4)));
+    assert!(!world.core(4).is_unheard());
+    world.node(4).is_fetching_slow = false;
+    world.ticks(5 * SECOND);
+    assert_eq!(health(&world), (true, 0));
+    assert!((1..=4).all(|reporter| is_active(&world, reporter, 4)));
+}
+
+#[test]
+fn failed_leader_makes_no_member_refuse_envelopes() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.crash(1);
+    for _ in 0..detection_ticks(&world) {
+        world.ticks(1);
+        assert!((2..=4).all(|id| !world.core(id).is_unheard()));
+    }
+    assert_eq!(world.core(4).status().leader, Some(ConsenterId(2)));
+}
+
+#[test]
+fn member_that_cannot_send_refuses_envelopes() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.cut.extend([(4, 1), (4, 2), (4, 3)]);
+    world.ticks(detection_ticks(&world));
+    assert!(world.core(4).is_unheard());
+    world.cut.clear();
+    world.ticks(3 * SECOND);
+    assert!(!world.core(4).is_unheard());
+}
+
+#[test]
+fn leader_that_ignores_state_requests_is_replaced_and_causes_no_refusal() {
+    let mut world = World::running(1..=4);
+    world.loses = |from, _, content| from == 1 && matches!(content, Content::StateTransferResponse(_));
+    for _ in 0..detection_ticks(&world) {
+        world.ticks(1);
+        assert!((2..=4).all(|id| !world.core(id).is_unheard()));
+    }
+    assert_eq!(world.core(4).status().leader, Some(ConsenterId(2)));
+    assert_eq!(health(&world), (true, 0));
+}

@@ -241,7 +241,7 @@ impl World {
 
     /// Fetches blocks from any node that has them.
     pub(super) fn pull(&mut self, id: u64) -> bool {
-        let Some(through) = self.nodes[&id].catch_up else {
+        let Some(through) = self.nodes[&id].catch_up.filter(|_| !self.nodes[&id].cannot_fetch) else {
             return false;
         };
         let source = self.nodes.iter().find(|(other, node)| {

@@ -54,6 +54,7 @@ pub(super) struct TestNode {
     pub(super) writes: VecDeque<(Block, BlockMetadata, bool)>,
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
+    pub(super) cannot_fetch: bool,
     pub(super) new_channel_query: bool,
     /// A pending check of whether the channel whose block 1 has this hash still exists.
     pub(super) removal_query: Option<Hash>,
@@ -180,6 +181,7 @@ impl World {
             writes: VecDeque::new(),
             is_ledger_slow: false,
             catch_up: None,
+            cannot_fetch: false,
             new_channel_query: false,
             removal_query: None,
             config_query: false,

@@ -507,6 +507,8 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
 fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     let cluster = &consensus.cluster;
     let missing = cluster.members.iter().filter(|id| !cluster.active.contains(id));
+    // The blocking reason already explains why this node is missing.
+    let missing = missing.filter(|id| **id != cluster.id || cluster.trouble.is_none());
     let missing: Vec<_> = missing.map(|id| consensus.name(*id)).collect();
     // Without a leader, or before it reports, missing members are not known.
     if cluster.leader.is_none() || cluster.active.is_empty() || missing.is_empty() {
