@@ -19,6 +19,7 @@
 //! | `links` | early elections, restarted proxies, limited bandwidth, too many connections |
 //! | `signers` | signing identities that the channel refuses |
 //! | `options` | changed Raft options |
+//! | `participation` | members that cannot fetch their missing blocks |
 //! | `proofs` | offline proofs across config changes, new keys, a migration and pruning |
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
@@ -76,6 +77,7 @@ mod many;
 mod membership;
 mod migration;
 mod options;
+mod participation;
 mod proofs;
 mod pruned;
 mod quorum;
@@ -240,6 +242,8 @@ fn main() -> ExitCode {
         proofs::proofs_survive_archiving_new_keys_and_migration,
         proofs::proof_comes_from_the_member_that_has_not_pruned,
         proofs::shared_transaction_id_proves_its_first_use,
+        participation::raft_member_that_cannot_fetch_does_not_count_for_a_removal,
+        participation::bft_member_that_cannot_fetch_is_not_active,
         options::changed_raft_options_apply_without_a_restart,
         signers::refused_member_votes_but_writes_no_block,
         signers::one_accepted_identity_repairs_channel_that_refuses_all,

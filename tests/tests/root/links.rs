@@ -1,9 +1,10 @@
-//! Partitioned, slow and high-latency links.
+//! Partitioned, one-way, slow and high-latency links.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::broadcast::Acknowledge;
+use client::participation::ChannelInfo;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::netns::Net;
@@ -104,6 +105,63 @@ pub(crate) async fn fully_partitioned_cluster_resumes_after_healing() {
     load.wait_for_progress(PROGRESS_ACKS).await;
     load.stop().await;
     cluster.assert_converged(&all, &oracle).await;
+}
+
+pub(crate) async fn raft_member_that_cannot_dial_out_refuses_envelopes() {
+    member_cannot_dial_out(ClusterSpec::with_members(3)).await;
+}
+
+pub(crate) async fn bft_member_that_cannot_dial_out_refuses_envelopes() {
+    member_cannot_dial_out(ClusterSpec::bft(4)).await;
+}
+
+/// A firewall drops the connections that one follower opens, first while it runs, and then across a restart.
+async fn member_cannot_dial_out(mut spec: ClusterSpec) {
+    let net = Net::new(spec.members);
+    spec.addresses = net.node_addresses();
+    let (mut cluster, oracle) = (Cluster::start(&spec).await, oracle());
+    let all = cluster.all();
+    cluster.orders(&all, &oracle).await;
+    let leader = cluster.leader().await;
+    let (unheard, healthy) = ((leader + 1) % spec.members, (leader + 2) % spec.members);
+    let others: Vec<_> = all.iter().copied().filter(|node| *node != unheard).collect();
+    for other in &others {
+        net.block(unheard, *other);
+    }
+    assert_refuses(&cluster, unheard).await;
+    cluster.members[unheard].node.kill();
+    cluster.launch(&[unheard]);
+    assert_refuses(&cluster, unheard).await;
+
+    for other in &others {
+        net.unblock(unheard, *other);
+    }
+    // An operator stops the next node as soon as this one is ready.
+    cluster
+        .until_info(unheard, "readiness", ChannelInfo::is_ordering)
+        .await;
+    cluster.stop(&[healthy]);
+    cluster.orders(&[unheard], &oracle).await;
+    cluster.launch(&[healthy]);
+    cluster.assert_converged(&all, &oracle).await;
+}
+
+/// Waits until a node is not ready and responds with `SERVICE_UNAVAILABLE`.
+async fn assert_refuses(cluster: &Cluster, node: usize) {
+    let is_unheard = |info: &ChannelInfo| {
+        let trouble = info
+            .consensus
+            .as_ref()
+            .and_then(|consensus| consensus.trouble.as_ref());
+        trouble.is_some_and(|trouble| trouble.contains("does not hear this node"))
+    };
+    cluster.until_info(node, "an unheard member", is_unheard).await;
+    let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
+    let response = cluster.submit_at(node, Acknowledge::Accepted, envelope).await;
+    let text = response
+        .expect_err("the node should acknowledge nothing")
+        .unavailable();
+    assert!(text.contains("does not hear this node"), "{text}");
 }
 
 /// The load of large envelopes exceeds the bandwidth of one follower's link.

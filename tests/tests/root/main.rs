@@ -44,6 +44,8 @@ fn main() -> ExitCode {
         links::leader_in_minority_of_five_is_replaced,
         links::isolated_follower_catches_up_without_disrupting_leader,
         links::fully_partitioned_cluster_resumes_after_healing,
+        links::raft_member_that_cannot_dial_out_refuses_envelopes,
+        links::bft_member_that_cannot_dial_out_refuses_envelopes,
         links::slow_follower_link_does_not_delay_others,
         links::a_leader_behind_slow_links_keeps_leading,
         links::delayed_links_order_and_elect,

@@ -83,7 +83,7 @@ impl World<Bft> {
     }
 
     /// Faulty members and very short timeouts replace leaders without any alarm.
-    fn has_stable_leaders(&self) -> bool {
+    pub(super) fn has_stable_leaders(&self) -> bool {
         let rules = self.newest_rules();
         let config = rules.core();
         let is_correct = |node| !self.is_faulty(node) && self.member_of(node).is_some();

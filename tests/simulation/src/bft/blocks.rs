@@ -168,7 +168,8 @@ impl World<Bft> {
 
     /// Returns the nodes from which `node` can fetch blocks, in random order.
     fn sources(&mut self, node: usize) -> Vec<usize> {
-        if self.in_fault_phase && self.rng.chance(self.protocol.options.fetch_failures) {
+        let fails = self.in_fault_phase && self.rng.chance(self.protocol.options.fetch_failures);
+        if fails || self.nodes[node].cannot_fetch {
             return Vec::new();
         }
         let mut sources = self.rng.permutation(NODES);

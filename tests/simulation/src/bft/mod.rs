@@ -47,7 +47,7 @@ use consensus::bft::core::{Action, BftCore, Event};
 use consensus::bft::request::Request;
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission};
 use protos::ConfigSeq;
 
 use super::Bug;
@@ -70,6 +70,9 @@ const NODES: usize = 10;
 const CLIENT_INTERVAL: Micros = Micros::millis(700);
 /// How many envelopes are submitted after healing.
 const FRESH_ENVELOPES: usize = 5;
+/// Members learn that one of them does not take part within two heartbeat timeouts and this time
+/// (`docs/operating/cluster.md`).
+const DETECTION_PROBES: Micros = Micros::secs(15);
 
 pub struct Bft {
     options: BftOptions,
@@ -98,6 +101,17 @@ impl World<Bft> {
 
     fn newest_rules(&self) -> &Arc<Rules> {
         self.protocol.configs.last().expect("the first config")
+    }
+
+    /// The promise concerns correct members, and timeouts under which a correct leader stays.
+    fn check_lasting_fault(&mut self) -> SimResult {
+        if !self.has_stable_leaders() {
+            return Ok(());
+        }
+        let rules = self.newest_rules();
+        let members: Vec<_> = rules.members.iter().map(|member| member.key.node).collect();
+        let timeout = u64::try_from(rules.core().heartbeat_timeout.as_millis()).map_err(violation)?;
+        self.check_participation(&members, Micros::millis(2 * timeout) + DETECTION_PROBES)
     }
 
     fn count_byzantine(&self, members: &[MemberEntry]) -> usize {
@@ -252,6 +266,14 @@ impl Protocol for Bft {
         world.receive(run, from, message)
     }
 
+    fn status(core: &BftCore) -> ClusterStatus {
+        core.status()
+    }
+
+    fn refuses(core: &BftCore) -> bool {
+        core.is_unheard()
+    }
+
     fn admit(checks: &Checks, _: &Bytes) -> Option<ConfigSeq> {
         Some(checks.rules().sequence)
     }
@@ -344,6 +366,7 @@ impl Protocol for Bft {
         }
         world.settle("after fresh envelopes")?;
         world.bound_pauses_after_false_alarms()?;
+        world.check_lasting_fault()?;
         world.check_ledgers()
     }
 }

@@ -11,6 +11,7 @@
 //! | `protocol` | the trait that connects a consensus core to the kernel |
 //! | `runner` | the phases of one seed: faults, a healthy quorum, healing, final checks |
 //! | `quorum` | liveness while only a quorum is healthy |
+//! | `participation` | the truth of "ready" and "active" while one member has a lasting fault |
 //! | `world`, `node` | the cluster's state and the event loop |
 //! | `rng`, `clock`, `options` | random numbers, simulated time, parameters drawn from the seed |
 //! | `driver` | steps a core, writes its log, and sends its messages |
@@ -29,6 +30,7 @@ pub mod material;
 mod network;
 mod node;
 mod options;
+mod participation;
 mod protocol;
 mod quorum;
 mod retries;

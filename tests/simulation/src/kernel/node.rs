@@ -28,6 +28,8 @@ pub struct Node<P: Protocol> {
     pub(super) sync: (Micros, Micros),
     pub(super) paused_until: Option<Micros>,
     pub is_byzantine: bool,
+    /// The other nodes refuse its requests for blocks, as they do if its clock is wrong.
+    pub cannot_fetch: bool,
     /// Prevents restarts.
     pub(super) is_held_down: bool,
     /// `None` while the node is down.
@@ -47,6 +49,7 @@ impl<P: Protocol> Node<P> {
             sync: options.sync,
             paused_until: None,
             is_byzantine: false,
+            cannot_fetch: false,
             is_held_down: false,
             process: None,
             state: state(),

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use consensus::ticket::{TicketId, TimerToken};
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission};
 use protos::ConfigSeq;
 
 use super::{Fault, LinkEvent, Member, Micros, Rng, Run, SimResult, World};
@@ -63,6 +63,10 @@ pub trait Protocol: Sized + 'static {
     fn execute(world: &mut World<Self>, run: Run, action: Self::Action) -> SimResult;
     /// Authenticates a message from node `from` and passes it to the core.
     fn receive(world: &mut World<Self>, run: Run, from: usize, message: ClusterMessage) -> SimResult;
+
+    fn status(core: &Self::Core) -> ClusterStatus;
+    /// Whether the member responds to submissions with `SERVICE_UNAVAILABLE`.
+    fn refuses(core: &Self::Core) -> bool;
 
     /// Validates a client's envelope. Returns the sequence of the config that admits it.
     fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;

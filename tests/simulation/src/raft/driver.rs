@@ -6,6 +6,7 @@ use consensus::wal::LogWrite;
 use consensus::{Ended, MessageKind};
 
 use super::queries::QUERY_LATENCY;
+use super::transport::node_of;
 use super::{NODES, Raft};
 use crate::Bug;
 use crate::invariants::counted_entries;
@@ -27,6 +28,7 @@ impl World<Raft> {
     pub(super) fn step_core(&mut self, run: Run, event: Event) -> SimResult<Vec<Action>> {
         let now = self.now;
         let mut actions = Vec::new();
+        let connected: [bool; NODES] = std::array::from_fn(|node| self.network.connects(run.node, node));
         let Some(Process {
             member: Some(member),
             state,
@@ -37,6 +39,10 @@ impl World<Raft> {
         };
         let is_message = matches!(event, Event::Received { .. });
         member.core.step(event, &state.checks, &mut actions);
+        member.core.check_connection(|leader| {
+            let peer = member.peers.iter().find(|peer| peer.id == leader);
+            peer.and_then(node_of).is_some_and(|node| connected[node])
+        });
         member.measure_backlog(now);
         let status = member.core.status();
         if is_message && status.leader.is_some() {

@@ -46,10 +46,10 @@ mod wal;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use consensus::raft::core::{Action, Event, RaftCore};
+use consensus::raft::core::{Action, Event, Intake, RaftCore};
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission};
 use protos::wire::common::Block;
 use protos::{ConfigSeq, ConsenterId};
 
@@ -204,6 +204,14 @@ impl Protocol for Raft {
             Some(from) => world.step(run, Event::Received { from, message }),
             None => Ok(()),
         }
+    }
+
+    fn status(core: &RaftCore) -> ClusterStatus {
+        core.status()
+    }
+
+    fn refuses(core: &RaftCore) -> bool {
+        matches!(core.intake(), Intake::NoLeader { .. })
     }
 
     fn admit(process: &ProcessState, envelope: &Bytes) -> Option<ConfigSeq> {

@@ -62,6 +62,7 @@ pub(super) struct Scenarios {
     pub(super) add_member: bool,
     pub(super) remove_member: bool,
     pub(super) restart_members: bool,
+    pub(super) lasting_fault: bool,
     pub(super) change_type: bool,
     /// Runs unless the consensus type changes.
     pub(super) force_recovery: bool,
@@ -131,6 +132,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         add_member: membership && rng.chance(400),
         remove_member: membership && rng.chance(500),
         restart_members: false,
+        lasting_fault: false,
         change_type: rng.chance(300),
         force_recovery: false,
         verify_as_client: rng.chance(200),
@@ -159,6 +161,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     scenarios.force_recovery = side.chance(300);
     let min_cut_interval = Duration::from_millis(side.pick(&[0, 20, 500]));
     scenarios.restart_members = side.chance(400);
+    scenarios.lasting_fault = side.chance(500);
     let raft = RaftOptions {
         detects_crashes,
         false_alarms,

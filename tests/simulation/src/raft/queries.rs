@@ -119,7 +119,7 @@ impl World<Raft> {
 
     /// Whether `to` serves a Deliver request of `from`.
     pub(super) fn responds(&self, from: usize, to: usize) -> bool {
-        self.connects(from, to) && !self.refuses_deliver(to)
+        self.connects(from, to) && !self.refuses_deliver(to) && !self.nodes[from].cannot_fetch
     }
 
     /// After a change of the consensus type, every node runs a chain that is not simulated.

@@ -42,6 +42,9 @@ impl World<Raft> {
             self.settle("after false alarms")?;
         }
         let scenarios = self.protocol.options.scenarios;
+        if scenarios.lasting_fault {
+            self.check_participation(&self.members(), self.detection_time())?;
+        }
         if scenarios.add_member {
             self.rely_on_new_member()?;
             self.settle("after adding a member")?;
@@ -59,6 +62,20 @@ impl World<Raft> {
             self.lose_majority()?;
         }
         Ok(())
+    }
+
+    /// How long members may take to learn that one of them does not take part (`docs/operating/cluster.md`).
+    fn detection_time(&self) -> Micros {
+        let options = &self.protocol.options;
+        let raft = &options.channel.raft;
+        let ticks = 3 * raft.election_tick + 2 * (options.limits.stable_ticks + raft.heartbeat_tick);
+        let slowest = self
+            .nodes
+            .iter()
+            .map(|node| node.tick.0)
+            .max()
+            .unwrap_or_default();
+        Micros(u64::from(ticks) * slowest)
     }
 
     /// Every member must accept a fresh envelope. Before that, a member may detect that its log is lost and be
