@@ -5,7 +5,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::files::revert_rotation;
 use crate::lifecycle::panic_text;
 use crate::wal::LogError;
 
@@ -29,17 +28,17 @@ pub(super) fn guarded<T>(
 ) -> Result<T, LogError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| engine_error(folder, error)),
-        Err(panic) => Err(recover_from_panic(folder, panic_text(&*panic))),
+        Err(panic) => Err(panic_error(folder, panic_text(&*panic))),
     }
 }
 
 /// Returns a shortage if the engine only lacked a descriptor to sync its directory. It has changed nothing in memory at
 /// that point, and its locks are not poisoned. After any other panic, the engine must not be used.
-pub(super) fn recover_from_panic(folder: &Path, text: &str) -> LogError {
+fn panic_error(folder: &Path, text: &str) -> LogError {
     let mut shortages = [ENFILE, EMFILE].into_iter().map(io::Error::from_raw_os_error);
     match shortages.find(|error| text.ends_with(&format!("{error:?}"))) {
-        Some(error) if revert_rotation().is_ok() => io_error(folder, error),
-        _ => LogError::failed(folder, parse_panic(text)),
+        Some(error) => io_error(folder, error),
+        None => LogError::failed(folder, parse_panic(text)),
     }
 }
 

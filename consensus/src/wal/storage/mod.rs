@@ -14,6 +14,7 @@
 //! | `lost` | handles unreadable logs |
 //! | `marker` | detects whether the folder is the original or a copy |
 //! | `rewrite` | recovery after a failed sync |
+//! | `rotation` | recovery after a failed switch to a new file |
 //! | `read` | reads and validates the engine's contents |
 //! | `records` | binary encoding of the small records |
 //! | `snap_dir` | checkpoint files |
@@ -42,8 +43,7 @@
 //! data, which is about twice `SnapshotIntervalSize` each, and up to 64 MiB more for a follower that is behind. Nothing
 //! is compressed.
 
-use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread::JoinHandle;
@@ -51,14 +51,14 @@ use std::time::Duration;
 
 use protos::ChannelId;
 use raft::eraftpb::Entry;
-use raft_engine::{Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use raft_engine::internals::LogQueue;
+use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
 use self::batch::{Batch, Changes, Channel};
-use self::error::{engine_error, guarded, io_error, recover_from_panic};
+use self::error::{engine_error, guarded, io_error};
 use self::files::{CheckedFiles, Engine};
 use self::read::{read_channel, read_records, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
-use crate::lifecycle::panic_text;
 use crate::wal::retire;
 use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
 
@@ -70,6 +70,7 @@ mod marker;
 mod read;
 pub mod records;
 mod rewrite;
+mod rotation;
 mod snap_dir;
 #[cfg(test)]
 mod tests;
@@ -184,11 +185,18 @@ impl EngineLog {
             purge_threshold,
             ..Config::default()
         };
-        let engine = guarded(&folder, || {
-            Engine::open_with_file_system(config, Arc::new(CheckedFiles))
-        })?;
+        let open = || Engine::open_with_file_system(config.clone(), Arc::new(CheckedFiles));
+        let engine = match guarded(&folder, open) {
+            Err(corruption @ LogError::Corrupt { .. }) => match rotation::repair(&folder) {
+                Ok(true) => guarded(&folder, open)?,
+                Err(error) if error.is_shortage() => return Err(error),
+                _ => return Err(corruption),
+            },
+            opened => opened?,
+        };
         let engine = Arc::new(engine);
-        let state = read_table(&engine, &folder)?;
+        let mut state = read_table(&engine, &folder)?;
+        state.clean_removed(&engine, &folder)?;
         let state = Arc::new(Mutex::new(state));
         let needs_restart = Arc::default();
         let maintenance = Maintenance {
@@ -361,8 +369,35 @@ impl State {
                 self.syncs += 1;
                 Ok(())
             }
-            Err(error) if error.is_shortage() => Err(error),
+            Err(error) if error.is_shortage() => {
+                self.broken = rotation::revert(engine, LogQueue::Append).err();
+                Err(self.broken.clone().unwrap_or(error))
+            }
             Err(error) => Err(self.broken.insert(error).clone()),
+        }
+    }
+
+    /// Frees the groups of removed channels. The engine forgets a removal if the purge that should record it fails.
+    fn clean_removed(&mut self, engine: &Engine, folder: &Path) -> Result<(), LogError> {
+        let used = self
+            .channels
+            .values()
+            .flat_map(|channel| [channel.log(), channel.checkpoint()]);
+        let used: BTreeSet<u64> = used.chain([TABLE]).collect();
+        let mut batch = LogBatch::default();
+        for group in engine
+            .raft_groups()
+            .into_iter()
+            .filter(|group| !used.contains(group))
+        {
+            batch.add_command(group, Command::Clean);
+        }
+        if batch.is_empty() {
+            return Ok(());
+        }
+        match self.commit(engine, folder, &mut batch) {
+            Err(error) if error.is_shortage() => Ok(()), // the next start tries again
+            cleaned => cleaned,
         }
     }
 
@@ -470,11 +505,14 @@ impl Maintenance {
 
     /// Purges obsolete files.
     fn purge(&self) {
-        let Err(panicked) = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files())) else {
-            return; // failed purges are retried at the next interval
+        // An error leaves the engine usable, and the next interval retries the purge. Most panics do not.
+        let purged = guarded(&self.folder, || Ok(self.engine.purge_expired_files()));
+        let failure = match purged {
+            Ok(Ok(_)) => return,
+            Err(error) if !error.is_shortage() => Err(error),
+            _ => rotation::revert(&self.engine, LogQueue::Rewrite),
         };
-        let error = recover_from_panic(&self.folder, panic_text(&*panicked));
-        if !error.is_shortage() {
+        if let Err(error) = failure {
             lock(&self.state).broken.get_or_insert(error);
         }
     }

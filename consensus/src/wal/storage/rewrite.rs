@@ -6,15 +6,18 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// The engine writes only to the newest file of each kind, and has synced the others.
-const KINDS: [&str; 2] = ["raftlog", "rewrite"];
+use raft_engine::internals::FileNameExt as _;
+
+use super::rotation::{QUEUES, newest_file};
 
 /// Rewrites the files whose data may exist only in the page cache. Fails while the disk is rejecting writes.
 pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
-    for kind in KINDS {
-        if let Some(file) = newest(folder, kind)? {
+    // The engine writes only to the newest file of each queue, and has synced the others.
+    for queue in QUEUES {
+        if let Some(newest) = newest_file(folder, queue)? {
+            let file = newest.build_file_path(folder);
             let copy = folder.join("newest.unfinished");
             let copied = copy_durably(&file, &copy).and_then(|()| fs::rename(&copy, &file));
             if copied.is_err() {
@@ -24,17 +27,6 @@ pub(super) fn newest_files(folder: &Path) -> io::Result<()> {
         }
     }
     File::open(folder)?.sync_all()
-}
-
-fn newest(folder: &Path, kind: &str) -> io::Result<Option<PathBuf>> {
-    let mut newest = None;
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|end| end == kind) {
-            newest = newest.max(Some(path)); // their names are numbers of equal length
-        }
-    }
-    Ok(newest)
 }
 
 /// Avoids `fs::copy`, which may share disk blocks between the two files.

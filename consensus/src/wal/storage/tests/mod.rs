@@ -12,6 +12,10 @@ use super::*;
 use crate::testing::spawn::{between_spawns, spawn_exclusively};
 use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, Participants};
 
+mod failures;
+pub(super) mod faulty_files;
+mod rotations;
+
 const SMALL_FILE: ReadableSize = ReadableSize::kb(16);
 const SMALL_THRESHOLD: ReadableSize = ReadableSize::kb(64);
 
@@ -49,12 +53,7 @@ impl World {
     }
 
     fn maintenance(&self) -> Maintenance {
-        Maintenance {
-            engine: Arc::clone(&self.log().engine),
-            state: Arc::clone(&self.log().state),
-            folder: self.folder(),
-            needs_restart: self.log().needs_restart(),
-        }
+        maintenance(self.log())
     }
 
     fn write(&self, name: &str, write: LogWrite) {
@@ -79,6 +78,15 @@ impl World {
             .collect();
         paths.sort();
         paths
+    }
+}
+
+fn maintenance(log: &EngineLog) -> Maintenance {
+    Maintenance {
+        engine: Arc::clone(&log.engine),
+        state: Arc::clone(&log.state),
+        folder: log.folder.clone(),
+        needs_restart: log.needs_restart(),
     }
 }
 
