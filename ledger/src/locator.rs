@@ -126,20 +126,24 @@ impl RecordLocator {
         }
     }
 
-    /// Adds the locations that the index lacks. If the update fails, the locations stay in memory.
+    /// Adds the locations that the index lacks, and flushes it. After a failure, the locations stay in memory.
     ///
-    /// Only the channel's single writer calls this, so nothing is added between the two lock acquisitions.
+    /// Only the channel's single writer calls this, so nothing is added between the lock acquisitions.
     pub(crate) fn flush_to_index(&self) {
+        if self.add_to_index() && self.index.flush().is_ok() {
+            let mut newest = self.write();
+            let end = newest.end();
+            newest.restart_at(end);
+        }
+    }
+
+    /// Returns whether the index has accepted new locations. It may still lose them if its next flush fails.
+    pub(crate) fn add_to_index(&self) -> bool {
         let (first, locations) = {
             let newest = self.newest.read().unwrap_or_else(PoisonError::into_inner);
             (newest.first, newest.recent.clone())
         };
-        if locations.is_empty() || self.index.insert(&self.channel, first, &locations).is_err() {
-            return;
-        }
-        let mut newest = self.write();
-        let end = newest.end();
-        newest.restart_at(end);
+        !locations.is_empty() && self.index.insert(&self.channel, first, &locations).is_ok()
     }
 
     /// Returns the start of the record of block `number`, or of an earlier record in the same file. The block must be

@@ -16,6 +16,7 @@ use super::removal::{marked_channel, remove_folder};
 use super::{Channel, LedgerFactory};
 use crate::archive::Record;
 use crate::disk::Directory;
+use crate::index::forget_removed;
 use crate::store::{AppendError, BlockStore, StoreError, WriteError};
 use crate::{kept, segment};
 
@@ -195,9 +196,8 @@ impl ChainImport<'_> {
 
     /// Deletes the unfinished chain, and its entries in the index.
     fn clear(&self) -> io::Result<()> {
-        // An index failure is detected when the channel is opened.
-        let _ = self.factory.index.forget(&self.channel);
-        remove_folder(&self.factory.chains, &self.name())
+        let forgotten = forget_removed(&*self.factory.index, &self.channel);
+        remove_folder(&self.factory.chains, &self.name()).and(forgotten)
     }
 
     fn disk(&self, source: io::Error) -> ImportError {

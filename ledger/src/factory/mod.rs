@@ -23,7 +23,7 @@ use protos::ChannelId;
 
 use crate::disk::{Directory, EntryKind, LockGuard, RealDisk};
 use crate::foreign;
-use crate::index::{Index, IndexError, MemoryIndex, SledIndex};
+use crate::index::{Index, IndexError, MemoryIndex, SledIndex, forget_removed};
 use crate::reader::{BlockReader, Shared};
 use crate::segment;
 use crate::segment::recover::CorruptRecord;
@@ -358,9 +358,9 @@ impl LedgerFactory {
             channel: channel.clone(),
             source,
         })?;
-        // Entries left in a corrupt index are discarded when the channel is recreated.
-        let _ = self.index.forget(channel);
+        // The blocks go first, because the index may need their space.
         remove_folder(&self.chains, channel.as_str())
+            .and_then(|()| forget_removed(&*self.index, channel))
             .and_then(|()| remove_marker(&*self.markers, channel))
             .map_err(|source| remove_error(channel, source))
     }
@@ -474,7 +474,7 @@ fn open_index(location: &Path) -> (Arc<dyn Index>, IndexState) {
         Err(error @ IndexError::InUse(_)) => return in_memory(&error),
         Err(error) => error.to_string(),
     };
-    if let Err(error) = std::fs::remove_dir_all(&path).and_then(|()| RealDisk::open(&path)) {
+    if let Err(error) = std::fs::remove_dir_all(&path) {
         return in_memory(&error);
     }
     match open() {

@@ -3,7 +3,7 @@
 //! Blocks at regular intervals have an entry that maps their number to a [`RecordLocation`]. From there a reader skips
 //! over the heads of the following records ([`crate::reader`]). This keeps the index small even for a long chain.
 //!
-//! The index is only an optimization. It is never synced while a block is written, and is rebuilt from the segment
+//! The index is only an optimization. It is written in batches of many blocks, and is rebuilt from the segment
 //! files when it is missing, corrupt or stale. It contains only durable blocks, so recovery can rely on it to know
 //! which blocks were durable.
 //!
@@ -20,6 +20,7 @@ mod older;
 
 use protos::{BlockNumber, ChannelId, Height};
 
+use crate::disk::is_shortage;
 use crate::segment::RecordLocation;
 
 pub use memory::MemoryIndex;
@@ -37,12 +38,31 @@ pub enum IndexError {
     /// The entries may be stale.
     #[error("block index: outdated because the data directory was used by an earlier version")]
     Outdated,
+    #[error("block index: closed after a failed write")]
+    Closed,
     #[error("block index: {0}")]
     Corrupt(&'static str),
     #[error("block index: {0}")]
     Database(#[source] sled::Error),
     #[error("block index: {0}")]
     Disk(#[from] std::io::Error),
+}
+
+impl IndexError {
+    /// Whether a later call can succeed, so that the index must be kept.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self, Self::InUse(_)) || is_shortage(self)
+    }
+}
+
+/// Removes the entries of a channel whose blocks are gone, so that the next start does not report those blocks as lost.
+/// Fails only if the caller must try again later: entries that a broken index cannot remove cannot be read either.
+pub(crate) fn forget_removed(index: &dyn Index, channel: &ChannelId) -> std::io::Result<()> {
+    match index.forget(channel) {
+        Err(IndexError::Disk(error)) if is_shortage(&error) => Err(error),
+        Err(error) if error.is_temporary() => Err(std::io::Error::other(error)),
+        _ => Ok(()),
+    }
 }
 
 /// A block and its location.

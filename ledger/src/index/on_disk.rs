@@ -1,12 +1,15 @@
 //! The on-disk index, backed by sled.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protos::{BlockNumber, ChannelId};
 
 use super::{Entry, Index, IndexError, kept, older, with_last_entry};
+use crate::disk::RealDisk;
 use crate::segment::RecordLocation;
 
 /// Size of sled's page cache, shared by all channels.
@@ -23,10 +26,10 @@ const LOCATION_BYTES: usize = 24;
 
 impl From<sled::Error> for IndexError {
     fn from(error: sled::Error) -> Self {
-        if is_locked(&error) {
-            Self::InUse(error)
-        } else {
-            Self::Database(error)
+        match error {
+            error if is_locked(&error) => Self::InUse(error),
+            sled::Error::Io(error) => Self::Disk(error),
+            error => Self::Database(error),
         }
     }
 }
@@ -41,7 +44,11 @@ fn is_locked(error: &sled::Error) -> bool {
 /// sled may panic on a corrupt file or a failing disk. Such panics are converted to [`IndexError`].
 #[derive(Debug)]
 pub struct SledIndex {
-    database: Database,
+    path: PathBuf,
+    /// `None` from a failed write until the next call, because sled rejects all writes after one has failed.
+    ///
+    /// Calls take turns and use no batch. Otherwise sled may not wake a flush that waits for a write that has failed.
+    database: Mutex<Option<Database>>,
     /// The folder in which earlier versions keep their index.
     older: Option<PathBuf>,
 }
@@ -67,22 +74,30 @@ impl Drop for Database {
     }
 }
 
-impl SledIndex {
-    /// Opens or creates the database in the folder `path`. Also fails if sled cannot recover an existing database and
-    /// would start from scratch.
-    pub fn open(path: &Path) -> Result<Self, IndexError> {
+impl Database {
+    fn open(path: &Path) -> Result<Self, IndexError> {
         let existed = std::fs::metadata(path.join(SLED_FILE)).is_ok_and(|data| data.len() > 0);
+        RealDisk::open(path)?;
         // No flushing thread: the store calls `flush`.
         let config = sled::Config::new()
             .path(path)
             .cache_capacity(SLED_CACHE_BYTES)
             .flush_every_ms(None);
-        let database = Database(Some(guarded(|| open_when_free(&config))?));
+        let database = Self(Some(guarded(|| open_when_free(&config))?));
         if existed && !database.was_recovered() {
             return Err(IndexError::Corrupt("the existing database is unreadable"));
         }
+        Ok(database)
+    }
+}
+
+impl SledIndex {
+    /// Opens or creates the database in the folder `path`. Also fails if sled cannot recover an existing database and
+    /// would start from scratch.
+    pub fn open(path: &Path) -> Result<Self, IndexError> {
         Ok(Self {
-            database,
+            path: path.to_owned(),
+            database: Mutex::new(Some(Database::open(path)?)),
             older: None,
         })
     }
@@ -92,31 +107,51 @@ impl SledIndex {
     /// Also fails if the older index has changed since this one was last open. An earlier version has then run in
     /// between and may have recreated a channel, so this index cannot be trusted.
     pub fn open_with_legacy_path(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
+        let fingerprint = older::fingerprint(&older);
         let index = Self {
             older: Some(older),
             ..Self::open(path)?
         };
-        match guarded(|| index.database.get(OLDER_KEY))? {
-            None => index.remember_older()?,
-            Some(known) if *known == *index.older_fingerprint() => {}
-            Some(_) => {
-                return Err(IndexError::Outdated);
-            }
+        match index.read(|database| database.get(OLDER_KEY))? {
+            None => index.write(&mut index.lock(), |database| index.remember_older(database))?,
+            Some(known) if *known == *fingerprint => {}
+            Some(_) => return Err(IndexError::Outdated),
         }
         Ok(index)
     }
 
-    fn older_fingerprint(&self) -> Vec<u8> {
-        self.older.as_deref().map(older::fingerprint).unwrap_or_default()
+    /// Also flushes the database.
+    fn remember_older(&self, database: &sled::Db) -> sled::Result<()> {
+        if let Some(older) = &self.older {
+            database.insert(OLDER_KEY, older::fingerprint(older))?;
+        }
+        database.flush().map(drop)
     }
 
-    fn remember_older(&self) -> Result<(), IndexError> {
-        guarded(|| self.database.insert(OLDER_KEY, self.older_fingerprint()))?;
-        self.flush()
+    fn lock(&self) -> MutexGuard<'_, Option<Database>> {
+        self.database.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tree(&self, channel: &ChannelId) -> sled::Result<sled::Tree> {
-        self.database.open_tree(channel.as_str())
+    /// Opens the database if it is closed.
+    fn opened<'a>(&self, slot: &'a mut Option<Database>) -> Result<&'a Database, IndexError> {
+        let database = slot.take().map_or_else(|| Database::open(&self.path), Ok)?;
+        Ok(slot.insert(database))
+    }
+
+    fn read<T>(&self, run: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, IndexError> {
+        let mut slot = self.lock();
+        let database = self.opened(&mut slot)?;
+        guarded(|| run(database))
+    }
+
+    /// Closes the database if `run` fails.
+    fn write(
+        &self,
+        slot: &mut Option<Database>,
+        run: impl FnOnce(&sled::Db) -> sled::Result<()>,
+    ) -> Result<(), IndexError> {
+        let database = self.opened(slot)?;
+        guarded(|| run(database)).inspect_err(|_| *slot = None)
     }
 }
 
@@ -146,7 +181,10 @@ fn guarded<T>(run: impl FnOnce() -> sled::Result<T>) -> Result<T, IndexError> {
 impl Index for SledIndex {
     fn nearest(&self, channel: &ChannelId, number: BlockNumber) -> Result<Option<Entry>, IndexError> {
         let up_to = ..=number.0.to_be_bytes();
-        let found = guarded(|| self.tree(channel)?.range(up_to).next_back().transpose())?;
+        let found = self.read(|database| {
+            let tree = database.open_tree(channel.as_str())?;
+            tree.range(up_to).next_back().transpose()
+        })?;
         found.map(|(key, value)| decode(&key, &value)).transpose()
     }
 
@@ -156,47 +194,57 @@ impl Index for SledIndex {
         first: BlockNumber,
         locations: &[RecordLocation],
     ) -> Result<(), IndexError> {
-        let tree = guarded(|| self.tree(channel))?;
-        let before = match first.0.checked_sub(1).map(u64::to_be_bytes) {
-            Some(key) => guarded(|| tree.get(key))?,
-            None => None,
-        };
-        let before = before.and_then(|value| decode_location(&value).ok());
-        let (first, row) = with_last_entry(before, first, locations);
-        let end = first.0.saturating_add(row.len() as u64);
-        let mut batch = sled::Batch::default();
-        guarded(|| {
-            for key in tree.range(first.0.to_be_bytes()..end.to_be_bytes()).keys() {
-                batch.remove(key?);
-            }
-            for (number, location) in kept(first, &row) {
-                batch.insert(&number.0.to_be_bytes(), &encode(&location));
-            }
-            tree.apply_batch(batch)
+        self.write(&mut self.lock(), |database| {
+            replace_entries(&database.open_tree(channel.as_str())?, first, locations)
         })
     }
 
     fn channels(&self) -> Result<Vec<ChannelId>, IndexError> {
-        let names = guarded(|| Ok(self.database.tree_names()))?;
+        let names = self.read(|database| Ok(database.tree_names()))?;
         let channel = |name: &sled::IVec| ChannelId::parse(std::str::from_utf8(name).ok()?).ok();
         Ok(names.iter().filter_map(channel).collect())
     }
 
+    /// Deletes the whole index if it is corrupt. The next start could otherwise report the channel's blocks as lost.
     fn forget(&self, channel: &ChannelId) -> Result<(), IndexError> {
-        guarded(|| self.database.drop_tree(channel.as_str()))?;
-        match &self.older {
-            None => self.flush(),
-            Some(older) => {
-                older::remove(older)?;
-                self.remember_older()
-            }
+        let mut slot = self.lock();
+        self.older.as_deref().map_or(Ok(()), older::remove)?;
+        let forgotten = self.write(&mut slot, |database| {
+            database.drop_tree(channel.as_str())?;
+            self.remember_older(database)
+        });
+        match forgotten {
+            Err(error) if !error.is_temporary() => Ok(std::fs::remove_dir_all(&self.path)?),
+            other => other,
         }
     }
 
     fn flush(&self) -> Result<(), IndexError> {
-        guarded(|| self.database.flush())?;
-        Ok(())
+        let mut slot = self.lock();
+        // Closing has dropped the buffered entries.
+        slot.as_ref().ok_or(IndexError::Closed)?;
+        self.write(&mut slot, |database| database.flush().map(drop))
     }
+}
+
+/// Removes obsolete entries last, so that an interruption does not lower the indexed height.
+fn replace_entries(tree: &sled::Tree, first: BlockNumber, locations: &[RecordLocation]) -> sled::Result<()> {
+    let before = first
+        .0
+        .checked_sub(1)
+        .map(|number| tree.get(number.to_be_bytes()));
+    let before = before.transpose()?.flatten();
+    let before = before.and_then(|value| decode_location(&value).ok());
+    let (first, row) = with_last_entry(before, first, locations);
+    let end = first.0.saturating_add(row.len() as u64);
+    let known = tree.range(first.0.to_be_bytes()..end.to_be_bytes()).keys();
+    let mut obsolete = known.collect::<sled::Result<BTreeSet<_>>>()?;
+    for (number, location) in kept(first, &row) {
+        let key = number.0.to_be_bytes();
+        obsolete.remove(&key[..]);
+        tree.insert(key, &encode(&location))?;
+    }
+    obsolete.iter().try_for_each(|key| tree.remove(key).map(drop))
 }
 
 fn encode(location: &RecordLocation) -> [u8; LOCATION_BYTES] {

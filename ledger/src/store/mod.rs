@@ -53,7 +53,6 @@ pub(crate) struct StoreLimits {
 pub struct BlockStore {
     shared: Arc<Shared>,
     folder: Arc<dyn Directory>,
-    index: Arc<dyn Index>,
     writer: SegmentWriter,
     /// Header hash of the newest durable block.
     durable_tip: Option<Hash>,
@@ -77,8 +76,12 @@ impl BlockStore {
         let listing = segment::list(&*folder)?;
         check_pruned(&*folder, &listing)?;
         let segments = &listing.segments;
-        let start = RecoveryStart::from_index(channel, &*folder, &*index, &listing);
-        let locator = RecordLocator::new(channel.clone(), Arc::clone(&index), start.from.number);
+        let disk = |source| StoreError::Disk {
+            file: folder.path(),
+            source,
+        };
+        let start = RecoveryStart::from_index(channel, &*folder, &*index, &listing).map_err(disk)?;
+        let locator = RecordLocator::new(channel.clone(), index, start.from.number);
         let reindexed_from = start.from.number;
         let found = recover(
             &*folder,
@@ -90,10 +93,7 @@ impl BlockStore {
                 locator.add(&[location]);
             },
         )?;
-        kept::finish_pruning(&*folder, &listing).map_err(|source| StoreError::Disk {
-            file: folder.path(),
-            source,
-        })?;
+        kept::finish_pruning(&*folder, &listing).map_err(disk)?;
         locator.set_segments(listing.first, segments.clone());
         let shared = Shared::new(
             channel.clone(),
@@ -102,7 +102,7 @@ impl BlockStore {
             listing.kept,
             limits.cache_bytes_max,
         );
-        let mut store = Self::resume(shared, folder, index, limits, found, segments.last().copied());
+        let mut store = Self::resume(shared, folder, limits, found, segments.last().copied());
         store.recovery.reindexed = store.shared.height().0.saturating_sub(reindexed_from.0);
         Ok(store)
     }
@@ -110,7 +110,6 @@ impl BlockStore {
     fn resume(
         shared: Shared,
         folder: Arc<dyn Directory>,
-        index: Arc<dyn Index>,
         limits: StoreLimits,
         found: RecoveredFiles,
         last: Option<BlockNumber>,
@@ -122,7 +121,6 @@ impl BlockStore {
         shared.publish(height);
         Self {
             shared: Arc::new(shared),
-            index,
             writer: SegmentWriter::resume(Arc::clone(&folder), limits.segment_bytes_max, active, height),
             folder,
             durable_tip: found.end.previous,
@@ -255,14 +253,9 @@ impl BlockStore {
             .extend(shown.into_iter().map(|(block, _)| block));
         self.shared.publish(durable);
         if rolled {
-            self.write_out_index();
+            // This limits the data that the next start rereads.
+            self.shared.locator.flush_to_index();
         }
-    }
-
-    /// Flushes the index to limit the data that the next start rereads. A failure only makes that start slower.
-    fn write_out_index(&self) {
-        self.shared.locator.flush_to_index();
-        let _ = self.index.flush();
     }
 
     fn check_poison(&self) -> Result<(), WriteError> {
@@ -327,7 +320,7 @@ pub(crate) fn read_before(
 impl Drop for BlockStore {
     /// Updates the index so that the next start rereads nothing. The factory flushes it once for all channels.
     fn drop(&mut self) {
-        self.shared.locator.flush_to_index();
+        self.shared.locator.add_to_index();
     }
 }
 

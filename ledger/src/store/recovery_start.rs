@@ -1,9 +1,11 @@
 //! Uses the index to determine where recovery starts.
 
+use std::io;
+
 use protos::{BlockNumber, ChannelId, Height};
 
 use crate::disk::Directory;
-use crate::index::Index;
+use crate::index::{Index, forget_removed};
 use crate::kept;
 use crate::segment::recover::{ScanPosition, read_record};
 use crate::segment::{Listing, RecordLocation, RecordStart, file_name};
@@ -21,9 +23,13 @@ impl RecoveryStart {
         folder: &dyn Directory,
         index: &dyn Index,
         listing: &Listing,
-    ) -> Self {
-        let indexed_tip = index.nearest(channel, BlockNumber(u64::MAX)).ok().flatten();
-        let indexed_tip = indexed_tip.map(|(number, location)| RecordStart::at(number, &location));
+    ) -> io::Result<Self> {
+        let newest = index.nearest(channel, BlockNumber(u64::MAX));
+        let may_have_entries = !matches!(newest, Ok(None));
+        let indexed_tip = newest
+            .ok()
+            .flatten()
+            .map(|(number, location)| RecordStart::at(number, &location));
         let known_durable = indexed_tip.map_or(Height::EMPTY, |tip| Height::of_tip(tip.number));
         let chain_start = |indexed_tip| {
             let before = listing.first.0.checked_sub(1).map(BlockNumber);
@@ -35,17 +41,17 @@ impl RecoveryStart {
         };
         if listing.segments.is_empty() {
             // The folder is new, or was emptied on purpose.
-            if known_durable > Height::EMPTY {
-                let _ = index.forget(channel);
+            if may_have_entries {
+                forget_removed(index, channel)?;
             }
-            return chain_start(None);
+            return Ok(chain_start(None));
         }
         if let Some(from) = position_from_index(channel, folder, index, listing, known_durable) {
-            return Self { from, indexed_tip };
+            return Ok(Self { from, indexed_tip });
         }
         // The index still shows which blocks were durable. The scan overwrites the entries of intact blocks. Those of
         // unreadable blocks remain until a repair, which is safe because readers verify each record.
-        chain_start(indexed_tip)
+        Ok(chain_start(indexed_tip))
     }
 }
 
