@@ -12,7 +12,7 @@ use sdk::blocks::Tip;
 use sdk::deliver::{Position, Resume, Seek};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
-use transaction_index::{BlockSummary, FillError, TransactionIndex, fill, open_for};
+use transaction_index::{BlockSummary, FillError, IndexError, TransactionIndex, fill, open_for};
 
 use crate::app::App;
 use crate::view::block::BlockLine;
@@ -199,6 +199,10 @@ async fn index(app: &App, cache: &Path) {
             Ok(()) | Err(FillError::Silent) => {}
             Err(FillError::Emptied) => app.live.send_modify(|live| live.index.to = live.index.from),
             Err(error) => {
+                // The database rejects all calls after a failed write, until it is opened again.
+                if matches!(error, FillError::Index(IndexError::Database(_))) {
+                    *app.index.write() = None;
+                }
                 let problem = Some(error.to_string());
                 app.live.send_modify(|live| live.index.problem = problem);
                 sleep(POLL_INTERVAL).await;

@@ -23,6 +23,7 @@ mod tests;
 
 use std::fs::{self, DirBuilder};
 use std::io;
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -188,6 +189,10 @@ impl TransactionIndex {
             Ok(index) => Ok(index),
             Err(error @ (redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch)) => {
                 Err(failed(error))
+            }
+            // The file is intact, and other processes may be using it.
+            Err(redb::Error::Io(error)) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
+                Err(failed(error.into()))
             }
             Err(_) => {
                 remove(path).map_err(|error| failed(error.into()))?;
