@@ -47,6 +47,7 @@ pub mod local_msp;
 mod node;
 pub mod open_files;
 pub mod operations;
+mod own_hosts;
 pub mod ownership;
 mod peer_network;
 mod reload;

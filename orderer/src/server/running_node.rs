@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use consensus::ClusterStatus;
 use tokio_util::task::TaskTracker;
 
-use super::LOGGER;
 use super::key_rotation::KeyRotation;
+use super::{LOGGER, own_hosts};
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
 use crate::multichannel::{ChainSupport, ChannelRole, Manager};
@@ -38,6 +38,11 @@ impl RunningNode {
     /// Reloads the TLS files of all listeners and of outgoing calls, for new connections. A certificate with a
     /// different key is not used while other orderers identify this node by the old key. Invalid files are ignored.
     pub(super) fn reload(&self) {
+        // The listeners often share their files, so none of them reloads.
+        let manager = self.manager.upgrade();
+        if let Some(Err(error)) = manager.map(|manager| own_hosts::check(&manager, &self.keys.own)) {
+            return log_reload("all listeners", Err(error));
+        }
         let with_tls = self
             .listeners
             .iter()

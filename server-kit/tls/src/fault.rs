@@ -151,9 +151,7 @@ fn predicate(fault: &CertificateError) -> String {
 /// Lists the hosts of a certificate that does not match the dialled host.
 fn instead(hosts: &[String]) -> String {
     if hosts.is_empty() {
-        return ": it has no subjectAltName, which X.509 version 1 does not support; reissue it with the \
-            server's host names"
-            .to_owned();
+        return ": it has no subjectAltName; reissue it with the server's host names".to_owned();
     }
     let more = if hosts.len() > HOSTS_MAX { ", ..." } else { "" };
     let first = hosts.iter().take(HOSTS_MAX).cloned().collect::<Vec<_>>();

@@ -79,13 +79,20 @@ impl Authority {
     /// Issues a new certificate for the key of `pair`.
     pub fn renew(&self, name: &str, pair: &Pair) -> Pair {
         let key = KeyPair::from_pem(&pair.key).expect("a key");
-        self.certify(name, &key, (2021, 2090))
+        self.certify(named(name), &key, (2021, 2090))
+    }
+
+    /// Like [`renew`](Self::renew), for another host.
+    pub fn renew_for_host(&self, host: &str, pair: &Pair) -> Pair {
+        let key = KeyPair::from_pem(&pair.key).expect("a key");
+        let params = CertificateParams::new([host.to_owned()]).expect("a name");
+        self.certify(params, &key, (2021, 2090))
     }
 
     /// Like [`issue`](Self::issue), valid from 1 January of year `from` to 1 January of year `to`.
     pub fn issue_between(&self, name: &str, from: i32, to: i32) -> Pair {
         let key = KeyPair::generate_for(self.algorithm).expect("a key");
-        self.certify(name, &key, (from, to))
+        self.certify(named(name), &key, (from, to))
     }
 
     /// Issues a pair with an X.509 version 1 certificate, which has no extensions. Supports P-256 keys only.
@@ -122,8 +129,7 @@ impl Authority {
         }
     }
 
-    fn certify(&self, name: &str, key: &KeyPair, (from, to): (i32, i32)) -> Pair {
-        let mut params = named(name);
+    fn certify(&self, mut params: CertificateParams, key: &KeyPair, (from, to): (i32, i32)) -> Pair {
         params.not_before = rcgen::date_time_ymd(from, 1, 1);
         params.not_after = rcgen::date_time_ymd(to, 1, 1);
         params.extended_key_usages = vec![

@@ -18,6 +18,7 @@
 //! | `bench_cli` | `ordain bench` against a real node: two channels, Ctrl-C, a node crash |
 //! | `console` | `ordain console` and `ordain find` over three nodes, whose leader is killed |
 //! | `doctor` | `ordain doctor` and `orderer doctor` with faulty setups |
+//! | `renewal_mistakes` | renewed certificates that lack their key or a host name |
 //! | `ledger_tools` | `orderer ledger` and `ordain backup` with running, killed and relocated nodes |
 //! | `dropin`, `log_texts` | single-node behaviour and log texts that tools and scripts rely on |
 //! | `bft` | BFT channels as operators and scripts see them |
@@ -50,6 +51,7 @@ mod migrate_to_raft;
 mod operations;
 mod packaging;
 mod quickstart;
+mod renewal_mistakes;
 mod settings;
 mod stored;
 mod telemetry;

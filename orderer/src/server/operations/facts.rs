@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use sdk::tls::expiry::{ExpiringCertificate, Role};
+use settings::CertificatePair;
 
 use super::lags::Lags;
 use super::readiness::{Certificate, ChannelFacts, Disk, Facts, Stage};
@@ -18,8 +19,9 @@ use crate::multichannel::{ChannelRole, Manager};
 use crate::server::expiry::LoadedCertificates;
 use crate::server::expiry::files::listeners;
 use crate::server::key_rotation::new_key_files;
-use crate::server::local_msp;
-use crate::tls::{OwnPairs, files};
+use crate::server::local_msp::{self, LocalMspError};
+use crate::server::own_hosts;
+use crate::tls::{OwnPair, OwnPairs, roots};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// Free space below this threshold causes a warning.
@@ -40,7 +42,8 @@ pub(super) enum NodeState {
 #[derive(Debug)]
 pub(super) struct FactsSource {
     folders: Vec<(&'static str, PathBuf)>,
-    tls_files: Vec<(Role, PathBuf)>,
+    tls_files: Vec<(Role, CertificatePair)>,
+    ca_files: Vec<PathBuf>,
     /// Certificates in use. Unset until the node serves.
     own_pairs: OnceLock<OwnPairs>,
     loaded: OnceLock<Arc<LoadedCertificates>>,
@@ -56,17 +59,19 @@ impl FactsSource {
         let cluster = &general.cluster;
         let servers = listeners(config)
             .into_iter()
-            .map(|(name, tls)| (Role::Server(name), tls.certificate.clone()));
-        let client = cluster
-            .client
-            .iter()
-            .map(|pair| (Role::Client, pair.certificate.clone()));
+            .map(|(name, tls)| (Role::Server(name), tls.pair()));
+        let client = cluster.client.iter().map(|pair| (Role::Client, pair.clone()));
+        let client_cas = listeners(config)
+            .into_iter()
+            .flat_map(|(_, tls)| &tls.client_root_cas);
+        let ca_files: BTreeSet<_> = client_cas.chain(&cluster.root_cas).cloned().collect();
         Self {
             folders: vec![
                 ("blocks", config.ledger.location.clone()),
                 ("raft log", config.consensus.wal_dir.clone()),
             ],
             tls_files: servers.chain(client).collect(),
+            ca_files: ca_files.into_iter().collect(),
             loaded: OnceLock::new(),
             own_pairs: OnceLock::new(),
             general: general.clone(),
@@ -84,12 +89,12 @@ impl FactsSource {
 
     /// Gathers the facts. Performs blocking I/O.
     pub(super) fn facts(&self, node: &NodeState) -> Facts {
-        let mut unreadable = self.unreadable_certificates();
         let loaded = self.loaded.get().map_or_else(Vec::new, |loaded| loaded.list());
         let manager = match node {
             NodeState::Serving(manager) => manager.upgrade(),
             NodeState::Starting | NodeState::Stopping => None,
         };
+        let mut unreadable = self.unusable_files(manager.as_deref());
         let stage = match (node, &manager) {
             (NodeState::Starting, _) => Stage::Starting,
             (NodeState::Serving(_), Some(_)) => Stage::Serving,
@@ -162,17 +167,30 @@ impl FactsSource {
         disks
     }
 
-    fn unreadable_certificates(&self) -> Vec<String> {
-        let enrolment = local_msp::own_certificate(&self.general).err();
-        let enrolment = enrolment.map(|error| format!("{}: {error}", error.setting()));
-        let tls = self.tls_files.iter().filter_map(|(role, file)| {
-            Some(format!(
-                "{}: {}",
-                purpose(*role),
-                files::certificates(file).err()?
-            ))
-        });
-        enrolment.into_iter().chain(tls).collect()
+    /// Returns the faults of the certificates and keys that the next start would load.
+    fn unusable_files(&self, manager: Option<&Manager>) -> Vec<String> {
+        let enrolment = self.check_enrolment(manager).err();
+        let mut faults = Vec::from_iter(enrolment.map(|error| format!("{}: {error}", error.setting())));
+        for (role, files) in &self.tls_files {
+            let fault = OwnPair::read(files.clone(), None).err();
+            faults.extend(fault.map(|error| format!("{}: {error}", purpose(*role))));
+        }
+        let running = manager.zip(self.own_pairs.get());
+        let lost_host = running.and_then(|(manager, own)| own_hosts::check(manager, own).err());
+        faults.extend(lost_host.map(|error| error.to_string()));
+        faults.extend(roots::read(&self.ca_files).err().map(|error| error.to_string()));
+        faults
+    }
+
+    /// Asks an HSM only about a key that is not in use.
+    fn check_enrolment(&self, manager: Option<&Manager>) -> Result<(), LocalMspError> {
+        let found = local_msp::own_certificate(&self.general)?;
+        let is_new =
+            |manager: &Manager| manager.node().identity.certificate().public_key() != found.public_key();
+        if self.general.bccsp.pkcs11.is_none() || manager.is_some_and(is_new) {
+            local_msp::load(&self.general)?;
+        }
+        Ok(())
     }
 
     /// Returns the replaced certificate files that the node does not reload automatically.
@@ -292,7 +310,7 @@ mod tests {
                 ("2030-01-01T00:00:00Z", days_left)
             );
         }
-        let unreadable = FactsSource::from_config(&config).unreadable_certificates();
+        let unreadable = FactsSource::from_config(&config).unusable_files(None);
         assert!(unreadable[1].contains("server.crt"), "{unreadable:?}");
     }
 }

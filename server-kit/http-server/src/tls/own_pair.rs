@@ -35,7 +35,8 @@ pub struct OwnPair {
 }
 
 impl OwnPair {
-    fn read(files: CertificatePair, known_by_key: Option<&'static str>) -> Result<Self, TlsError> {
+    /// Loads a pair. If `known_by_key` has a reason, a new key requires a restart.
+    pub fn read(files: CertificatePair, known_by_key: Option<&'static str>) -> Result<Self, TlsError> {
         Ok(Self {
             shown: ArcSwap::from_pointee(certified(&files)?),
             files,

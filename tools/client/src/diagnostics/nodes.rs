@@ -154,7 +154,9 @@ fn next_step(code: &str) -> &'static str {
         "out_of_descriptors" => "raise the open file limit; the node resumes automatically",
         "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
         "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
-        "unreadable" => "restore the file or its permissions before restarting the node",
+        "unreadable" => {
+            "before restarting the node, restore the file or its permissions, or install the matching key"
+        }
         "quarantined" => {
             "channels without this finding are not affected. Fix the cause, then restart the node. If the channel's \
              blocks are corrupt and other nodes have copies, run ordain channel remove and then ordain \

@@ -3,6 +3,7 @@
 mod administrators;
 mod failover;
 mod history;
+mod node_certificates;
 mod timeouts;
 mod users;
 mod writers;
@@ -141,6 +142,7 @@ async fn check_channels(
             )),
         }
     }
+    findings.extend(node_certificates::findings(&status.nodes, &expiring));
     findings.extend(certificates::findings(&relied_on, &expiring, SystemTime::now()));
     findings.extend(
         file.into_iter()

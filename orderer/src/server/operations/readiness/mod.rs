@@ -235,13 +235,11 @@ fn blocks(reasons: &[Reason]) -> bool {
 
 pub fn evaluate(facts: Facts) -> Report {
     let certificates = expiries(&facts.certificates, facts.certificate_warning_time);
+    // A restart would fail with unusable files, and exclude the node before the configs have its new key.
+    let may_restart = facts.unreadable.is_empty() && facts.new_keys.is_empty();
+    let replaced = facts.awaiting_restart.iter().filter(|_| may_restart);
     let unreadable = facts.unreadable.into_iter();
     let unreadable = unreadable.map(|text| Reason::warning(Code::Unreadable, text));
-    // A restart before the configs have a new key would exclude the node.
-    let replaced = facts
-        .awaiting_restart
-        .iter()
-        .filter(|_| facts.new_keys.is_empty());
     let reasons = stage(facts.stage)
         .into_iter()
         .chain(

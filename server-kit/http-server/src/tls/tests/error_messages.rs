@@ -203,7 +203,6 @@ fn server_certificate_without_names_is_rejected() {
     }
     let refused = check(&ours.issue_version_1("server")).expect_err("no names");
     let message = certificate_fault(&refused);
-    let begin =
-        "it is not valid for localhost: it has no subjectAltName, which X.509 version 1 does not support";
+    let begin = "it is not valid for localhost: it has no subjectAltName; reissue it";
     assert!(message.starts_with(begin), "{message}");
 }
