@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::Settings;
 use crate::clients::{self, summarize};
-use crate::faults::Testbed;
+use crate::faults::{Fault, Kind, Testbed};
 use crate::nodes::{panics, save_logs};
 use crate::operator::{Operator, Procedure};
 use crate::schedule::{Round, Schedule};
@@ -59,6 +59,7 @@ pub(crate) async fn run(name: &'static str, spec: ClusterSpec, settings: &Settin
     };
     let mut clients = clients::start(&run.testbed.cluster, &run.recorder, &mut rng);
     run.rounds(settings.duration).await;
+    run.restart_members().await;
     clients.abort_all();
     while let Some(ended) = clients.join_next().await {
         run.failures.extend(
@@ -107,6 +108,24 @@ impl Run {
             } else {
                 self.await_progress().await;
             }
+            self.failures.append(&mut self.testbed.crashes);
+        }
+    }
+
+    /// Damage that a full disk has done to a member's files may show only at its next start.
+    async fn restart_members(&mut self) {
+        for node in self.schedule.members.clone() {
+            if !self.failures.is_empty() {
+                return;
+            }
+            self.testbed.inject(&Fault {
+                kind: Kind::Kill,
+                node,
+                peers: Vec::new(),
+                duration: Duration::ZERO,
+                shift_seconds: 0,
+            });
+            self.await_progress().await;
             self.failures.append(&mut self.testbed.crashes);
         }
     }

@@ -1,65 +1,16 @@
 //! `ordain console` and `ordain find` against three real nodes, one of which is killed. If `ORDAIN_OTHER` is set, the
 //! test also covers Hyperledger Fabric's orderer (v2.5 or v3).
 
-use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 
 use bytes::Bytes;
 use client::crypto::KeyType;
-use reqwest::header::HeaderValue;
 use serde_json::Value;
 use tests::fixture::binaries;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
-use tests::fixture::http::Caller;
-
-/// A client for a running console's web page.
-struct Page {
-    console: Child,
-    browser: Caller,
-}
-
-impl Page {
-    /// Starts the console, and opens its link.
-    fn open(connection: &Path, cache: &Path) -> Self {
-        let mut console = Command::new(binaries::ordain())
-            .args(["console", "-c"])
-            .arg(connection)
-            .arg("--cache")
-            .arg(cache)
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("ordain should run");
-        let mut line = String::new();
-        let output = console.stdout.take().expect("the output should be piped");
-        BufReader::new(output).read_line(&mut line).expect("a line");
-        let (address, token) = line
-            .trim_end()
-            .split_once("http://")
-            .and_then(|(_, link)| link.split_once("/?token="))
-            .unwrap_or_else(|| panic!("no link in {line:?}"));
-        let port = address.rsplit(':').next().expect("a port");
-        let cookie = format!("console-{port}={token}");
-        let browser = Caller::plain(&address.parse().expect("the address should be valid"));
-        Self {
-            console,
-            browser: browser.with_header("cookie", HeaderValue::from_str(&cookie).expect("a cookie")),
-        }
-    }
-
-    /// Returns `None` for error responses, which occur while nodes are down.
-    async fn get(&self, path: &str) -> Option<Value> {
-        let (status, body) = self.browser.get(path).await.expect("the console answers");
-        (status == 200).then(|| serde_json::from_str(&body).expect("JSON"))
-    }
-}
-
-impl Drop for Page {
-    fn drop(&mut self) {
-        let _ = self.console.kill().and_then(|()| self.console.wait());
-    }
-}
+use tests::fixture::console::Page;
 
 async fn start(program: &Program) -> Cluster {
     let mut spec = ClusterSpec::with_members(3).for_fabric();

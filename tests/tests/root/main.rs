@@ -63,6 +63,11 @@ fn main() -> ExitCode {
         full_disk::solo_resumes_after_crash_on_full_disks,
         full_disk::raft_resumes_after_crash_on_full_disks,
         full_disk::bft_resumes_after_crash_on_full_disks,
+        full_disk::stores::raft_member_votes_after_each_store_was_full,
+        full_disk::stores::bft_member_votes_after_each_store_was_full,
+        full_disk::stores::block_index_resumes_after_full_disk,
+        full_disk::stores::channel_removed_on_full_disk_is_not_lost,
+        full_disk::stores::console_resumes_indexing_after_full_disk,
         install::page_commands_install_run_and_stop_a_node,
         install::package::package_runs_quickstart_in_isolation,
     ])

@@ -49,7 +49,7 @@ fn kill_again_and_again(runtime: &Runtime, agents: &mut [Agent; 3], books: &[Arc
 }
 
 /// Closes both payment channels, and returns the final balances of the bank, north and south.
-async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -> Result<[u64; 3], Status> {
+pub(super) async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -> Result<[u64; 3], Status> {
     let mut api = api(north).await;
     for id in ids {
         let finish = PaymentChannelRequest {

@@ -3,6 +3,7 @@
 //! | file | scenario |
 //! |---|---|
 //! | `killed` | agents are killed at random moments |
+//! | `full_disk` | the disks of the agents fill up; needs root |
 //! | `orderers` | the leader and the agents are killed repeatedly |
 //! | `backup` | a backup is taken, and later restored |
 //! | `pruned` | the orderer prunes old blocks, and agents start from snapshots |
@@ -22,6 +23,7 @@
 mod backup;
 mod copies;
 mod doctor;
+mod full_disk;
 mod keys;
 mod killed;
 mod modules;

@@ -1,9 +1,11 @@
-//! Full disks, with the node's data on a small dedicated file system.
+//! Full disks, with the node's data on a small dedicated file system. Each case ends with a restart, after which
+//! the nodes must vote.
+
+pub(crate) mod stores;
 
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,24 +19,13 @@ use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::member::Member;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::network::{Network, NetworkSpec};
+use tests::fixture::small_disk::{Filler, mount_small};
 use tests::oracle::Oracle;
 
 const PAUSED: &str = "intake is paused until disk space is available: disk full while writing";
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of acknowledgements that demonstrates progress.
 const PROGRESS_ACKS: usize = 100;
-
-fn mount_small(folder: &Path, size: &str) {
-    fs::create_dir_all(folder).expect("a folder");
-    let mounted = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
-        .arg(folder)
-        .status();
-    assert!(
-        mounted.expect("mount runs").success(),
-        "cannot mount a tmpfs; does this container lack mount privileges?"
-    );
-}
 
 /// Consumes `bytes` of disk space.
 fn take(file: &Path, bytes: usize) {
@@ -80,6 +71,31 @@ pub(crate) async fn intake_stops_before_disk_is_full_and_resumes_with_margin() {
         .wait_for("intake resumed: enough disk space", TIMEOUT);
     orders(&network.connect().await, &network.signer()).await;
     assert!(!network.node.stderr().contains(PAUSED), "no write ever failed");
+    orders_after_restart(&mut network).await;
+}
+
+async fn orders_after_restart(network: &mut Network) {
+    let before = entries(&network.connect().await, &network.signer()).await;
+    network.node.kill();
+    network.node.start();
+    orders(&network.connect().await, &network.signer()).await;
+    let now = entries(&network.connect().await, &network.signer()).await;
+    assert!(now.is_superset(&before), "no block should be lost");
+}
+
+/// Restarts a member, and asserts that the channel then orders with its vote: the next member is stopped meanwhile.
+async fn votes_after_restart(cluster: &mut Cluster, node: usize, oracle: &Oracle) {
+    if cluster.members[node].node.is_running() {
+        cluster.members[node].node.kill();
+    }
+    cluster.launch(&[node]);
+    let all = cluster.all();
+    let next = Some((node + 1) % all.len()).filter(|next| *next != node);
+    cluster.orders(&[node], oracle).await;
+    cluster.stop(next.as_slice());
+    cluster.orders(&[node], oracle).await;
+    cluster.launch(next.as_slice());
+    cluster.assert_converged(&all, oracle).await;
 }
 
 async fn assert_refused_for_disk_space(network: &Network) {
@@ -141,7 +157,7 @@ async fn all_agree(cluster: &Cluster, oracle: &Oracle, load: Load) {
 }
 
 pub(crate) async fn leader_low_on_space_keeps_ordering_for_the_others() {
-    let (cluster, oracle, load) = three_under_load().await;
+    let (mut cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
     let folder = cluster.members[full].data_folder();
@@ -172,26 +188,23 @@ pub(crate) async fn leader_low_on_space_keeps_ordering_for_the_others() {
     all_agree(&cluster, &oracle, load).await;
     let is_paused = |member: &Member| member.node.stderr().contains(PAUSED);
     assert!(!cluster.members.iter().any(is_paused), "no write ever failed");
+    votes_after_restart(&mut cluster, full, &oracle).await;
 }
 
 /// The leader has no space for even one block or log entry. The other members must not depend on the leader writing
 /// either.
 pub(crate) async fn leader_with_suddenly_full_disks_does_not_block_cluster() {
-    let (cluster, oracle, load) = three_under_load().await;
+    let (mut cluster, oracle, load) = three_under_load().await;
     let full = cluster.leader().await;
     let others = [(full + 1) % 3, (full + 2) % 3];
     let member = &cluster.members[full];
-    let fillers = [member.data_folder(), member.wal_folder()].map(|folder| folder.join("filler"));
-    for filler in &fillers {
-        fill(filler);
-    }
+    let fillers = [member.data_folder(), member.wal_folder()].map(|folder| Filler::start(&folder));
     cluster.leader_other_than(full).await;
     load.wait_for_progress(PROGRESS_ACKS).await;
     cluster.orders(&others, &oracle).await;
-    for filler in &fillers {
-        fs::remove_file(filler).expect("removed");
-    }
+    drop(fillers);
     all_agree(&cluster, &oracle, load).await;
+    votes_after_restart(&mut cluster, full, &oracle).await;
 }
 
 /// Opening the log writes the headers of files that are new, or that a power failure has left empty.
@@ -200,21 +213,15 @@ pub(crate) async fn node_started_on_full_log_disk_orders_once_space_is_freed() {
     let member = &mut cluster.members[0];
     member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
     mount_small(&member.wal_folder(), "16m");
-    let filler = member.wal_folder().join("filler");
-    fill(&filler);
+    let filler = Filler::start(&member.wal_folder());
     member.node.launch();
     member.node.wait_for("StorageFull", TIMEOUT);
-    fs::remove_file(&filler).expect("removed");
+    drop(filler);
     member.node.wait_until_ready();
     cluster.join(&[0]).await;
-    cluster.assert_converged(&[0], &oracle()).await;
-}
-
-/// Consumes all free space, until the file is removed.
-fn fill(file: &Path) {
-    let mut out = File::create(file).expect("a file");
-    let block = vec![0; 4096];
-    while out.write_all(&block).is_ok() {}
+    let oracle = oracle();
+    cluster.assert_converged(&[0], &oracle).await;
+    votes_after_restart(&mut cluster, 0, &oracle).await;
 }
 
 pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
@@ -224,7 +231,6 @@ pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
         ..NetworkSpec::default()
     });
     mount_small(&network.data_folder(), "16m");
-    let filler = network.data_folder().join("filler");
     network.node.start();
     network.join().await;
     let bystander = Bystander::join(&network).await;
@@ -232,7 +238,7 @@ pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
     orders(&network.connect().await, &network.signer()).await;
     let before = entries(&network.connect().await, &network.signer()).await;
 
-    fill(&filler);
+    let filler = Filler::start(&network.data_folder());
     assert_paused(&network).await;
     // Deliver and the REST interface keep working.
     assert_eq!(entries(&network.connect().await, &network.signer()).await, before);
@@ -243,11 +249,12 @@ pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
         .expect("the channel is listed");
     assert_eq!(info.status, "active");
 
-    fs::remove_file(&filler).expect("removed");
+    drop(filler);
     bystander.orders().await;
     orders(&network.connect().await, &network.signer()).await;
 
-    survive_a_kill(&mut network, &filler).await;
+    survive_a_kill(&mut network).await;
+    orders_after_restart(&mut network).await;
 }
 
 /// Asserts that submissions are rejected with the reason, once a first submission has hit the full disk.
@@ -285,14 +292,14 @@ async fn assert_paused(network: &Network) {
 
 /// Kills and restarts the node on a full disk. Existing blocks must be readable, and ordering must resume as soon as
 /// there is space.
-async fn survive_a_kill(network: &mut Network, filler: &Path) {
+async fn survive_a_kill(network: &mut Network) {
     let before = entries(&network.connect().await, &network.signer()).await;
-    fill(filler);
+    let filler = Filler::start(&network.data_folder());
     assert_paused(network).await;
     network.node.kill();
     network.node.start();
     assert_eq!(entries(&network.connect().await, &network.signer()).await, before);
-    fs::remove_file(filler).expect("removed");
+    drop(filler);
     orders(&network.connect().await, &network.signer()).await;
     Bystander::existing(network).orders().await;
 }
@@ -300,39 +307,39 @@ async fn survive_a_kill(network: &mut Network, filler: &Path) {
 /// All disks fill up twice. The second time, a power failure leaves tails that must be saved before they are cut.
 async fn resumes_after_crash_on_full_disks(spec: ClusterSpec) {
     let (mut cluster, oracle) = (Cluster::new(&spec), oracle());
-    let (all, mut fillers) = (cluster.all(), Vec::new());
+    let all = cluster.all();
     for member in &mut cluster.members {
         member.node.set_variable("ORDERER_GENERAL_DISKGUARD_MINFREE", "0");
         mount_small(&member.data_folder(), "16m");
-        fillers.push(member.data_folder().join("filler"));
     }
-    let free_all = || fillers.iter().try_for_each(fs::remove_file).expect("removed");
     cluster.launch(&all);
     cluster.join(&all).await;
     let load = Load::start(&cluster, &all, &oracle, LoadSpec::default());
     load.wait_for_progress(PROGRESS_ACKS).await;
-    for filler in &fillers {
-        fill(filler);
-    }
+    let fill = |member: &Member| Filler::start(&member.data_folder());
+    let mut fillers: Vec<_> = cluster.members.iter().map(fill).collect();
     cluster.members[0].node.wait_for(PAUSED, TIMEOUT);
-    free_all();
+    fillers.clear();
     all_agree(&cluster, &oracle, load).await;
 
-    for (member, filler) in cluster.members.iter_mut().zip(&fillers) {
+    for member in &mut cluster.members {
         member.node.kill();
         let segment = member
             .data_folder()
             .join("chains/fixture/blocks-00000000000000000000.v1");
         let mut segment = File::options().append(true).open(segment).expect("a segment");
         segment.write_all(&vec![0xaa; 2 * MB]).expect("written");
-        fill(filler);
+        fillers.push(fill(member));
         member.node.start();
         member
             .node
             .wait_for("the channel then opens automatically", TIMEOUT);
     }
-    free_all();
+    fillers.clear();
     cluster.assert_converged(&all, &oracle).await;
+    for node in all {
+        votes_after_restart(&mut cluster, node, &oracle).await;
+    }
 }
 
 pub(crate) async fn solo_resumes_after_crash_on_full_disks() {
