@@ -381,10 +381,10 @@ fn the_format_of_the_log_is_chosen_by_the_environment() {
     node.signal("TERM");
     assert_eq!(node.wait_for_end().code(), Some(0));
 
-    node.environment = vec![("FABRIC_LOGGING_FORMAT", "%{pid} %{message}")];
+    node.environment = vec![("FABRIC_LOGGING_FORMAT", "%{color:red} %{message}")];
     node.start();
     assert_eq!(node.wait_for_end().code(), Some(2));
-    let expected = "invalid logging format '%{pid} %{message}': unknown verb 'pid'";
+    let expected = "invalid logging format '%{color:red} %{message}': invalid option 'red'";
     assert!(node.log().contains(expected), "{}", node.log());
 }
 

@@ -328,17 +328,24 @@ mod tests {
     }
 
     #[test]
+    fn unknown_and_unclosed_verbs_are_text() {
+        for (format, expected) in [
+            (
+                "[%{longpkg}] %{callpath:3} %{level}",
+                "[%{longpkg}] %{callpath:3} INFO\n",
+            ),
+            ("%{x %{level} %{id", "%{x INFO %{id\n"),
+        ] {
+            assert_eq!(
+                printed_as(format, "info", false, |_| tracing::info!("x")),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn invalid_format_is_rejected_with_cause() {
         let error_of = |text: &str| Format::parse(text, false).expect_err(text).to_string();
-        assert_eq!(
-            error_of("x %{id"),
-            "invalid logging format 'x %{id': '%{id' has no closing brace"
-        );
-        assert_eq!(
-            error_of("%{pid}"),
-            "invalid logging format '%{pid}': unknown verb 'pid'; expected color, id, level, message, \
-             module, shortfunc or time"
-        );
         for bad in [
             "%{color:red}",
             "%{id:s}",

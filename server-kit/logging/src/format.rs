@@ -28,14 +28,6 @@ enum Shape {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// `%{` without `}`.
-    #[error("invalid logging format '{format}': '{rest}' has no closing brace")]
-    Open { format: String, rest: String },
-    #[error(
-        "invalid logging format '{format}': unknown verb '{verb}'; expected color, id, level, message, \
-         module, shortfunc or time"
-    )]
-    UnknownVerb { format: String, verb: String },
     #[error("invalid logging format '{format}': invalid option '{option}' for {verb}: expected {expected}")]
     BadOption {
         format: String,

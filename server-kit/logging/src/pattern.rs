@@ -10,7 +10,7 @@
 //! | `shortfunc` | the event's `function` field, or the last part of the module path | a string format |
 //! | `time` | the time | a Go time layout ([`layout`](mod@super::layout)) |
 //!
-//! Each field of an entry is appended to the line as ` key=value`.
+//! As in Fabric, anything else is text, including an unknown verb. Each field of an entry is appended to the line as ` key=value`.
 
 use std::fmt::Write as _;
 
@@ -71,17 +71,17 @@ impl Pattern {
     pub(crate) fn parse(text: &str, has_color: bool) -> Result<Self, FormatError> {
         let mut parts = Vec::new();
         let mut rest = text;
-        while let Some(at) = rest.find("%{") {
-            if at > 0 {
-                parts.push(FormatItem::Literal(rest[..at].to_owned()));
+        while let Some((before, after)) = rest.split_once("%{") {
+            parts.push(FormatItem::Literal(before.to_owned()));
+            if let Some((inside, after)) = after.split_once('}')
+                && let Some(item) = FormatItem::parse(text, inside)?
+            {
+                parts.push(item);
+                rest = after;
+            } else {
+                parts.push(FormatItem::Literal("%{".to_owned()));
+                rest = after;
             }
-            let inside = &rest[at + 2..];
-            let end = inside.find('}').ok_or_else(|| FormatError::Open {
-                format: text.to_owned(),
-                rest: rest[at..].to_owned(),
-            })?;
-            parts.push(FormatItem::parse(text, &inside[..end])?);
-            rest = &inside[end + 1..];
         }
         parts.push(FormatItem::Literal(rest.to_owned()));
         Ok(Self { parts, has_color })
@@ -116,7 +116,8 @@ impl Pattern {
 }
 
 impl FormatItem {
-    fn parse(format: &str, inside: &str) -> Result<Self, FormatError> {
+    /// Returns `None` for an unknown verb.
+    fn parse(format: &str, inside: &str) -> Result<Option<Self>, FormatError> {
         let (verb, option) = match inside.split_once(':') {
             Some((verb, option)) => (verb, option),
             None => (inside, ""),
@@ -129,7 +130,7 @@ impl FormatItem {
         };
         let number = || Number::parse(option).ok_or_else(|| bad(NUMBERS));
         let text = || Text::parse(option).ok_or_else(|| bad(TEXTS));
-        Ok(match (verb, option) {
+        Ok(Some(match (verb, option) {
             ("color", "") => Self::Color,
             ("color", "bold") => Self::Bold,
             ("color", "reset") => Self::Reset,
@@ -141,13 +142,8 @@ impl FormatItem {
             ("shortfunc", _) => Self::ShortFunc(text()?),
             ("time", "") => Self::Time(Layout::parse(layout::DEFAULT)),
             ("time", layout) => Self::Time(Layout::parse(layout)),
-            _ => {
-                return Err(FormatError::UnknownVerb {
-                    format: format.to_owned(),
-                    verb: verb.to_owned(),
-                });
-            }
-        })
+            _ => return Ok(None),
+        }))
     }
 }
 
