@@ -9,7 +9,7 @@ use protos::wire::common::{HeaderType, Status};
 use protos::{BlockNumber, ChannelId};
 
 use super::families::Families;
-use ::metrics::family::{Family, Instrument};
+use ::metrics::family::{Collect as _, Family, Instrument};
 use ::metrics::instrument::{Counter, Gauge, Histogram, to_f64};
 
 /// Label for channels that do not exist on this node. A fixed label is needed because clients can send any channel
@@ -163,15 +163,19 @@ impl ChannelMetrics {
         forget();
     }
 
-    /// Returns this channel's series in `family`. The channel must be the family's first label.
+    /// Returns this channel's series in `family`. `more` has the values of the other labels.
     pub fn member<T: Instrument>(&self, family: &Family<T>, more: &[&str]) -> T {
         let is_open = self.is_open.read();
         if !*is_open {
             return family.unseen();
         }
-        let labels: Vec<&str> = std::iter::once(self.id.as_str())
-            .chain(more.iter().copied())
-            .collect();
+        let mut labels = more.to_vec();
+        let index = family
+            .description()
+            .labels
+            .iter()
+            .position(|name| *name == "channel");
+        labels.insert(index.unwrap_or(0), self.id.as_str());
         family.with(&labels)
     }
 

@@ -127,7 +127,7 @@ impl Cluster {
             ),
             connections: registry.gauge(
                 "cluster.comm.egress_tls_connection_count",
-                "Open TLS connections to peers; all channels share them.",
+                "Open TLS connections to peers. All channels share them, and each peer has several.",
             ),
             ingress_streams: registry.gauge(
                 "cluster.comm.ingress_stream_count",

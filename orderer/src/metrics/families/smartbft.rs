@@ -157,7 +157,7 @@ impl SmartBft {
             refused: registry.counters(
                 "consensus.smartbft.pool_count_of_fail_add_request",
                 "Number of requests that this member rejected, by reason.",
-                &["channel", "reason"],
+                &["reason", "channel"],
             ),
             blacklisted: registry.gauges(
                 "consensus.smartbft.blacklist_count",
@@ -167,7 +167,7 @@ impl SmartBft {
             is_blacklisted: registry.gauges(
                 "consensus.smartbft.node_id_in_blacklist",
                 "Always 0: no member is ever blacklisted.",
-                &["channel", "blackid"],
+                &["blackid", "channel"],
             ),
             log_files: registry.gauges(
                 "consensus.smartbft.wal_count_of_files",
