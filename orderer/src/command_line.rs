@@ -16,6 +16,7 @@ use clap::{Parser, Subcommand};
 use cli::{Failure, convention, output};
 use http_server::operations::probe;
 use http_server::operations::systemd::{is_permanent, settings_exit_status};
+use sdk::connection::dial::Proxy;
 
 use crate::LOGGER;
 use crate::config::{self, Config, ConfigError, Effective, Environment, environment};
@@ -164,6 +165,10 @@ pub fn run() -> ExitCode {
     let mut environment = environment();
     if let Some(file) = &line.config {
         environment.insert(config::FILE_FLAG.to_owned(), file.display().to_string());
+    }
+    // An unusable value is reported with the settings.
+    if let Ok(Some(proxy)) = Proxy::from_variables(&environment) {
+        proxy.install();
     }
     let command = line.command.unwrap_or(Command::Start(Start::default()));
     execute(command, &environment).unwrap_or_else(|failure| failure.report("orderer"))

@@ -278,6 +278,10 @@ impl Config {
         config
             .warnings
             .extend(locate::location_warning(file, environment));
+        if let Err(error) = sdk::connection::dial::Proxy::from_variables(environment) {
+            let warning = format!("connections to other orderers ignore HTTPS_PROXY, because {error}");
+            config.warnings.push(warning);
+        }
         Ok(config)
     }
 

@@ -41,6 +41,7 @@
 //! | `refused` | invalid cluster messages |
 //! | `tool_compatibility` | other behaviour specified in `docs/spec/dropin.md` §3 and §5 |
 //! | `log_texts` | the log messages of `docs/spec/dropin.md` §2 |
+//! | `proxy` | nodes that reach each other only through `HTTPS_PROXY` |
 //! | `restarts` | twenty simultaneous restarts of three nodes under load |
 //! | `renewal` | certificates of all nodes renewed with new keys |
 //! | `rotation` | certificate renewal with `ordain config rotate` |
@@ -79,6 +80,7 @@ mod migration;
 mod options;
 mod participation;
 mod proofs;
+mod proxy;
 mod pruned;
 mod quorum;
 mod random_damage;
@@ -234,6 +236,7 @@ fn main() -> ExitCode {
         links::killed_leader_of_five_is_replaced_without_a_timeout,
         links::early_election_keeps_strict_deliver_streams_open,
         failing_disk::low_disks_do_not_pass_leadership_around,
+        proxy::members_order_and_a_follower_fetches_through_a_proxy,
         links::restarted_proxies_do_not_depose_the_leader,
         links::new_leader_sends_a_large_block_once_over_a_slow_link,
         links::member_fetches_a_large_block_over_slow_links,
