@@ -98,7 +98,8 @@ General:
     LeaderWait:
     # Whether to cut a block as soon as the leader is idle, instead of waiting for BatchTimeout.
     CutWhenIdle: false
-    # With CutWhenIdle, the minimum time between two blocks that are not full. At most BatchTimeout applies.
+    # With CutWhenIdle, the minimum time between two blocks that are not full. At most BatchTimeout applies, or
+    # RequestBatchMaxInterval on BFT.
     MinCutInterval: 0s
 
   # Exports traces of individual envelopes to an OpenTelemetry collector. Disabled unless Endpoint is set.

@@ -39,7 +39,7 @@ impl CutTimer {
 
     /// Starts the minimum interval, after a batch was cut early or because it was due.
     pub(crate) fn record_cut(&mut self, batch: &BatchConfig) {
-        if batch.cut_when_idle && !batch.min_cut_interval.is_zero() {
+        if batch.cut_interval().is_some() {
             self.state = State::IntervalDue;
         }
     }

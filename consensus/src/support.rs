@@ -68,6 +68,13 @@ pub struct BatchConfig {
     pub min_cut_interval: Duration,
 }
 
+impl BatchConfig {
+    /// Returns `min_cut_interval` if it is set and applies.
+    pub(crate) fn cut_interval(&self) -> Option<Duration> {
+        (self.cut_when_idle && !self.min_cut_interval.is_zero()).then_some(self.min_cut_interval)
+    }
+}
+
 /// Services that the orderer provides to a channel's chain. The driver calls them; cores use only [`Revalidate`] and
 /// [`Keys`].
 ///

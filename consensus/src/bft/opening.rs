@@ -96,7 +96,9 @@ pub(super) fn open(
     let load = || log.load(channel);
     // If this write fails, the next start finds the same evidence.
     let mark = |write| drop(log.write(&[(channel.clone(), write)]));
-    initial_state(support, load, mark, seed)
+    let mut state = initial_state(support, load, mark, seed)?;
+    state.start.batch_interval_max = support.batch_config().cut_interval();
+    Ok(state)
 }
 
 /// Derives the initial state from the ledger and from the log that `load` returns. If the ledger proves that the log is
@@ -145,6 +147,7 @@ pub fn initial_state(
         history: history(support, &newest_blocks),
         waiting: waiting(support, found.saved),
         halt_time: HALT_TIMEOUT,
+        batch_interval_max: None,
         seed,
         config,
     };

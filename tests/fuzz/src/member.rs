@@ -92,6 +92,7 @@ static BFT_START: LazyLock<bft::Start> = LazyLock::new(|| {
         may_have_forgotten: false,
         history: bft::RequestHistory::default(),
         waiting: Vec::new(),
+        batch_interval_max: None,
         halt_time: Duration::from_secs(2),
         seed: 0,
     }

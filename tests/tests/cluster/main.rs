@@ -168,6 +168,7 @@ fn main() -> ExitCode {
         faults::leader_transfers_leadership_before_shutdown,
         faults::busy_leader_transfers_leadership_before_shutdown,
         cutting::cut_when_idle_skips_the_batch_timeout,
+        cutting::min_cut_interval_shortens_the_bft_batch_interval,
         shutdown::leader_shuts_down_in_time_with_follower_down,
         shutdown::shutdown_without_quorum_is_bounded_and_keeps_accepted_envelopes,
         shutdown::second_signal_stops_the_node_immediately,

@@ -3,6 +3,8 @@
 //! After an idle batch interval the leader proposes immediately. Otherwise it waits until the interval since its last proposal
 //! has passed, or the batch is full. A full batch is built while the previous proposal is still being decided.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use protos::wire::smartbftprotos::Proposal;
 
@@ -55,6 +57,7 @@ impl BuildJob for ProposalJob {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batcher {
+    interval_max: Option<Duration>,
     token: u64,
     is_timer_armed: bool,
     is_building: bool,
@@ -62,6 +65,13 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
+    pub(super) fn new(interval_max: Option<Duration>) -> Self {
+        Self {
+            interval_max,
+            ..Self::default()
+        }
+    }
+
     /// Returns the proposal for the `expected` block if it is built. Otherwise starts to build it, if a batch is due.
     pub(super) fn next_draft(
         &mut self,
@@ -126,7 +136,10 @@ impl Batcher {
     pub(super) fn arm_timer(&mut self, config: &BftConfig, ctx: &mut Step<'_>) {
         self.token += 1;
         self.is_timer_armed = true;
-        let (token, after) = (TimerToken(self.token), config.batch_interval);
+        let token = TimerToken(self.token);
+        let after = config
+            .batch_interval
+            .min(self.interval_max.unwrap_or(Duration::MAX));
         ctx.push(Action::ArmBatchTimer { token, after });
     }
 

@@ -99,6 +99,8 @@ pub struct Start {
     pub waiting: Vec<Request>,
     /// Time limit for a graceful shutdown.
     pub halt_time: Duration,
+    /// This node's own limit on the batch interval. It applies only to this member's proposals.
+    pub batch_interval_max: Option<Duration>,
     /// Seed for the nonces in block signatures, chosen at random for each core.
     pub seed: u64,
 }

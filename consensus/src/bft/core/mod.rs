@@ -151,7 +151,7 @@ impl BftCore {
             log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
             pool: Pool::new(start.history),
             forwarder: Forwarder::default(),
-            batcher: Batcher::default(),
+            batcher: Batcher::new(start.batch_interval_max),
             verifier: Verifier::default(),
             round: Round::new(replay.accepted, start.seed, &limits),
             views: ViewChanger::new(replay.running, replay.current),

@@ -34,6 +34,23 @@ fn idle_leader_proposes_immediately_then_waits_batch_interval() {
 }
 
 #[test]
+fn leader_waits_for_the_shorter_of_its_own_and_the_channels_interval() {
+    for (own, expected) in [(None, 50), (Some(20), 20), (Some(80), 50)] {
+        let mut world = World::running(1..=4);
+        world.crash(1);
+        world.node(1).batch_interval_max = own.map(Duration::from_millis);
+        world.start(1);
+        world.submit(1, request("a"));
+        world.run();
+        assert_eq!(world.node(1).timer_duration, Duration::from_millis(expected));
+        assert_eq!(
+            world.core(1).members.config().batch_interval,
+            Duration::from_millis(50)
+        );
+    }
+}
+
+#[test]
 fn follower_with_hung_log_queues_limited_proposals() {
     let mut world = World::running(1..=4);
     world.node(4).is_log_slow = true;

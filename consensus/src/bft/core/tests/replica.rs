@@ -60,6 +60,7 @@ impl Replica {
             ),
             waiting: Vec::new(),
             halt_time: Duration::from_secs(10),
+            batch_interval_max: None,
             seed: id,
         };
         let (core, actions) = BftCore::open(start, &TestKeys(id));

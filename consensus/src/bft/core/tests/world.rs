@@ -62,6 +62,10 @@ pub(super) struct Node {
     pub(super) can_sign: bool,
     /// Applies from the next start.
     pub(super) history: HistoryLimits,
+    /// Applies from the next start.
+    pub(super) batch_interval_max: Option<Duration>,
+    /// The duration of the last batch timer.
+    pub(super) timer_duration: Duration,
     tickets: u64,
 }
 
@@ -196,6 +200,7 @@ impl World {
             history: RequestHistory::new(node.history, node.blocks.iter().map(BlockRequests::from_block)),
             waiting: waiting.collect(),
             halt_time: Duration::from_secs(10),
+            batch_interval_max: node.batch_interval_max,
             seed: id,
         };
         let (core, actions) = BftCore::open(start, &TestKeys(id));
@@ -430,7 +435,9 @@ impl World {
                 let (tip, config) = (node.tip(), node.config.clone());
                 node.events.push_back(Event::CaughtUp { tip, config });
             }
-            Action::ArmBatchTimer { token, .. } => node.timer = Some(token),
+            Action::ArmBatchTimer { token, after } => {
+                (node.timer, node.timer_duration) = (Some(token), after)
+            }
             Action::Resolve { tickets, outcome } => {
                 for ticket in tickets {
                     let before = node.outcomes.insert(ticket.0, outcome.clone());
@@ -484,6 +491,8 @@ impl Node {
             may_have_forgotten: false,
             can_sign: true,
             history: HistoryLimits::default(),
+            batch_interval_max: None,
+            timer_duration: Duration::ZERO,
             tickets: 0,
         }
     }
