@@ -23,7 +23,8 @@ pub struct Limits {
     pub stall_ticks: u64,
     /// Time without progress before a sync, if f+1 members have sent Commits for the next sequence.
     pub undecided_ticks: u64,
-    /// How long a stopping leader waits for its successor. If all members stop together, there is none.
+    /// How long a handover waits for confirmations, and a stopping leader then for its successor. If all members stop
+    /// together, there is no successor.
     pub handover_ticks: u64,
     /// Minimum time between two state requests.
     pub state_request_ticks: u64,

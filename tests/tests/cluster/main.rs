@@ -28,6 +28,7 @@
 //! | `bft` | four members, one of which is crashed, slow or Byzantine |
 //! | `bft_clients` | clients of a BFT channel with one crashed and one slow member |
 //! | `bft_fabric` | BFT channels shared with Fabric's orderer (`ORDAIN_OTHER`) |
+//! | `bft_handover` | planned stops of a leader under load, beside Fabric's orderer |
 //! | `bft_links` | view changes and catch-up with limited bandwidth |
 //! | `bft_stalled` | the recovery of a BFT channel whose view change has stalled |
 //! | `behind` | late joiners, followers, joins with a later block |
@@ -59,6 +60,7 @@ mod behind;
 mod bft;
 mod bft_clients;
 mod bft_fabric;
+mod bft_handover;
 mod bft_links;
 mod bft_stalled;
 mod channels;
@@ -110,7 +112,8 @@ const SUITE: Suite = Suite {
 #[expect(clippy::too_many_lines, reason = "a flat list of cases")]
 fn main() -> ExitCode {
     let mut suite = SUITE;
-    if std::env::var_os("ORDAIN_DAMAGES").is_some() {
+    let is_set = |name| std::env::var_os(name).is_some();
+    if is_set("ORDAIN_DAMAGES") || is_set("ORDAIN_HANDOVERS") {
         suite.case_timeout = Duration::from_hours(1);
     }
     let mixed = cases![
@@ -128,6 +131,9 @@ fn main() -> ExitCode {
         idempotent::mixed_bft_group_gives_receipts_under_either_leader,
         copied::wiped_member_elects_another_program_after_allow_vote,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
+        bft_handover::one_fabric_member_survives_handovers_under_load,
+        bft_handover::two_fabric_members_survive_handovers_under_load,
+        bft_handover::three_fabric_members_survive_handovers_under_load,
     ];
     let fabric_only = fabric_only.map(|case| case.in_group("fabric_only"));
     let long = cases![

@@ -6,6 +6,7 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::Proposal;
 
 use super::evidence::{EvidenceError, NewViewVerdict, ViewDataVerdict};
+use super::handover::HandoverStep;
 use super::in_flight::InFlight;
 use super::ledger::DeliverError;
 use super::new_view::own_view_data;
@@ -27,9 +28,38 @@ impl BftCore {
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
             self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
-        if !has_requests && !is_busy && self.shutdown.advance(state, ctx) {
-            self.views.request_next_view(&self.members, ctx);
+        let can_hand_over = || self.handover.can_succeed(&self.members);
+        if !has_requests && !is_busy && self.shutdown.advance(state, can_hand_over, ctx) {
+            self.handover.begin(ctx);
+            self.advance(ctx);
         }
+    }
+
+    pub(super) fn advance_handover(&mut self, ctx: &mut Step<'_>) -> bool {
+        let state = self.snapshot();
+        if !state.is_in_view() || state.is_silent {
+            self.handover.end();
+        }
+        if !self.handover.is_running() {
+            return false;
+        }
+        let is_deciding = self.round.accepted().is_some() || self.verifier.is_pending();
+        let sequence = state.decided.saturating_add(is_deciding.into());
+        // A follower may be behind the leader.
+        let sequence = sequence.max(self.round.votes().newest_commit(state.leader));
+        match self.handover.advance(sequence, &self.members, ctx) {
+            None => return false,
+            Some(HandoverStep::Ask(members)) => {
+                self.round.repeat_last_commit(state, &members, ctx);
+                self.sync.request_states_now(&self.members, ctx);
+            }
+            Some(HandoverStep::RequestNextView) if state.is_leader() => {
+                self.shutdown.restart_handover_timeout(ctx);
+                self.views.request_next_view(&self.members, ctx);
+            }
+            Some(HandoverStep::RequestNextView) => self.views.accept_resignation(&self.members, ctx),
+        }
+        true
     }
 
     fn forward_requests(&mut self, ctx: &mut Step<'_>) {
@@ -50,6 +80,7 @@ impl BftCore {
     fn advance_once(&mut self, ctx: &mut Step<'_>) -> bool {
         self.leave_view(ctx)
             || self.advance_agreement(ctx)
+            || self.advance_handover(ctx)
             || self.admit_restored(ctx)
             || self.propose(ctx)
             || self.log.is_initialized() && !self.ledger.is_writing() && self.sync.start_if_due(ctx)
@@ -96,7 +127,7 @@ impl BftCore {
         // A leader that is shutting down leaves other members' requests to its successor.
         let has_work =
             *self.shutdown.state() == RunState::Running || self.pool.queue().has_pending_from(state.own);
-        if !state.leads() || !has_work {
+        if !state.leads() || !has_work || self.handover.is_running() {
             return false;
         }
         let (expected, queue, config) = (self.expected(), self.pool.queue(), self.members.config());

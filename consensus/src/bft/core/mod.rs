@@ -36,6 +36,7 @@ pub mod event;
 pub mod evidence;
 mod failover;
 mod forwarder;
+mod handover;
 mod history;
 pub mod in_flight;
 mod lag;
@@ -83,6 +84,7 @@ use crate::support::Keys;
 use batcher::Batcher;
 use failover::Failover;
 use forwarder::Forwarder;
+use handover::Handover;
 use lag::Lag;
 use ledger::Ledger;
 use log::Log;
@@ -94,7 +96,7 @@ use participation::{OwnState, Participation};
 use pool::Pool;
 use queue::Share;
 use round::Round;
-use shutdown::{RunState, Shutdown};
+use shutdown::Shutdown;
 use silence::Silence;
 use step::{Step, ticks};
 use sync::Synchronizer;
@@ -120,6 +122,7 @@ pub struct BftCore {
     new_view: NewViewExchange,
     monitor: Monitor,
     failover: Failover,
+    handover: Handover,
     pace: Pace,
     sync: Synchronizer,
     lag: Lag,
@@ -158,6 +161,7 @@ impl BftCore {
             new_view: NewViewExchange::default(),
             monitor: Monitor::default(),
             failover: Failover::default(),
+            handover: Handover::default(),
             pace: Pace::default(),
             sync: Synchronizer::default(),
             lag: Lag::default(),
@@ -373,8 +377,11 @@ impl BftCore {
             is_leader_lost: !self.shutdown.has_deadline()
                 && self.failover.is_leader_lost(state, members, ctx.now),
             has_overdue_request: self.forwarder.has_overdue(),
-            is_handing_over: *self.shutdown.state() == RunState::HandingOver,
+            is_handing_over: self.handover.has_requested(),
         };
+        if self.views.must_recall_member(state, config, ctx.now) && !self.handover.is_running() {
+            self.handover.begin(ctx);
+        }
         self.views.review_leader(state, complaints, members, ctx);
         if self.views.resend_if_due(members, ctx) {
             self.round.repeat_prepares(state, members, ctx);
@@ -388,7 +395,8 @@ impl BftCore {
     fn resign(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         if state.leads() && !state.is_silent && self.members.config().members.len() > 1 {
-            self.views.request_next_view(&self.members, ctx);
+            self.handover.begin(ctx);
+            self.advance_handover(ctx); // a failed core takes no further step
         }
     }
 
@@ -494,6 +502,7 @@ impl BftCore {
             ctx.notice(Notice::Evicted { number });
             return self.shutdown.end(Ended::NotMember, ctx);
         }
+        self.handover.retain_members(&self.members);
         self.lag.retain_members(&self.members);
         self.participation.retain_members(&self.members);
         self.monitor.retain_members(&self.members);
@@ -543,6 +552,7 @@ impl BftCore {
         let state = self.snapshot();
         self.monitor.restart(ctx.now);
         self.views.clear_resignation();
+        self.handover.end();
         ctx.notice(Notice::ViewStarted {
             view: state.running,
             sequence: state.sequence(),

@@ -34,6 +34,7 @@ impl BftCore {
 
     /// `bytes` is the size of the received message, all of which `content` keeps in memory.
     fn dispatch(&mut self, from: ConsenterId, content: Content, bytes: usize, ctx: &mut Step<'_>) {
+        self.handover.note_message(from, &content);
         let (state, config) = (self.snapshot(), self.members.config());
         // A vote or proposal from the leader serves as a heartbeat. If it is for a later view, the running view has
         // probably ended.
@@ -67,7 +68,7 @@ impl BftCore {
                 // Members that shut down together must not start a view change, which they would have to finish after
                 // restarting.
                 if has_resigned && !self.shutdown.has_deadline() && !state.is_silent {
-                    self.views.accept_resignation(&self.members, ctx);
+                    self.handover.begin(ctx);
                 }
             }
             Content::ViewData(signed) => self.receive_view_data(from, signed, ctx),

@@ -341,6 +341,19 @@ impl Round {
         }
     }
 
+    /// Repeats the newest Commit, to which a member responds with `assist` once it has finished that sequence. A Fabric
+    /// member stops its view if the leader sends a vote for another view.
+    pub(super) fn repeat_last_commit(&self, state: Snapshot, to: &[ConsenterId], ctx: &mut Step<'_>) {
+        let votes = match (&self.accepted, &self.previous) {
+            (Some(last), _) if last.at.view == state.running => last.own_votes(false, None),
+            (None, Some(last)) if last.at.view == state.running => last.own_votes(false, open_view(state)),
+            _ => return,
+        };
+        if let [_, Some(commit)] = votes {
+            ctx.send_to_each(to.iter().copied(), commit);
+        }
+    }
+
     /// Retransmits this round's messages to members that have not responded. Returns whether a retransmission was due.
     pub(super) fn resend(&mut self, state: Snapshot, members: &Membership, ctx: &mut Step<'_>) -> bool {
         let is_finishing = self.is_finishing(state);

@@ -12,6 +12,8 @@ pub(super) struct Shutdown {
     timeout: Duration,
     /// Tick at which a graceful shutdown ends.
     deadline: Option<u64>,
+    /// Tick at which a leader stops, although a member has not confirmed or no successor has started.
+    handover_deadline: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +21,7 @@ pub(super) enum RunState {
     Running,
     /// Ordering the requests of this node's clients before stopping.
     Draining,
-    /// A drained leader has requested the next view, and stops once that view has started.
+    /// A drained leader resigns, and stops once the next view has started.
     HandingOver,
     Ended(Ended),
     Failed,
@@ -31,6 +33,7 @@ impl Shutdown {
             state: RunState::Running,
             timeout,
             deadline: None,
+            handover_deadline: None,
         }
     }
 
@@ -58,18 +61,26 @@ impl Shutdown {
     }
 
     pub(super) fn check_deadline(&mut self, ctx: &mut Step<'_>) {
-        if self.deadline.is_some_and(|at| ctx.now >= at) {
+        let deadlines = [self.deadline, self.handover_deadline];
+        if deadlines.into_iter().flatten().any(|at| ctx.now >= at) {
             self.end(Ended::Halted, ctx);
         }
     }
 
-    /// Advances the shutdown of an idle member. Returns true if the member must request the next view. A leader hands
-    /// over in this way so that the others need not wait for the heartbeat timeout.
-    pub(super) fn advance(&mut self, state: Snapshot, ctx: &mut Step<'_>) -> bool {
+    /// Advances the shutdown of an idle member. Returns true if the member must resign. A leader resigns so that the others
+    /// need not wait for the heartbeat timeout.
+    pub(super) fn advance(
+        &mut self,
+        state: Snapshot,
+        can_hand_over: impl Fn() -> bool,
+        ctx: &mut Step<'_>,
+    ) -> bool {
         match self.state {
-            RunState::Draining if state.leads() && !state.is_silent && self.has_deadline() => {
+            RunState::Draining
+                if state.leads() && !state.is_silent && self.has_deadline() && can_hand_over() =>
+            {
                 self.state = RunState::HandingOver;
-                self.deadline = self.deadline.min(Some(ctx.now + ctx.limits.handover_ticks));
+                self.restart_handover_timeout(ctx);
                 return true;
             }
             RunState::Draining => self.end(Ended::Halted, ctx),
@@ -77,6 +88,12 @@ impl Shutdown {
             _ => {}
         }
         false
+    }
+
+    pub(super) fn restart_handover_timeout(&mut self, ctx: &Step<'_>) {
+        if self.state == RunState::HandingOver {
+            self.handover_deadline = Some(ctx.now + ctx.limits.handover_ticks);
+        }
     }
 
     pub(super) fn end(&mut self, ended: Ended, ctx: &mut Step<'_>) {

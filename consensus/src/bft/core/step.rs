@@ -100,7 +100,11 @@ impl Step<'_> {
         self.send_to_each(others, content);
     }
 
-    fn send_to_each(&mut self, receivers: impl IntoIterator<Item = ConsenterId>, content: Content) {
+    pub(super) fn send_to_each(
+        &mut self,
+        receivers: impl IntoIterator<Item = ConsenterId>,
+        content: Content,
+    ) {
         let kind = message_kind(&content);
         let content = Some(content);
         let payload = Bytes::from(Message { content }.encode_to_vec());

@@ -152,6 +152,21 @@ impl ViewChanger {
             .filter_map(|(id, view)| (view > self.next()).then_some(id))
     }
 
+    /// Whether this leader must resign, because a departed member votes again only in a later view. Until then, the
+    /// quorum may need a faulty member.
+    pub(super) fn must_recall_member(&self, state: Snapshot, config: &BftConfig, now: u64) -> bool {
+        state.leads() && !self.is_requesting && self.misses_member(config, now)
+    }
+
+    fn misses_member(&self, config: &BftConfig, now: u64) -> bool {
+        !self.is_new(now) && self.departed(config, now).next().is_some()
+    }
+
+    fn is_new(&self, now: u64) -> bool {
+        let view_age = self.timeout.view_age(now);
+        view_age.is_some_and(|age| age < ticks(TENURE_MIN))
+    }
+
     fn later_requests(&self, config: &BftConfig, now: u64) -> impl Iterator<Item = u64> {
         self.recent_requests(config, now)
             .filter(|view| *view > self.current)
@@ -190,15 +205,12 @@ impl ViewChanger {
         if joins || !state.is_in_view() {
             return joins;
         }
-        let view_age = self.timeout.view_age(ctx.now);
-        let is_new = view_age.is_some_and(|age| age < ticks(TENURE_MIN));
         if state.is_leader() {
-            // A departed member votes again only in a later view. Until then, the quorum may need a faulty member.
-            let recalls_member = !is_new && self.departed(config, ctx.now).next().is_some();
+            let recalls_member = self.is_requesting && self.misses_member(config, ctx.now);
             // Stopping the heartbeats is not enough: followers also count the leader's repeated votes as heartbeats.
             return complaints.has_overdue_request || complaints.is_handing_over || recalls_member;
         }
-        let is_leader_lost = complaints.is_leader_lost && !is_new;
+        let is_leader_lost = complaints.is_leader_lost && !self.is_new(ctx.now);
         if complaints.is_leader_timed_out && !self.is_requesting {
             let (leader, timeout) = (state.leader, config.heartbeat_timeout);
             ctx.notice(Notice::LeaderSilent { leader, timeout });

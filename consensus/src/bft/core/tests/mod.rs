@@ -8,6 +8,7 @@ mod evidence;
 mod failover;
 mod forging;
 mod forwarding;
+mod handover;
 mod late_copies;
 mod left_alone;
 mod locks;

@@ -1,0 +1,215 @@
+//! A resignation ends the view only after the members that may run Fabric have finished its last decision
+//! (`docs/spec/bft.md` §3.8).
+
+use protos::wire::smartbftprotos::Commit;
+
+use super::forging::{proposal, state, view_change};
+use super::world::*;
+use crate::bft::signature::sign_block;
+use crate::bft::testing::TestKeys;
+use crate::support::WriteError;
+
+/// Four members that have ordered one block. The test plays member 4, which runs Fabric and has only sent its Commit.
+struct Mixed {
+    world: World,
+    commit: Commit,
+}
+
+impl Mixed {
+    fn new() -> Self {
+        let mut world = World::running(1..=4);
+        world.crash(4);
+        let commit = fabric_commit(&world, 4);
+        world.submit(1, request("a"));
+        let mut mixed = Self { world, commit };
+        mixed.send(&Content::Commit(mixed.commit.clone()), &[1, 2, 3]);
+        assert_eq!(mixed.world.node(1).height(), 2);
+        mixed
+    }
+
+    fn send(&mut self, content: &Content, to: &[u64]) {
+        for id in to {
+            self.world.forge(4, *id, content.clone());
+        }
+        self.world.run();
+    }
+
+    fn confirm(&mut self, to: &[u64]) {
+        let assist = true;
+        let commit = self.commit.clone();
+        self.send(&Content::Commit(Commit { assist, ..commit }), to);
+    }
+
+    fn requesters(&self) -> Vec<u64> {
+        requesters(&self.world)
+    }
+}
+
+/// A Commit for the request "a", with a nonce that names no view.
+fn fabric_commit(world: &World, signer: u64) -> Commit {
+    let proposal = proposal(world, 1, 0, vec![request("a")]);
+    Commit {
+        view: 0,
+        seq: 1,
+        digest: digest(&proposal),
+        signature: sign_block(&proposal, ConsenterId(signer), [7; 24], &TestKeys(signer)),
+        assist: false,
+    }
+}
+
+/// The members that have requested view 1.
+fn requesters(world: &World) -> Vec<u64> {
+    let nodes = world.nodes.iter();
+    let requesters = nodes.filter(|(_, node)| node.sent.contains(&view_change(1)));
+    requesters.map(|(id, _)| *id).collect()
+}
+
+fn halt(world: &mut World, id: u64) {
+    world.step(id, Event::Halt);
+    world.step(id, Event::AllSubmitted);
+    world.run();
+}
+
+#[test]
+fn ordain_members_need_not_confirm() {
+    let mut world = World::running(1..=4);
+    world.node(4).is_ledger_slow = true;
+    world.submit(1, request("a"));
+    world.run();
+    world.cut_off(4);
+    halt(&mut world, 1);
+    assert_eq!(world.node(1).ended, Some(Ended::Halted));
+    assert_eq!(world.core(2).view().view, 1);
+}
+
+#[test]
+fn each_member_requests_the_view_after_its_own_confirmation() {
+    let mut mixed = Mixed::new();
+    halt(&mut mixed.world, 1);
+    mixed.world.ticks(1);
+    assert_eq!(mixed.requesters(), []);
+    mixed.confirm(&[1]);
+    assert_eq!(mixed.requesters(), [1]);
+    mixed.confirm(&[2, 3]);
+    assert_eq!(mixed.world.core(2).view().view, 1);
+    assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
+}
+
+#[test]
+fn leader_asks_for_the_confirmation_once_per_tick() {
+    let mut mixed = Mixed::new();
+    mixed.world.cut_off(1);
+    mixed.world.node(1).sent.clear();
+    halt(&mut mixed.world, 1);
+    mixed.send(&state(0, 1), &[1]);
+    mixed.world.ticks(1);
+    let sent = mixed.world.node(1).sent.iter();
+    let repeated = sent.filter(|sent| matches!(sent, Content::Commit(vote) if vote.seq == 1 && !vote.assist));
+    assert_eq!(repeated.count(), 2);
+}
+
+#[test]
+fn only_a_state_beyond_the_last_decision_confirms() {
+    let mut mixed = Mixed::new();
+    halt(&mut mixed.world, 1);
+    mixed.send(&state(0, 1), &[1, 2, 3]);
+    assert_eq!(mixed.requesters(), []);
+    mixed.send(&state(0, 2), &[1, 2, 3]);
+    assert_eq!(mixed.world.core(2).view().view, 1);
+}
+
+#[test]
+fn confirmation_of_an_earlier_decision_does_not_count() {
+    let mut mixed = Mixed::new();
+    mixed.confirm(&[1, 2, 3]);
+    mixed.world.submit(1, request("b"));
+    mixed.world.ticks(1);
+    assert_eq!(mixed.world.node(1).height(), 3);
+    halt(&mut mixed.world, 1);
+    assert_eq!(mixed.requesters(), []);
+}
+
+#[test]
+fn stopping_leader_omits_an_unconfirmed_handover() {
+    let mut mixed = Mixed::new();
+    halt(&mut mixed.world, 1);
+    mixed.world.ticks(Limits::default().handover_ticks);
+    assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
+    assert_eq!(mixed.requesters(), []);
+}
+
+#[test]
+fn sole_ordain_member_stops_without_waiting() {
+    let mut world = World::running(1..=4);
+    for id in 2..=4 {
+        world.forge(id, 1, Content::Commit(fabric_commit(&world, id)));
+    }
+    halt(&mut world, 1);
+    assert_eq!(world.node(1).ended, Some(Ended::Halted));
+    assert_eq!(requesters(&world), []);
+}
+
+#[test]
+fn resigning_leader_proposes_nothing_and_waits_for_a_limited_time() {
+    let mut mixed = Mixed::new();
+    let ticks = Limits::default().handover_ticks;
+    mixed.world.step(1, Event::TransferLeadership);
+    mixed.world.submit(1, request("b"));
+    mixed.world.ticks(ticks - 1);
+    assert_eq!(mixed.requesters(), []);
+    mixed.world.ticks(1);
+    assert_eq!(mixed.requesters(), [1]);
+    mixed.world.ticks(ticks - 1);
+    assert_eq!(mixed.world.node(1).height(), 2);
+    mixed.world.ticks(2);
+    assert_eq!(mixed.world.core(1).view().view, 1);
+    assert_eq!(mixed.world.node(1).height(), 3);
+}
+
+#[test]
+fn leader_resumes_if_no_member_follows_its_resignation() {
+    let mut world = World::running(1..=4);
+    world.loses = |_, _, content| matches!(content, Content::ViewChange(_));
+    world.step(1, Event::TransferLeadership);
+    let ticket = world.submit(1, request("a"));
+    world.ticks(2 * Limits::default().handover_ticks);
+    assert_eq!(world.node(1).outcomes[&ticket], Ok(BlockNumber(1)));
+}
+
+#[test]
+fn recall_of_a_departed_member_waits_for_the_confirmation() {
+    let mut mixed = Mixed::new();
+    mixed.world.forge(3, 1, view_change(2));
+    mixed.world.ticks(1);
+    assert_eq!(mixed.requesters(), []);
+    mixed.confirm(&[1, 2, 3]);
+    assert_eq!(mixed.world.core(2).view().view, 1);
+}
+
+#[test]
+fn failed_leader_omits_an_unconfirmed_handover() {
+    let mut mixed = Mixed::new();
+    let error = WriteError {
+        number: BlockNumber(2),
+        reason: "read-only file system".to_owned(),
+    };
+    // The test driver would panic at the action that reports the failure.
+    let core = mixed.world.node(1).core.as_mut().unwrap();
+    core.step(Event::WriteFailed(error), &TestKeys(1), &mut Vec::new());
+    mixed.world.step(1, Event::TransferLeadership);
+    mixed.world.run();
+    assert_eq!(mixed.requesters(), []);
+}
+
+#[test]
+fn followers_wait_although_an_older_leader_does_not() {
+    let mut mixed = Mixed::new();
+    mixed.world.crash(1);
+    for id in 2..=3 {
+        mixed.world.forge(1, id, view_change(1));
+    }
+    mixed.world.ticks(1);
+    assert_eq!(mixed.requesters(), []);
+    mixed.confirm(&[2, 3]);
+    assert_eq!(mixed.requesters(), [2, 3]);
+}

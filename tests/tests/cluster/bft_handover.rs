@@ -1,0 +1,156 @@
+//! Planned stops of an Ordain BFT leader under load, beside members that run Fabric's orderer (`ORDAIN_OTHER`).
+//!
+//! A Fabric member that deadlocks stores no further block. That is a race, so each case stops the leader of several channels.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use protos::ChannelId;
+use protos::wire::common::Block;
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::load::{Load, LoadSpec};
+use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::variables;
+use tests::oracle::Oracle;
+
+use super::bft_fabric::start_as;
+
+const ALL: [usize; 4] = [0, 1, 2, 3];
+const CHANNELS: usize = 5;
+/// The minimum for each case, counted per channel. `ORDAIN_HANDOVERS` overrides it.
+const HANDOVERS: usize = 20;
+
+/// A cluster whose first nodes run Ordain, and therefore lead first.
+struct Group {
+    cluster: Cluster,
+    ours: &'static [usize],
+    channels: Vec<Channel>,
+}
+
+struct Channel {
+    id: ChannelId,
+    genesis: Block,
+    oracle: Arc<Oracle>,
+}
+
+impl Group {
+    async fn start(fabric_members: usize) -> Self {
+        let (ours, fabric) = ALL.split_at(ALL.len() - fabric_members);
+        let mut spec = ClusterSpec::bft(ALL.len());
+        for name in ["BASEDELAY", "MAXDELAY"] {
+            spec.variables
+                .push((format!("ORDERER_GENERAL_BACKOFF_{name}"), "200ms".to_owned()));
+        }
+        let cluster = start_as(spec, fabric).await;
+        let mut channels = Vec::new();
+        for index in 0..CHANNELS {
+            let name = format!("channel{index}");
+            let genesis = cluster.first_block(&name, ALL.len());
+            for node in ALL {
+                cluster.join_with(node, &genesis).await;
+            }
+            let (id, oracle) = (ChannelId::parse(&name).expect("a valid name"), oracle());
+            channels.push(Channel { id, genesis, oracle });
+        }
+        let group = Self {
+            cluster,
+            ours,
+            channels,
+        };
+        group.assert_all_members_store_blocks().await;
+        group
+    }
+
+    /// Returns the Ordain node that leads the most channels, and their number.
+    async fn busiest_leader(&self) -> (usize, usize) {
+        let mut counts = [0; ALL.len()];
+        for channel in &self.channels {
+            counts[self.cluster.leader_of(&channel.id).await] += 1;
+        }
+        let ours = self.ours.iter().map(|node| (*node, counts[*node]));
+        ours.max_by_key(|(_, count)| *count).expect("an Ordain node")
+    }
+
+    async fn restart_under_load(&mut self, node: usize) {
+        let spec = LoadSpec {
+            send_interval: Duration::from_millis(100),
+            // With a backlog, a slow leader would stop before it has drained, and hand nothing over.
+            in_flight_max: 1,
+            ..LoadSpec::default()
+        };
+        let start = |Channel { id, oracle, .. }: &Channel| {
+            Load::start_with(
+                &self.cluster,
+                self.ours,
+                &self.cluster.signer_of(id),
+                oracle,
+                spec,
+            )
+        };
+        let loads: Vec<_> = self.channels.iter().map(start).collect();
+        for load in &loads {
+            load.wait_for_progress(1).await;
+        }
+        self.cluster.stop(&[node]);
+        self.cluster.launch(&[node]);
+        join_all(loads.into_iter().map(Load::stop)).await;
+    }
+
+    async fn assert_all_members_store_blocks(&self) {
+        let cluster = &self.cluster;
+        let check = async |Channel { id, oracle, .. }: &Channel| {
+            let signer = cluster.signer_of(id);
+            let height = async |node| Some(cluster.info_of(node, id).await?.height);
+            let before = cluster
+                .wait_for_some("a height", async || height(self.ours[0]).await)
+                .await;
+            // A lagging Fabric member detects the gap only when further blocks are ordered.
+            let has_grown = async || {
+                cluster.orders_through(self.ours[0], &signer, oracle).await;
+                let heights = join_all(ALL.map(&height)).await;
+                heights
+                    .iter()
+                    .all(|height| *height > Some(before + 1))
+                    .then_some(())
+            };
+            let what = format!("all members store a new block of {id}");
+            cluster.wait_for_some(&what, has_grown).await;
+        };
+        join_all(self.channels.iter().map(check)).await;
+    }
+}
+
+async fn fabric_members_survive_handovers(fabric_members: usize) {
+    let goal = variables::number("ORDAIN_HANDOVERS", HANDOVERS);
+    let mut handovers = 0;
+    while handovers < goal {
+        // A Fabric leader keeps its role, so a new group follows.
+        let mut group = Group::start(fabric_members).await;
+        while handovers < goal
+            && let (leader, count @ 1..) = group.busiest_leader().await
+        {
+            group.restart_under_load(leader).await;
+            group.assert_all_members_store_blocks().await;
+            handovers += count;
+            eprintln!("{handovers} handovers with {fabric_members} Fabric members");
+        }
+        for Channel { id, genesis, oracle } in &group.channels {
+            let signer = group.cluster.signer_of(id);
+            group.cluster.agree_on(group.ours, genesis, &signer, oracle).await;
+        }
+        group.cluster.assert_no_panic();
+    }
+}
+
+pub(crate) async fn one_fabric_member_survives_handovers_under_load() {
+    fabric_members_survive_handovers(1).await;
+}
+
+pub(crate) async fn two_fabric_members_survive_handovers_under_load() {
+    fabric_members_survive_handovers(2).await;
+}
+
+pub(crate) async fn three_fabric_members_survive_handovers_under_load() {
+    fabric_members_survive_handovers(3).await;
+}
