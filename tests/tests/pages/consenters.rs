@@ -413,6 +413,6 @@ fn risky_config_changes_get_warnings() {
     let mut network = Network::ordering(1, "");
     let policy = "ordain config set-policy /Channel/Orderer/Admins \"OR('Org1MSP.admin')\" --dry-run";
     network.assert_prints(policy, "will no longer satisfy /Channel/Orderer/Admins");
-    let endpoints = "ordain config set-endpoints OrdererMSP 127.0.0.1:1 --dry-run";
+    let endpoints = "ordain config set-endpoints OrdererMSP $NODE4 127.0.0.1:1 --dry-run";
     network.assert_prints(endpoints, "endpoint 127.0.0.1:1 cannot be reached");
 }

@@ -18,6 +18,7 @@ mod migrate;
 mod monitor;
 mod nodes;
 mod operations;
+mod peers;
 mod recovery;
 mod relay;
 mod replacement;

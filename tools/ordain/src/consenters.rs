@@ -6,7 +6,7 @@ use client::connection::Target;
 use client::consenters::{RunningNodes, UpdateError};
 use client::tls::ClientTls;
 use configtx::Bundle;
-use configtx::validator::consenters::{address, entries, has_same_key};
+use configtx::validator::consenters::{ConsenterError, address, entries, has_same_key};
 use protos::wire::common::Consenter;
 
 use crate::connect::silence::is_silent;
@@ -123,6 +123,10 @@ pub(crate) fn refusal(error: &UpdateError) -> Failure {
         UpdateError::Mismatch(_) => {
             "check the address and the certificate files. To change a node's keys, replace the key files and \
              run ordain config rotate"
+        }
+        UpdateError::Invalid(ConsenterError::NoQuorum { first, .. }) if first.problem.is_revocation() => {
+            "the config still has the revoked certificate. If the node has a renewed one, first run ordain config \
+             replace-consenter NODE NODE --identity MSPID:NEW.pem; otherwise replace the node first"
         }
         _ => {
             "each consenter needs an enrolment certificate (msp/signcerts) and a TLS certificate from the CAs of an orderer \

@@ -43,6 +43,7 @@ mod network;
 mod node;
 mod nodes;
 mod organisation;
+mod peers;
 mod proof;
 mod quorum;
 mod send;

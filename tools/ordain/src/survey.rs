@@ -103,7 +103,7 @@ async fn ask_for_newest_block(target: &Target, signer: &EnvelopeSigner) -> Resul
     match newest(false).await {
         Ok(_) => Ok(Role::Voter),
         Err(error @ DeliverError::Refused { status: 404 | 503 }) => Ok(match newest(true).await {
-            Ok(_) => Role::Stalled(error.to_string()),
+            Ok(_) | Err(DeliverError::Refused { status: 403 }) => Role::Stalled(error.to_string()),
             Err(_) => Role::Follower("it is a follower, or has not joined the channel".to_owned()),
         }),
         Err(error) => Err(error.into()),

@@ -33,12 +33,12 @@ fn word(bytes: &[u8]) -> String {
     format!("{start}[shortened: {}]{end}", fingerprint(bytes))
 }
 
-/// Escapes all characters except printable ASCII and the letters of Latin-1. Others can be invisible, reorder or
+/// Escapes all characters except printable ASCII, `§` and the letters of Latin-1. Others can be invisible, reorder or
 /// overdraw the line, or look like another letter.
 pub fn escaped(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for one in text.chars() {
-        if matches!(one, ' '..='~' | '\u{c0}'..='\u{ff}' | char::REPLACEMENT_CHARACTER) {
+        if matches!(one, ' '..='~' | '§' | '\u{c0}'..='\u{ff}' | char::REPLACEMENT_CHARACTER) {
             shown.push(one);
         } else {
             shown.extend(one.escape_unicode());

@@ -79,7 +79,8 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
             return Err(ConsenterError::Invalid(Box::new(fault)).into());
         }
         warnings.push(format!(
-            "{fault}. The consenter counts as failed until it is replaced or removed (ordain config replace-consenter)"
+            "{fault}. The consenter counts as failed until it is replaced or removed. If the node has a renewed \
+             certificate, first put that into the config: ordain config replace-consenter NODE NODE --identity MSPID:NEW.pem"
         ));
     }
     let before = entries(old);

@@ -208,4 +208,7 @@ codes! {
         docs/operating/retention.md",
     /// The connection file's identity is revoked.
     IdentityRevoked => "use the current copy of the organisation's directory, or set identity.msp to another user",
+    /// An address that the channel publishes for peers is unreachable, or its node only follows.
+    EndpointUnusable => "start the node and make it a consenter, or have its organisation withdraw the address: ordain config \
+        set-endpoints. See docs/operating/nodes.md#gateways-and-followers",
 }

@@ -25,6 +25,13 @@ use crate::diagnostics::policies::absolute_bytes_min;
 pub(super) const READERS: &str = "/Channel/Readers";
 pub(super) const WRITERS: &str = "/Channel/Writers";
 
+/// Whether `key` are an organisation's endpoints, and `policy` is its administrators', as by default. An admission hands
+/// the endpoints over in its last step.
+fn are_own_endpoints(key: &Key, policy: &str) -> bool {
+    let organisation = key.path.strip_suffix("/Endpoints");
+    organisation.is_some() && organisation == policy.strip_suffix("/Admins")
+}
+
 pub(super) fn check(
     current: &Bundle,
     new: &Bundle,
@@ -55,6 +62,7 @@ pub(super) fn check(
             );
         } else if let Some(old) = old
             && before.rule(&old) != after.rule(&path)
+            && !are_own_endpoints(key, &path)
             && update.signers_satisfy(current, &old)
             && !update.signers_satisfy(new, &path)
         {

@@ -10,8 +10,9 @@ use client::lockout::{Impact, ineffective_revocation};
 use configtx::bundle::BundleError;
 use configtx::validator::consenters::{entries, quorum};
 use configtx::{Bundle, StructureError};
+use prost::Message as _;
 use protos::ChannelId;
-use protos::wire::common::Config;
+use protos::wire::common::{Config, ConfigUpdate};
 
 use super::verdict::{self, Usage};
 use crate::connect::tls_for;
@@ -20,7 +21,7 @@ use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
 use crate::membership::Transition;
 use crate::warnings::warn_once;
-use crate::{Failure, shares};
+use crate::{Failure, peers, shares};
 
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Preflight {
@@ -67,6 +68,7 @@ impl Preflight {
         warnings.extend(second_consenter_warning(current, &new));
         warn_once(update.channel(), &warnings);
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
+        peers::check(current, &new, &mut impact);
         Box::pin(access.check_nodes(current, &new, &mut impact)).await?;
         self.decide(update.channel(), &impact)
     }
@@ -95,7 +97,12 @@ impl Preflight {
     ) -> Result<(), Failure> {
         let warning = format!("cannot check the update against the channel's config: {cause}");
         warn_once(update.channel(), &[warning]);
-        self.decide(update.channel(), &Impact::without_config(update))
+        let mut impact = Impact::without_config(update);
+        let written = ConfigUpdate::decode(update.config_update().clone())?.write_set;
+        impact
+            .warnings
+            .extend(peers::capability_warnings(None, written.as_ref()));
+        self.decide(update.channel(), &impact)
     }
 
     fn decide(self, channel: &ChannelId, impact: &Impact) -> Result<(), Failure> {

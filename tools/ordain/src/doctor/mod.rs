@@ -1,6 +1,7 @@
 //! `ordain doctor`
 
 mod administrators;
+mod endpoints;
 mod failover;
 mod history;
 mod node_certificates;
@@ -31,7 +32,7 @@ use crate::{Failure, output};
 /// Checks the nodes remotely, as an operator or a peer sees them: readiness (/readyz), clocks and versions. For each
 /// channel, checks that the consenters are reachable; that their TLS certificates are valid, trusted, listed in the
 /// config and not about to expire; that BFT identities are valid and match the nodes; that there is a quorum; that
-/// maintenance mode is off; that old blocks have more than one copy; and that the connection file's administrators can
+/// each published endpoint serves blocks; that maintenance mode is off; that old blocks have more than one copy; and that the connection file's administrators can
 /// sign. In an organisation's directory, also checks its users' certificates. The command changes no node or channel.
 /// Run orderer doctor on a node's own machine to check its files, ports and settings.
 #[derive(Debug, clap::Args)]
@@ -127,6 +128,8 @@ async fn check_channels(
                     .extend(channel::findings(&config, tls, SystemTime::now(), &expiring, &running).await);
                 let failover = failover::finding(file, &config, &findings).await;
                 findings.extend(failover);
+                let endpoints = Box::pin(endpoints::findings(file, &config, &findings)).await;
+                findings.extend(endpoints);
                 findings.extend(config::findings(&config));
                 findings.extend(writers::findings(&config, options));
                 findings.extend(timeouts::finding(&config));

@@ -104,6 +104,17 @@ pub(crate) fn group_name<'a>(config: &'a Bundle, msp_id: &str) -> Result<&'a str
     name.ok_or_else(|| no_msp(config, msp_id))
 }
 
+/// An organisation's name in a config may differ from its MSP id.
+pub(crate) fn msp_id(config: &Bundle, name: &str) -> String {
+    let mut organisations = config.msps().orgs();
+    let named = organisations.find(|(path, _)| path.rsplit('/').next() == Some(name));
+    match named {
+        // Another organisation must not be able to capture an MSP id with the name of its group.
+        Some((_, msp)) if !config.msps().contains(name) => msp.name().to_owned(),
+        _ => name.to_owned(),
+    }
+}
+
 /// Returns the MSP that all [`msp_groups`] share.
 pub(crate) fn msp_settings(config: &Bundle, msp_id: &str) -> Result<FabricMspConfig, Failure> {
     let value = msp_value(config, msp_id).ok_or_else(|| no_msp(config, msp_id))?;

@@ -14,6 +14,7 @@ use client::config_edit::settings::{
     CapabilityGroup, remove_global_addresses, set_capabilities, set_maintenance,
 };
 use client::connection_file::OrdererAddresses;
+use configtx::Bundle;
 use configtx::capability::ChannelCapabilities;
 use configtx::duration::GoDuration;
 use configtx::policy_rule;
@@ -37,6 +38,9 @@ const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 pub(super) trait Edit: Args {
     /// Whether the channel is in maintenance mode before or after the change.
     const NEEDS_ORDERER_IDENTITY: bool = false;
+
+    /// Translates the arguments that `config` spells differently, such as an MSP ID for an organisation's name.
+    fn resolve(&mut self, _config: &Bundle) {}
 
     /// Applies the change, reading the files named in the arguments.
     fn apply(&self, config: Config) -> Result<Config, Failure>;
@@ -233,7 +237,7 @@ pub(super) struct Task<E: Edit> {
 impl<E: Edit> Task<E> {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self {
-            edit,
+            mut edit,
             how,
             connection,
         } = self;
@@ -246,6 +250,7 @@ impl<E: Edit> Task<E> {
         })
         .await?;
         session.file.orderers.extend(edit.new_node());
+        edit.resolve(&session.config().await?.bundle);
         output::warn(&edit.warnings(&session).await);
         how.change(&session, |config| edit.apply(config)).await
     }

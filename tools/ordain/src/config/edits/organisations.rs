@@ -9,12 +9,13 @@ use client::connection::Address;
 use client::crypto::revocation::omissions;
 use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
+use configtx::Bundle;
 use configtx::identity::Certificate;
 use protos::wire::common::{Config, ConfigGroup};
 
 use super::Edit;
 use crate::config::file;
-use crate::lookup::channels::msp_settings;
+use crate::lookup::channels::{group_name, msp_id, msp_settings};
 use crate::lookup::member_channels::other_memberships;
 use crate::lookup::session::Session;
 use crate::{Failure, ca_chain, output};
@@ -183,12 +184,12 @@ impl Edit for RemoveOrg {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct SetOrgMsp {
-    /// The organisation's name in the config.
+    /// The organisation's MSP id, or its name in the config.
     name: String,
     /// The new MSP directory.
     #[arg(long, value_name = "DIR")]
     org_msp: PathBuf,
-    /// The MSP id, which cannot change [default: the organisation's name].
+    /// The MSP id, which cannot change [default: the organisation's current one].
     #[arg(long, value_name = "ID")]
     org_msp_id: Option<String>,
 }
@@ -221,6 +222,14 @@ impl SetOrgMsp {
 }
 
 impl Edit for SetOrgMsp {
+    fn resolve(&mut self, config: &Bundle) {
+        let id = msp_id(config, &self.name);
+        if let Ok(name) = group_name(config, &id) {
+            name.clone_into(&mut self.name);
+            self.org_msp_id.get_or_insert(id);
+        }
+    }
+
     async fn warnings(&self, session: &Session) -> Vec<String> {
         let others = other_channels(session, &self.name).await;
         others
@@ -254,7 +263,7 @@ impl Edit for SetAnchorPeers {
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct SetEndpoints {
-    /// The organisation's name in the config.
+    /// The organisation's MSP id, or its name in the config.
     name: String,
     /// The complete list of endpoints.
     #[arg(value_name = "HOST:PORT", required = true)]
@@ -262,6 +271,18 @@ pub(in crate::config) struct SetEndpoints {
 }
 
 impl Edit for SetEndpoints {
+    fn resolve(&mut self, config: &Bundle) {
+        let (id, organisations) = (
+            msp_id(config, &self.name),
+            config.orderer().organizations.values(),
+        );
+        // Several groups can have one MSP ID.
+        let matching = organisations.filter(|org| org.msp_id == id);
+        if let Some(org) = matching.min_by_key(|org| org.name != self.name) {
+            self.name.clone_from(&org.name);
+        }
+    }
+
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(organisation::set_endpoints(config, &self.name, &self.addresses)?)
     }

@@ -147,7 +147,7 @@ fn verb(kind: ChangeKind) -> &'static str {
 
 /// Names the kinds of entries that a change of an MSP adds and removes.
 fn msp_entries(change: &Change) -> String {
-    if !change.key.path.ends_with(keys::MSP) {
+    if change.key.kind != Kind::Value || change.key.path.rsplit('/').next() != Some(keys::MSP) {
         return String::new();
     }
     let describe = |detail: &Detail| {

@@ -13,6 +13,7 @@ use crate::config::preflight::new_config;
 use crate::config::report::Report;
 use crate::config::task::ChangeArgs;
 use crate::lookup::administrators::await_admission;
+use crate::lookup::channels::msp_id;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
 use crate::{Failure, output};
@@ -186,15 +187,4 @@ fn shared_ca(accepting: &[String]) -> Failure {
         accepting.join(", ")
     ))
     .hint("have each run ordain config revoke --crl with your lists, which are saved in msp/crls, or remove it with ordain config remove-member")
-}
-
-/// An organisation's name in a config may differ from its MSP id.
-fn msp_id(config: &Bundle, name: &str) -> String {
-    let mut organisations = config.msps().orgs();
-    let named = organisations.find(|(path, _)| path.rsplit('/').next() == Some(name));
-    match named {
-        // Another organisation must not be able to capture an MSP id with the name of its group.
-        Some((_, msp)) if !config.msps().contains(name) => msp.name().to_owned(),
-        _ => name.to_owned(),
-    }
 }

@@ -5,6 +5,7 @@ mod replace;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use client::config_change::printable;
 use client::config_edit::consenter::{self, TlsCertificates, TlsChange};
 use client::config_edit::{EditError, bft_consenter};
 use client::connection::Address;
@@ -12,10 +13,10 @@ use client::connection_file::OrdererAddresses;
 use protos::wire::common::Config;
 
 use super::Edit;
-use crate::Failure;
 use crate::config::file;
 use crate::enrolment::Enrolment;
 use crate::lookup::session::{Progress, Session};
+use crate::{Failure, peers};
 
 pub(in crate::config) use replace::ReplaceConsenter;
 
@@ -174,6 +175,14 @@ pub(in crate::config) struct RemoveConsenter {
 impl Edit for RemoveConsenter {
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(consenter::remove_consenter(config, &self.address)?)
+    }
+
+    async fn warnings(&self, session: &Session) -> Vec<String> {
+        let Ok(current) = session.config().await else {
+            return Vec::new();
+        };
+        let advice = peers::endpoint_advice(&current.bundle, &self.address.to_string(), None);
+        advice.iter().map(|text| printable(text)).collect()
     }
 }
 

@@ -16,14 +16,14 @@ use crate::config::replacement::{is_consenter, wait_before_step};
 use crate::config::report::Report;
 use crate::config::task::ChangeArgs;
 use crate::config::votes::require_connected;
-use crate::connect::{ConnectionArgs, is_same_address};
+use crate::connect::ConnectionArgs;
 use crate::consenters::is_same_node;
 use crate::lookup::history::find_config;
 use crate::lookup::member_channels::unchanged_channels;
 use crate::lookup::session::{Login, Session};
 use crate::membership::Watch;
 use crate::warnings::warn;
-use crate::{Failure, output};
+use crate::{Failure, output, peers};
 
 #[derive(Debug, Args)]
 pub(in crate::config) struct ReplaceConsenter {
@@ -231,26 +231,10 @@ impl Nodes {
 
     /// Endpoints have their own policy, and need not be the consenters' addresses, so the command does not change them.
     fn endpoint_advice(&self, config: &Bundle) -> Vec<String> {
-        let (old, new) = (self.old.to_string(), self.new.to_string());
-        let mut advice = Vec::new();
-        for org in config.orderer().organizations.values() {
-            let mut endpoints = org.endpoints.clone();
-            endpoints.retain(|endpoint| !is_same_address(endpoint, &old));
-            if endpoints.len() == org.endpoints.len() || self.old.is_same(&self.new) {
-                continue;
-            }
-            if !endpoints.contains(&new) {
-                endpoints.push(new.clone());
-            }
-            advice.push(format!(
-                "{old} is still an endpoint of {name}. After the replacement, update the connection files and run: \
-                 ordain config set-endpoints {name} {} --channel {}",
-                endpoints.join(" "),
-                config.channel_id(),
-                name = org.name
-            ));
+        if self.old.is_same(&self.new) {
+            return Vec::new();
         }
-        advice
+        peers::endpoint_advice(config, &self.old.to_string(), Some(&self.new.to_string()))
     }
 }
 

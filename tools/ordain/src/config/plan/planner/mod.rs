@@ -27,7 +27,8 @@ use configtx::identity::Certificate;
 use configtx::policy_rule::parse_policy;
 use configtx::validator::consenters::{address, check_identity, entries, has_same_key};
 use configtx::{Bundle, keys};
-use protos::wire::common::{Config, ConfigGroup, Consenter};
+use prost::Message as _;
+use protos::wire::common::{Config, ConfigGroup, Consenter, OrdererAddresses};
 
 use super::nodes::{application_name, is_read_only, orderer_org};
 use super::sequence::Draft;
@@ -38,6 +39,8 @@ use crate::consenters::{is_at_same_address, is_same_node};
 use crate::organisation::moves::Move;
 use crate::shares::owners;
 use compare::{Difference, OUTDATED, compare};
+
+const ORDERER_ADMINS: &str = "/Channel/Orderer/Admins";
 
 /// The planner's inputs besides the config and the file.
 #[derive(Default)]
@@ -78,7 +81,10 @@ pub(super) fn plan(
         admit(draft, member, context.read_only)?;
     }
     let difference = compare(draft.latest(), member, context)?;
+    let is_own = |entry: &Consenter| owners(draft.latest(), entry).contains(msp_id);
+    let is_newcomer = !entries(draft.latest()).iter().any(is_own);
     let mut planner = Planner {
+        last_newcomer: difference.arriving.last().filter(|_| is_newcomer).cloned(),
         draft,
         member,
         context,
@@ -97,19 +103,49 @@ fn admit(draft: &mut Draft, member: &Member, read_only: bool) -> Result<(), Fail
         // The organisation's own administrator could otherwise add the policy.
         application.mod_policy = format!("/Channel/{}/{}", keys::APPLICATION, keys::ADMINS);
     }
+    let orderer = (!member.nodes.is_empty()).then(|| orderer_group(member, draft.latest()));
+    let orderer = orderer.transpose()?;
     draft.step(|mut config| -> Result<_, Failure> {
-        if !member.nodes.is_empty() {
-            let orderer = orderer_group(member, &config)?;
+        if let Some(orderer) = orderer {
             config = add_organisation(config, Part::Orderer, name, orderer)?;
         }
         Ok(add_organisation(config, Part::Application, name, application)?)
     })
 }
 
-fn orderer_group(member: &Member, config: &Config) -> Result<ConfigGroup, Failure> {
+/// Returns the orderer group of a member whose nodes are not consenters yet. Gateways fail at a node that only follows, so
+/// each endpoint is published with its consenter; only `V3_0` requires the first one now.
+///
+/// A member need not sign its own admission, so the other organisations administer the endpoints until all are published.
+fn orderer_group(member: &Member, config: &Bundle) -> Result<ConfigGroup, Failure> {
     let mut group = member.group(Part::Orderer)?;
-    adapt_orderer_group(&mut group, &member.msp_id, config);
+    adapt_orderer_group(&mut group, &member.msp_id, config.config());
+    let required = usize::from(config.capabilities().v3());
+    if let Some(endpoints) = group
+        .values
+        .get_mut(keys::ENDPOINTS)
+        .filter(|_| member.nodes.len() > required)
+    {
+        let addresses = member.nodes[..required]
+            .iter()
+            .map(|node| node.address.to_string())
+            .collect();
+        endpoints.value = OrdererAddresses { addresses }.encode_to_vec().into();
+        ORDERER_ADMINS.clone_into(&mut endpoints.mod_policy);
+    }
     Ok(group)
+}
+
+/// Lets the orderer organisation `name` administer its endpoints, which [`orderer_group`] has left to the others.
+fn hand_over_endpoints(config: &mut Config, name: &str) -> Option<()> {
+    let organisations = &mut config
+        .channel_group
+        .as_mut()?
+        .groups
+        .get_mut(keys::ORDERER)?
+        .groups;
+    let endpoints = organisations.get_mut(name)?.values.get_mut(keys::ENDPOINTS)?;
+    (endpoints.mod_policy == ORDERER_ADMINS).then(|| keys::ADMINS.clone_into(&mut endpoints.mod_policy))
 }
 
 fn expel(draft: &mut Draft, msp_id: &str, context: &Context<'_>) -> Result<(), Failure> {
@@ -133,6 +169,8 @@ struct Planner<'a> {
     context: &'a Context<'a>,
     /// The endpoints to delete. The last endpoint stays until there is another one, because `V3_0` requires one.
     withdrawn: Vec<String>,
+    /// The last node to add, if the member has no consenter yet.
+    last_newcomer: Option<Consenter>,
 }
 
 impl Planner<'_> {
@@ -190,7 +228,12 @@ impl Planner<'_> {
             server: new.server_tls_cert.clone(),
         };
         let node = address(new).parse()?;
-        self.step(None, &[address(new)], |config| {
+        let org = orderer_org(self.draft.latest(), &self.member.msp_id).map(|org| org.name.clone());
+        let completed = org.filter(|_| self.last_newcomer.as_ref() == Some(new));
+        self.step(None, &[address(new)], |mut config| {
+            if let Some(name) = completed {
+                hand_over_endpoints(&mut config, &name);
+            }
             add_node(config, &node, &tls, &enrolment(new))
         })
     }
@@ -311,7 +354,7 @@ impl Planner<'_> {
         member
             .nodes
             .retain(|node| addresses.contains(&node.address.to_string()));
-        let mut group = orderer_group(&member, config.config())?;
+        let mut group = orderer_group(&member, config)?;
         if let Some((msp, current)) = group.values.get_mut(keys::MSP).zip(msp_value(config, msp_id)) {
             msp.value = current.clone();
         }

@@ -3,6 +3,7 @@ use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use client::config_edit::msp::set_msp;
+use client::config_edit::settings::{CapabilityGroup, set_capabilities};
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use client::genesis::{BatchSpec, ConsensusKind, MemberNode, assemble};
 use configtx::intake;
@@ -499,5 +500,29 @@ fn old_entry_with_the_same_port_is_a_move_only_with_a_new_certificate() {
             moves,
             "{host}"
         );
+    }
+}
+
+#[test]
+fn newcomer_gets_each_endpoint_with_its_consenter() {
+    for (capability, nodes, expected) in [
+        ("V2_0", "10", &["", "a:10"][..]),
+        ("V2_0", "10 11", &["", "a:10", "a:10 a:11"]),
+        ("V3_0", "10", &["a:10", "a:10"]),
+        ("V3_0", "10 11", &["a:10", "a:10", "a:10 a:11"]),
+    ] {
+        let mut channel = Channel::new(RAFT, &[]);
+        if capability != "V3_0" {
+            channel.edit(|config| {
+                set_capabilities(config, CapabilityGroup::Channel, &[capability.to_owned()].into())
+            });
+        }
+        let lines = channel.update(&file(nodes), "");
+        let published = |config: &Arc<Bundle>| Some(orderer_org(config, "A")?.endpoints.join(" "));
+        let steps: Vec<_> = channel.0.iter().rev().filter_map(published).collect();
+        assert_eq!(steps, expected, "{capability}: {lines:?}");
+        let root = crate::config::plan::sequence::root(&channel.0[0]);
+        let endpoints = &root.groups[keys::ORDERER].groups["A"].values[keys::ENDPOINTS];
+        assert_eq!(endpoints.mod_policy, keys::ADMINS);
     }
 }
