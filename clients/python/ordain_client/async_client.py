@@ -1,4 +1,4 @@
-"""The client for asyncio. It runs the calls of `Client` on threads, so both behave alike."""
+"""The client for asyncio. It runs the calls of `Client` in the background, so both behave alike."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from .client import Client, Until
 from .connection_file import ConnectionFile
 from .cursor import Cursor
 from .errors import ClosedError
-from .gather import spawn
 from .prover import Proof
+from .threads import spawn
 from .transaction import Receipt, SignedTransaction, Transaction
 
 

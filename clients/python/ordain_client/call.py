@@ -52,6 +52,6 @@ class Call:
             raise unknown from error
 
     def check(self) -> None:
-        """Ends a thread that still works for the call."""
+        """Ends the work that still runs for the call."""
         if self._is_over:
             raise ClosedError("the submission was cancelled")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import threading
 import time
 from collections.abc import Iterator
@@ -14,13 +13,15 @@ from functools import lru_cache
 from .config import ChannelConfig, faulty_max
 from .config_file import ConfigFile
 from .connection_file import ConnectionFile
-from .deadline import PAUSE, Deadline
+from .deadline import PAUSE, Deadline, log_failure
 from .discovery import Discovery
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
-from .gather import gather, spawn
+from .gather import gather_blocking
+from .loop import on_thread
 from .messages import Block, Status
 from .orderer import CONNECT, SILENCE, IdleError, Orderer, only_block, seek
 from .signer import Signer
+from .threads import PerProcess, spawn
 from .trust import Trust
 
 FOR_EVER = 2**64 - 1
@@ -43,8 +44,7 @@ class Chain:
         self._avoided_until: dict[Orderer, float] = {}
         self._undelivered: dict[Orderer, int] = {}
         """The block at which an orderer's last stream has failed or timed out."""
-        self._locks: dict[int, threading.Lock] = {}
-        """By process ID, because a survey does not continue in a forked child."""
+        self._survey_lock = PerProcess(threading.Lock)
         self._newest_at = -math.inf
         self._newest: tuple[Orderer, Block] | ClientError = UnavailableError()
 
@@ -76,17 +76,30 @@ class Chain:
         """Returns the most advanced orderer and its newest header, as of at most `age_max` seconds ago."""
         self.discovery.poll()
         now = time.monotonic()
-        with self._locks.setdefault(os.getpid(), threading.Lock()):
-            if now - self._newest_at >= (0 if isinstance(self._newest, UnavailableError) else age_max):
+        with self._survey_lock():
+            if self._is_outdated(now, age_max):
                 started = time.monotonic()
                 try:
                     self._newest = self._survey()
                 except ClientError as error:
                     self._newest = error
                 self._newest_at = started
-            if isinstance(self._newest, ClientError):
-                raise self._newest.with_traceback(None)
-            return self._newest
+            return self._last_survey()
+
+    async def recent(self, age_max: float) -> tuple[Orderer, Block]:
+        """Like `newest`, for coroutines."""
+        if self._is_outdated(time.monotonic(), age_max):
+            return await on_thread(self.newest, age_max)
+        self.discovery.poll()  # blocks only before the first survey
+        return self._last_survey()
+
+    def _is_outdated(self, now: float, age_max: float) -> bool:
+        return now - self._newest_at >= (0 if isinstance(self._newest, UnavailableError) else age_max)
+
+    def _last_survey(self) -> tuple[Orderer, Block]:
+        if isinstance(newest := self._newest, ClientError):
+            raise newest.with_traceback(None)
+        return newest
 
     def follow(self, number: int, patience: float, must_exist: bool = False) -> Iterator[Block]:
         """Yields the blocks from `number` on, until the client is closed."""
@@ -100,7 +113,7 @@ class Chain:
         """
         previous: Block | None = None
         config: ChannelConfig | None = None
-        heard = time.monotonic()
+        heard, logged_at = time.monotonic(), -math.inf
         while number < until:
             is_waiting, signer = False, self.signer
             try:
@@ -135,6 +148,9 @@ class Chain:
                 elif not is_waiting and time.monotonic() - heard >= patience:
                     raise
                 else:
+                    if not is_waiting and logged_at < heard:
+                        logged_at = time.monotonic()
+                        log_failure(error, patience)
                     time.sleep(PAUSE)
 
     def _block(self, number: int) -> Block:
@@ -218,7 +234,7 @@ class Chain:
         """Returns the most advanced orderer and its newest header. `best_effort` allows orderers that may lag."""
         request, listed = seek(self.signer, None, None, best_effort=best_effort), len(self.orderers)
         needed = max(2 * faulty_max(listed) + 1, (listed + 1) // 2)
-        results = gather(
+        results = gather_blocking(
             self.orderers,
             lambda orderer: self._tip(orderer, request),
             is_enough=lambda tips: max(sum(isinstance(tip, Block) for tip in tips), sum(map(_denies, tips))) >= needed,

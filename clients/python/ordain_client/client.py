@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import atexit
 import operator
-import os
 import warnings
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
 from typing import Literal, SupportsIndex, TypeVar
@@ -18,10 +17,12 @@ from .connection_file import ConnectionFile
 from .cursor import Cursor, Place, parse_position, position_lost
 from .deadline import Deadline
 from .errors import RefusedError, UntrustedError
+from .loop import on_thread
 from .messages import Block
 from .prover import Proof, fetch_proof
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
+from .threads import PerProcess
 from .transaction import Receipt, SignedTransaction, Transaction, current_process, transactions
 from .window import Job, Window
 
@@ -59,7 +60,7 @@ class Client:
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
-        self._windows: dict[tuple[int, str], Window] = {}
+        self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
         # gRPC can deadlock if a channel is still open when the interpreter shuts down.
         atexit.register(self.close)
 
@@ -79,15 +80,14 @@ class Client:
         return self._height_job().run()
 
     def _height_job(self) -> Job[int]:
-        return self._read_job(lambda deadline: deadline.retry(self._chain.newest)[1].number + 1)
+        async def height(deadline: Deadline) -> int:
+            return (await deadline.retry(lambda: on_thread(self._chain.newest)))[1].number + 1
 
-    def _read_job(self, work: Callable[[Deadline], Result]) -> Job[Result]:
+        return self._read_job(height)
+
+    def _read_job(self, work: Callable[[Deadline], Awaitable[Result]]) -> Job[Result]:
         deadline = self._chain.deadline(self._patience)
-        return Job(self._window("reads"), deadline, lambda: work(deadline))
-
-    def _window(self, kind: str) -> Window:
-        """A forked child gets new windows, because it must not run its parent's jobs."""
-        return self._windows.setdefault((os.getpid(), kind), Window())
+        return Job(self._reads(), deadline, lambda: work(deadline))
 
     def sign(self, data: bytes | str) -> SignedTransaction:
         """Deprecated: use `prepare` or `submit(data)`. Signs a transaction offline."""
@@ -106,8 +106,8 @@ class Client:
     def _prepare_job(self, data: bytes | str) -> Job[SignedTransaction]:
         content = _to_bytes(data)
 
-        def prepare(deadline: Deadline) -> SignedTransaction:
-            deadline.retry(self._submitter.refresh_height)
+        async def prepare(deadline: Deadline) -> SignedTransaction:
+            await deadline.retry(self._submitter.refresh_height)
             return self._submitter.sign(content)
 
         return self._read_job(prepare)
@@ -129,24 +129,23 @@ class Client:
         signer = self._chain.signer
         if not isinstance(data, SignedTransaction):
             data = self._submitter.sign(_to_bytes(data), is_private=True)
-        channel = read_channel_header(data._envelope).text(4)
-        if channel != self._channel:
+        elif (channel := read_channel_header(data._envelope).text(4)) != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
         return Call(data, signer, self._chain.deadline(self._patience))
 
     def _submit_job(self, call: Call) -> Job[Receipt]:
-        return Job(self._window("submissions"), call.deadline, lambda: self._submit(call), len(call.transaction.data))
+        return Job(self._submissions(), call.deadline, lambda: self._submit(call), len(call.transaction.data))
 
-    def _submit(self, call: Call) -> Receipt:
+    async def _submit(self, call: Call) -> Receipt:
         try:
-            return self._submitter.submit(call)
+            return await self._submitter.submit(call)
         except RefusedError:
             # Another certificate gives another ID, so a presigned transaction is never signed again.
             may_sign_again = call.transaction._origin.is_private and not call.may_be_ordered
-            if not may_sign_again or not self._chain.discovery.has_renewed(call.signer):
+            if not may_sign_again or not await on_thread(self._chain.discovery.has_renewed, call.signer):
                 raise
         call.transaction, call.is_ruled_out = self._submitter.sign(call.transaction.data, is_private=True), False
-        return self._submitter.submit(call)
+        return await self._submitter.submit(call)
 
     def follow(
         self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
@@ -180,7 +179,9 @@ class Client:
         index = position.index if isinstance(position, Receipt) else position.place.index
         receipt = Receipt(position.tx_id, _block_number(position.block, "block"), _block_number(index, "index"))
         start = _block_number(from_config, "from_config")
-        return self._read_job(lambda deadline: fetch_proof(self._chain, receipt, start, self._patience, deadline))
+        return self._read_job(
+            lambda deadline: on_thread(fetch_proof, self._chain, receipt, start, self._patience, deadline)
+        )
 
     def _batches(self, start: int | str | Cursor, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
         """Validates the arguments immediately, and returns the transactions block by block."""

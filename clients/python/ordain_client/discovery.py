@@ -18,10 +18,10 @@ from .config_file import ConfigFile, rank
 from .connection_file import ConnectionFile
 from .endpoints import Endpoints, Selection
 from .errors import ClientError
-from .gather import spawn
 from .messages import Block
 from .orderer import CONNECT, Orderer, only_block, seek
 from .signer import Signer
+from .threads import PerProcess, spawn
 
 INTERVAL = 2.0
 """Seconds between checks, and the longest delay that the first check adds to a call."""
@@ -55,25 +55,25 @@ class Discovery:
         self._due: dict[int, float] = {}
         """By process ID, because a check does not continue in a forked child."""
         self._is_closed = False
-        self._lock = threading.Lock()
+        self._lock = PerProcess(threading.Lock)
 
     def close(self) -> None:
         """Closes all connections."""
-        with self._lock:
+        with self._lock():
             self._is_closed = True
             for orderer in [*self._known.values(), *self._probing]:
                 orderer.close()
 
     def poll(self) -> None:
         """Starts a check in the background if one is due."""
-        with self._lock:
+        with self._lock():
             if time.monotonic() >= self._due.get(os.getpid(), -math.inf) and not self._is_closed:
                 self._due[os.getpid()] = math.inf
                 check = spawn(self._check)
                 if not self._first:
                     self._first, self._first_until = check, time.monotonic() + INTERVAL
-        if self._first and not self._first.done():
-            wait([self._first], max(self._first_until - time.monotonic(), 0))
+        if self._first and (left := self._first_until - time.monotonic()) > 0 and not self._first.done():
+            wait([self._first], left)
 
     def has_renewed(self, refused: Signer) -> bool:
         """Whether the files have newer certificates than `refused`, which are in use now."""
@@ -185,7 +185,7 @@ class Discovery:
                 self._apply()
 
     def _apply(self) -> None:
-        with self._lock:
+        with self._lock():
             if self._is_closed:
                 return
             used = self._selection.used
@@ -237,7 +237,7 @@ class Discovery:
 
     def _request(self, address: str, file: ConnectionFile, request: Callable[[Orderer], Result]) -> Result | None:
         """Uses a new connection. Returns None after an error."""
-        with self._lock:
+        with self._lock():
             if self._is_closed:
                 return None
             self._probing.add(orderer := Orderer(address, file))
@@ -246,6 +246,6 @@ class Discovery:
         except ClientError:
             return None
         finally:
-            with self._lock:
+            with self._lock():
                 self._probing.remove(orderer)
                 orderer.close()

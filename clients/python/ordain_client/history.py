@@ -14,8 +14,8 @@ from functools import partial
 from itertools import cycle, islice, takewhile
 
 from .errors import ClientError, UnavailableError, UntrustedError
-from .gather import spawn
 from .messages import Block
+from .threads import spawn
 
 REQUESTS_MAX = 32
 """The most requests in flight."""

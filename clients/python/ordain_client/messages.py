@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 VARINT, FIXED64, LENGTH_DELIMITED, START_GROUP, END_GROUP, FIXED32 = range(6)
+MALFORMED = "truncated or malformed message"
 
 
 class Status(IntEnum):
@@ -59,6 +60,8 @@ def height_prefix(height: int) -> bytes:
 
 
 def _varint(value: int) -> bytes:
+    if value <= 0x7F:
+        return bytes((value,))
     digits = []
     while value > 0x7F:
         digits.append(value & 0x7F | 0x80)
@@ -66,56 +69,54 @@ def _varint(value: int) -> bytes:
     return bytes([*digits, value])
 
 
+def _read_varint(content: bytes, at: int) -> tuple[int, int]:
+    """Returns the value and its end."""
+    value = shift = 0
+    while at < len(content):
+        digit, at = content[at], at + 1
+        value |= (digit & 0x7F) << shift
+        if digit <= 0x7F:
+            return value, at
+        shift += 7
+        if shift > 63:
+            raise ValueError("varint is too long")
+    raise ValueError(MALFORMED)
+
+
 class Message:
     """A decoded message. Raises ValueError if the bytes are malformed."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
-        self._at = 0
-        self._fields: dict[int, list[int | bytes]] = {}
-        self._number_ends: dict[int, int] = {}
-        open_groups = 0
-        while self._at < len(content) or open_groups:
-            field, kind = divmod(self._read_varint(), 8)
-            if kind == START_GROUP:
-                open_groups += 1
-            elif kind == END_GROUP and open_groups:
-                open_groups -= 1
+        self._numbers: dict[int, tuple[int, int]] = {}
+        """The last value of each numeric field, and its end."""
+        self._strings: dict[int, list[bytes]] = {}
+        at = open_groups = 0
+        while at < len(content) or open_groups:
+            tag, at = _read_varint(content, at)
+            field, kind = tag >> 3, tag & 7
+            if kind == VARINT:
+                value, at = _read_varint(content, at)
+                if not open_groups:
+                    self._numbers[field] = value, at
+            elif kind == LENGTH_DELIMITED:
+                size, start = _read_varint(content, at)
+                at = start + size
+                if not open_groups:
+                    self._strings.setdefault(field, []).append(content[start:at])
+            # No known field is a group or has a fixed size.
+            elif kind == START_GROUP or (kind == END_GROUP and open_groups):
+                open_groups += 1 if kind == START_GROUP else -1
+            elif kind in (FIXED64, FIXED32):
+                at += 8 if kind == FIXED64 else 4
             else:
-                value = self._read_value(kind)
-                # No known field is a group or has a fixed size.
-                if not open_groups and kind in (VARINT, LENGTH_DELIMITED):
-                    self._fields.setdefault(field, []).append(value)
-                if not open_groups and kind == VARINT:
-                    self._number_ends[field] = self._at
-
-    def _read_varint(self) -> int:
-        value = shift = 0
-        while True:
-            digit = self._read(1)[0]
-            value |= (digit & 0x7F) << shift
-            shift += 7
-            if digit <= 0x7F:
-                return value
-            if shift > 63:
-                raise ValueError("varint is too long")
-
-    def _read_value(self, kind: int) -> int | bytes:
-        if kind == VARINT:
-            return self._read_varint()
-        sizes = {FIXED64: 8, FIXED32: 4}
-        return self._read(self._read_varint() if kind == LENGTH_DELIMITED else sizes.get(kind, -1))
-
-    def _read(self, size: int) -> bytes:
-        end = self._at + size
-        if size < 0 or end > len(self._content):
-            raise ValueError("truncated or malformed message")
-        start, self._at = self._at, end
-        return self._content[start:end]
+                raise ValueError(MALFORMED)
+        if at > len(content):
+            raise ValueError(MALFORMED)
 
     def number(self, field: int) -> int:
         """The value of a numeric field; 0 if it is missing."""
-        return next((value for value in reversed(self._fields.get(field, [])) if isinstance(value, int)), 0)
+        return self._numbers[field][0] if field in self._numbers else 0
 
     def uint32(self, field: int) -> int:
         """The value of a 32-bit field. Protobuf ignores higher bits."""
@@ -123,11 +124,11 @@ class Message:
 
     def all(self, field: int) -> list[bytes]:
         """The values of a repeated field."""
-        return [value for value in self._fields.get(field, []) if isinstance(value, bytes)]
+        return list(self._strings.get(field, ()))
 
     def bytes(self, field: int) -> bytes:
         """The value of a field; empty if it is missing."""
-        return (self.all(field) or [b""])[-1]
+        return self._strings[field][-1] if field in self._strings else b""
 
     def text(self, field: int) -> str:
         """The value of a field as text."""
@@ -143,7 +144,7 @@ class Message:
 
     def after(self, field: int) -> Message:
         """The fields after the last value of a numeric field, which replaces the earlier variants of its `oneof`."""
-        return Message(self._content[self._number_ends[field] :]) if field in self._number_ends else self
+        return Message(self._content[self._numbers[field][1] :]) if field in self._numbers else self
 
 
 def _der(tag: int, content: bytes) -> bytes:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import secrets
-import threading
 import time
 from collections.abc import Iterator
 from itertools import islice
@@ -12,10 +11,13 @@ from itertools import islice
 import grpc
 
 from .connection_file import ConnectionFile
+from .connections import CONNECTIONS, Connections
 from .errors import ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError
+from .loop import launch, result_of, until_done
 from .messages import Block, HeaderType, Message, Status, encode, status_name
 from .signer import Signer
 from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, Answer, Disposition
+from .threads import PerProcess
 from .window import Shared
 
 CONNECT = 5.0
@@ -47,23 +49,22 @@ class Orderer:
         """Whether the orderer has failed to respond, and has not responded since."""
         self.failover_error = ""
         """Names the other endpoints that were tried in vain."""
-        self.pinged_at = self._heard_at = -math.inf
+        self.pinged_at = -math.inf
         self._file, self._response_bytes_max = file, response_bytes_max
         self._limited: Orderer | None = None
         self._is_closed = self._was_in_maintenance = False
-        self._lock = threading.Lock()
+        self._connections = PerProcess(Connections)
         self._shared_ping = Shared(self._check_health)
-        self._connection = self._connect()
-        self._previous: grpc.Channel | None = None
 
     def use(self, file: ConnectionFile) -> None:
         """Uses other TLS settings for new calls. Calls in flight keep their connection until the next change."""
-        with self._lock:
+        own = self._connections()
+        with CONNECTIONS:
             has_changed, self._file = file.tls_pems != self._file.tls_pems, file
             if has_changed:
-                if self._previous:
-                    self._previous.close()
-                self._previous, self._connection = self._connection, self._connect()
+                if own.previous:
+                    own.previous.close()
+                own.previous, own.current = own.current, None
                 self._close_limited()
 
     def _connect(self) -> grpc.Channel:
@@ -80,11 +81,10 @@ class Orderer:
 
     def close(self) -> None:
         """Closes the connection and cancels its calls."""
-        with self._lock:
+        own = self._connections()
+        with CONNECTIONS:
             self._is_closed = self.is_suspect = True
-            self._connection.close()
-            if self._previous:
-                self._previous.close()
+            own.close()
             self._close_limited()
 
     def _close_limited(self) -> None:
@@ -92,26 +92,31 @@ class Orderer:
             self._limited.close()
         self._limited = None
 
-    def ping(self, unless_heard_within: float = 0.0) -> None:
+    async def ping(self, unless_heard_within: float = 0.0) -> None:
         """Raises unless the orderer responds. Without this, a message that was never sent looks like a lost one."""
         self.pinged_at = time.monotonic()
-        if self.is_suspect or self.pinged_at - self._heard_at >= unless_heard_within:
-            self._shared_ping()
+        if self.is_suspect or self.pinged_at - self._connections().heard_at >= unless_heard_within:
+            await result_of(self._shared_ping.start())
 
-    def _check_health(self) -> None:
+    async def _check_health(self) -> None:
         try:
-            next(self._call("/grpc.health.v1.Health/Check", b"", CONNECT), None)
+            await self._request("/grpc.health.v1.Health/Check", b"", CONNECT)
         except grpc.RpcError as error:
             if error.code() in NO_RESPONSE:
                 raise UnavailableError(self._describe(error)) from error
 
     def submit(self, request: bytes, is_idempotent: bool) -> Answer:
+        """Like `broadcast`, for callers that block."""
+        return launch(self.broadcast(request, is_idempotent)).result()
+
+    async def broadcast(self, request: bytes, is_idempotent: bool) -> Answer:
         """Sends a request, and waits until its envelope is in a durable block."""
         mode = ("x-idempotent", "true") if is_idempotent else ("x-acknowledge", "committed")
         timeout = SILENCE + len(request) / UPLOAD_RATE_MIN
         try:
-            # Reading to the end avoids a cancellation, which orderers log.
-            (response,) = self._call("/orderer.AtomicBroadcast/Broadcast", request, timeout, (mode,))
+            response = await self._request("/orderer.AtomicBroadcast/Broadcast", request, timeout, (mode,))
+            if response is None:
+                raise ValueError("the stream is empty")
             return Answer.read(response, is_idempotent)
         except grpc.RpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED and MESSAGE_TOO_LARGE in str(error.details()):
@@ -139,7 +144,7 @@ class Orderer:
     def header(self, signer: Signer, number: int, is_optional: bool) -> Block:
         """Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another."""
         orderer = self
-        with self._lock:
+        with CONNECTIONS:
             if is_optional and not self._is_closed:
                 orderer = self._limited = self._limited or Orderer(self.address, self._file, OPTIONAL_BYTES_MAX)
         blocks = orderer.deliver(seek(signer, number, number, best_effort=True, headers=True), SILENCE)
@@ -178,42 +183,68 @@ class Orderer:
         was, self._was_in_maintenance = self._was_in_maintenance, is_now
         return is_now or was
 
-    def _call(
-        self,
-        path: str,
-        request: bytes,
-        timeout: float,
-        metadata: tuple[tuple[str, str], ...] = (),
-        may_idle: bool = False,
-    ) -> Iterator[bytes]:
-        with self._lock:
-            if self._is_closed:
-                raise ClosedError
-            connection, started = self._connection, time.monotonic()
+    async def _request(
+        self, path: str, request: bytes, timeout: float, metadata: tuple[tuple[str, str], ...] = ()
+    ) -> bytes | None:
+        """Returns the only response. On the wire, a unary call is a stream of one request, and it needs no thread."""
+        own = self._connections()
+        with CONNECTIONS:
+            connection, started = self._open(own), time.monotonic()
+            if path not in own.methods:
+                own.methods[path] = connection.unary_unary(path)
+            call = own.methods[path].future(request, timeout=timeout, metadata=metadata)
+        await until_done(call)
+        try:
+            response = call.result()
+        except grpc.RpcError as error:
+            self._record_failure(error, connection, started)
+            raise
+        own.heard_at, self.is_suspect = time.monotonic(), False
+        return response
+
+    def _call(self, path: str, request: bytes, timeout: float, may_idle: bool = False) -> Iterator[bytes]:
+        own = self._connections()
+        with CONNECTIONS:
+            connection, started = self._open(own), time.monotonic()
             method: grpc.UnaryStreamMultiCallable[bytes, bytes] = connection.unary_stream(path)
-            call = method(request, timeout=timeout, metadata=metadata)
+            call = method(request, timeout=timeout)
         try:
             for response in call:
-                self._heard_at, self.is_suspect = time.monotonic(), False
+                own.heard_at, self.is_suspect = time.monotonic(), False
                 yield response
-        except (grpc.RpcError, ValueError) as error:
+                if own is not self._connections():
+                    raise UnavailableError(f"the stream from {self.address} belongs to the parent process")
+        except grpc.RpcError as error:
+            self._record_failure(error, connection, -math.inf if may_idle else started)
+            raise
+        except ValueError as error:  # gRPC's error for a closed channel
             if self._is_closed:
                 raise ClosedError from error
-            if isinstance(error, ValueError):  # gRPC's error for a closed channel
-                raise UnavailableError(f"the connection to {self.address} was lost") from error
-            if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
-                self.is_suspect = error.code() in NO_RESPONSE
-            elif not may_idle and self._heard_at < started:
-                self._replace(connection)
-            raise
+            raise UnavailableError(f"the connection to {self.address} was lost") from error
         finally:
-            call.cancel()
+            if own is self._connections():
+                call.cancel()
+
+    def _open(self, own: Connections) -> grpc.Channel:
+        """Returns the connection for a new call. The caller holds CONNECTIONS."""
+        if self._is_closed:
+            raise ClosedError
+        return own.current or own.open(self._connect())
+
+    def _record_failure(self, error: grpc.RpcError, connection: grpc.Channel, expected_since: float) -> None:
+        if self._is_closed:
+            raise ClosedError from error
+        if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
+            self.is_suspect = error.code() in NO_RESPONSE
+        elif self._connections().heard_at < expected_since:
+            self._replace(connection)
 
     def _replace(self, connection: grpc.Channel) -> None:
         """A proxy or NAT may have dropped the connection without a reset."""
-        with self._lock:
-            if connection is self._connection and not self._is_closed:
-                self._connection, self.is_suspect = self._connect(), True
+        own = self._connections()
+        with CONNECTIONS:
+            if connection is own.current:
+                own.current, self.is_suspect = None, True
                 connection.close()
 
     def _describe(self, error: grpc.RpcError) -> str:

@@ -16,7 +16,7 @@ from .chain import STREAM, Chain
 from .config import ChannelConfig
 from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
-from .gather import gather
+from .gather import gather_blocking
 from .history import SEARCH_TIME_MAX, History
 from .messages import Block, HeaderType, Message, Status, encode
 from .msp import Identity
@@ -38,7 +38,7 @@ class Proof:
 
 def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: float, deadline: Deadline) -> Proof:
     """Tries each orderer as the source of the blocks, for up to `patience` seconds while any is unavailable."""
-    if from_config and from_config >= deadline.retry(chain.newest)[1].number + 1:
+    if from_config and from_config >= deadline.retry_blocking(chain.newest)[1].number + 1:
         raise RefusedError(f"config block {from_config} does not exist", status=Status.NOT_FOUND)
     deadline.start = math.inf  # a long history may take any time, so each later step has its own timeout
     (genesis,) = chain.blocks(0, 1, patience)
@@ -61,7 +61,7 @@ def fetch_proof(chain: Chain, receipt: Receipt, from_config: int, patience: floa
                     sources.append((source, False))
         raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
 
-    return Deadline(patience).retry(attempt)
+    return Deadline(patience).retry_blocking(attempt)
 
 
 def _check_size(size: int) -> None:
@@ -178,7 +178,8 @@ class _Prover:
             return {key: value for result in results if isinstance(result, dict) for key, value in result.items()}
 
         orderers = list(self._chain.orderers)
-        results = list(gather(orderers, ask, is_enough=lambda results: len(signatures(results)) >= needed).values())
+        responses = gather_blocking(orderers, ask, is_enough=lambda results: len(signatures(results)) >= needed)
+        results = list(responses.values())
         if len(valid := signatures(results)) >= needed:
             return b"".join(valid.values())
         # Faulty members must not be able to force the disclosure of the block while others are down.

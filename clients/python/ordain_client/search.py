@@ -7,7 +7,7 @@ import time
 from .call import Call
 from .chain import Chain
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
-from .gather import gather
+from .gather import gather_blocking
 from .orderer import CONNECT, Orderer, only_block, seek
 from .saved import Content
 from .transaction import Receipt
@@ -39,7 +39,9 @@ def _heights(chain: Chain, needed: int) -> list[int]:
         except (RefusedError, UnavailableError, UntrustedError) as error:
             return error
 
-    results = gather(chain.orderers, height, is_enough=lambda all: sum(isinstance(one, int) for one in all) >= needed)
+    results = gather_blocking(
+        chain.orderers, height, is_enough=lambda all: sum(isinstance(one, int) for one in all) >= needed
+    )
     heights = sorted(one for one in results.values() if isinstance(one, int))
     if len(heights) >= needed:
         return heights

@@ -18,9 +18,10 @@ from enum import Enum
 from .call import Call, UndecidedError
 from .chain import Chain
 from .config import faulty_max
-from .deadline import PAUSE, Deadline
+from .deadline import PAUSE, Deadline, PendingError
 from .errors import RefusedError, UnavailableError
 from .gather import gather
+from .loop import on_thread, result_of
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
 from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
@@ -56,7 +57,7 @@ class Submitter:
         self._preferred = chain.orderers[0]
         self._height = 0
         self._height_until = self._plain_until = -math.inf
-        self.refresh_height = Shared(self._refresh_height)
+        self._shared_refresh = Shared(self._refresh_height)
 
     def sign(self, data: bytes, *, is_private: bool = False) -> SignedTransaction:
         """Signs a new transaction. Any height that the channel has already reached is true for it."""
@@ -68,53 +69,57 @@ class Submitter:
         transaction._origin = Origin(height=max(height, 1), is_private=is_private)
         return transaction
 
-    def _refresh_height(self) -> None:
+    async def refresh_height(self) -> None:
         """Learns a recent height and the header type for the next transactions."""
-        if time.monotonic() < self._height_until:
-            return
-        faulty = self._faulty()
+        if time.monotonic() >= self._height_until:
+            await result_of(self._shared_refresh.start())
+
+    async def _refresh_height(self) -> None:
+        faulty = await self._faulty()
         if len(self._chain.orderers) <= 2 * faulty:
             raise UnavailableError(NO_GUARANTEE)
         try:
-            self._remember(reached_height(self._chain, faulty))
+            self._remember(await on_thread(reached_height, self._chain, faulty))
         except RefusedError:
             # A query needs an envelope. The real one must not leave the process before the application has saved it.
             probe = Call(self.sign(b"", is_private=True), self._chain.signer, Deadline(0))
-            if not self._learn_height(self._round(probe, Mode.QUERY, faulty), faulty):
+            if not self._learn_height(await self._round(probe, Mode.QUERY, faulty), faulty):
                 raise UnavailableError(probe.transaction.doubt) from None
 
-    def submit(self, call: Call) -> Receipt:
+    async def submit(self, call: Call) -> Receipt:
         """Returns the position of the transaction, after sending it if necessary. `Call` interprets any error."""
         transaction = call.transaction
-        transaction.receipt = call.deadline.retry(lambda: transaction.receipt or self._attempt(call))
+        transaction.receipt = await call.deadline.retry(lambda: self._attempt(call))
         transaction.is_ordered = True
         return transaction.receipt
 
-    def _attempt(self, call: Call) -> Receipt:
-        call.check()
+    async def _attempt(self, call: Call) -> Receipt:
         transaction = call.transaction
+        if transaction.receipt:
+            return transaction.receipt
+        call.check()
         if transaction.holders and transaction.pending_until:
-            return self._search(call)
-        faulty = self._faulty()
+            return await on_thread(self._search, call)
+        faulty = await self._faulty()
         if self._chain.trust.is_bft:
             self._retype(transaction)
         has_witnesses = len(self._chain.orderers) > 2 * faulty
         is_idempotent = has_witnesses and (_is_in_doubt(transaction) or time.monotonic() >= self._plain_until)
-        if is_idempotent and (receipt := self._send_idempotent(call, faulty)):
+        if is_idempotent and (receipt := await self._send_idempotent(call, faulty)):
             return receipt
         if not _is_in_doubt(transaction):
-            self._send_plain(call)
+            await self._send_plain(call)
         if transaction.holders:
-            return self._search(call)
-        if receipt := find(self._chain, call, self._chain.newest()[1].number + 1):
+            return await on_thread(self._search, call)
+        if receipt := await on_thread(lambda: find(self._chain, call, self._chain.newest()[1].number + 1)):
             return receipt
         raise UndecidedError(NO_GUARANTEE)
 
-    def _faulty(self) -> int:
+    async def _faulty(self) -> int:
         """Returns how many orderers may send false responses."""
         trust = self._chain.trust
         try:
-            self._chain.newest(CONFIG_TTL)
+            await self._chain.recent(CONFIG_TTL)
         except RefusedError as error:
             if error.status == Status.BAD_REQUEST:
                 warnings.warn(f"transactions may state a wrong time: {error}", RuntimeWarning, stacklevel=1)
@@ -134,15 +139,15 @@ class Submitter:
         transaction.envelope = signer.envelope(transaction.kind, transaction.data, transaction.nonce)
         return True
 
-    def _send_idempotent(self, call: Call, faulty: int) -> Receipt | None:
+    async def _send_idempotent(self, call: Call, faulty: int) -> Receipt | None:
         """Returns None if the orderers cannot rule out a duplicate."""
         transaction = call.transaction
         try:
-            answers = self._send_with_height(call, faulty)
+            answers = await self._send_with_height(call, faulty)
         except RefusedError as refusal:
             if not _is_in_doubt(transaction):
                 raise
-            return self._resolve_refusal(call, refusal, faulty)
+            return await on_thread(self._resolve_refusal, call, refusal, faulty)
         if position := _position(answers, faulty):
             self._height = max(self._height, position[0] + 1)
             # The position of a shared transaction may be days old.
@@ -156,7 +161,7 @@ class Submitter:
             # An older BFT leader could order a second copy.
             transaction.pending_until = time.monotonic() + SETTLE
         elif is_forgotten and _is_in_doubt(transaction) and not (faulty and unsupported > faulty):
-            return self._search(call)
+            return await on_thread(self._search, call)
         elif 0 < reached < stated and _is_in_doubt(transaction):
             raise UnavailableError(
                 f"its height {stated} is above the channel's height {reached}, so the orderers are behind or the "
@@ -173,18 +178,18 @@ class Submitter:
             raise UnavailableError(transaction.doubt)
         return None
 
-    def _send_with_height(self, call: Call, faulty: int) -> list[Answer]:
+    async def _send_with_height(self, call: Call, faulty: int) -> list[Answer]:
         """Sends copies, after a query if one is needed. Returns the last responses."""
         transaction = call.transaction
         has_height = _is_in_doubt(transaction) or time.monotonic() < self._height_until
         # A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
         # After a restore, orderers up to 0.4.0 would order a copy below its height, where no later copy looks for it.
         if not has_height or transaction.is_shared:
-            answers = self._round(call, Mode.QUERY, faulty)
+            answers = await self._round(call, Mode.QUERY, faulty)
             if self._learn_height(answers, faulty) < _needed_height(transaction) or _position(answers, faulty):
                 return answers
         _state_height(transaction, max(self._height, 1))
-        return self._round(call, Mode.IDEMPOTENT, faulty)
+        return await self._round(call, Mode.IDEMPOTENT, faulty)
 
     def _resolve_refusal(self, call: Call, refusal: RefusedError, faulty: int) -> Receipt:
         """Returns the position of an earlier copy. The refusal is definite only if no such copy can exist."""
@@ -211,19 +216,19 @@ class Submitter:
     def _remember(self, height: int) -> None:
         self._height, self._height_until = height, time.monotonic() + HEIGHT_TTL
 
-    def _send_plain(self, call: Call) -> None:
+    async def _send_plain(self, call: Call) -> None:
         transaction = call.transaction
         if transaction.first_block is None:
-            _state_height(transaction, self._chain.newest(PAUSE)[1].number + 1)
-        self._round(call, Mode.PLAIN, self._chain.trust.witnesses - 1)
+            _state_height(transaction, (await self._chain.recent(PAUSE))[1].number + 1)
+        await self._round(call, Mode.PLAIN, self._chain.trust.witnesses - 1)
         if not transaction.holders:
             raise UnavailableError(transaction.doubt)
 
-    def _round(self, call: Call, mode: Mode, faulty: int) -> list[Answer]:
+    async def _round(self, call: Call, mode: Mode, faulty: int) -> list[Answer]:
         """Raises RefusedError if the responses amount to a refusal."""
         transaction = call.transaction
         orderers = sorted(self._chain.orderers, key=lambda orderer: orderer is not self._preferred)
-        results = Round(call, mode, faulty, self._chain.trust.is_bft).run(orderers)
+        results = await Round(call, mode, faulty, self._chain.trust.is_bft).run(orderers)
         answers = list(results.values())
         self._preferred = list(results)[-1]
         transaction.doubt = max(answers, key=lambda answer: (not answer.lacks_channel, answer.disposition)).reason
@@ -259,7 +264,7 @@ class Submitter:
             return receipt
         if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
             raise UndecidedError(transaction.doubt)
-        raise UnavailableError(transaction.doubt)
+        raise PendingError(transaction.doubt)
 
 
 class Round:
@@ -270,11 +275,11 @@ class Round:
         self._mode, self._faulty, self._is_bft = mode, faulty, is_bft
         self._is_over = False
 
-    def run(self, orderers: list[Orderer]) -> dict[Orderer, Answer]:
+    async def run(self, orderers: list[Orderer]) -> dict[Orderer, Answer]:
         """Returns the responses in order of arrival. No copy is sent afterwards."""
         stagger = self._delay_between_orderers()
         try:
-            return gather(orderers, self._send, is_enough=self._is_enough, is_done=self._is_done, stagger=stagger)
+            return await gather(orderers, self._send, is_enough=self._is_enough, is_done=self._is_done, stagger=stagger)
         finally:
             with COPIES:
                 self._is_over = True
@@ -297,13 +302,13 @@ class Round:
         has_height = is_answered and _reached(answers, self._faulty) >= _needed_height(self._transaction)
         return has_height or _position(answers, self._faulty) is not None
 
-    def _send(self, orderer: Orderer) -> Answer:
+    async def _send(self, orderer: Orderer) -> Answer:
         is_idempotent, request = self._mode is not Mode.PLAIN, None
         try:
-            orderer.ping(JUST_NOW if is_idempotent else 0.0)
+            await orderer.ping(JUST_NOW if is_idempotent else 0.0)
             with COPIES:
                 request = self._record_copy(orderer.address)
-            answer = orderer.submit(request, is_idempotent)
+            answer = await orderer.broadcast(request, is_idempotent)
         except UnavailableError as error:
             return Answer(Disposition.UNKNOWN if request else Disposition.RETRY, str(error))
         if self._mode is not Mode.QUERY and answer.disposition not in (Disposition.ORDERED, Disposition.UNKNOWN):

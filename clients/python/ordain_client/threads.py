@@ -3,12 +3,32 @@
 from __future__ import annotations
 
 import atexit
+import os
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Generic, TypeVar
 
 EXIT_WAIT_MAX = 5.0
 """Seconds for which a blocked thread may delay the program's exit."""
+
+Result = TypeVar("Result")
+
+
+class PerProcess(Generic[Result]):
+    """A value that a forked child replaces, because it depends on the parent's threads.
+
+    The inherited value stays referenced, so that its finalizers cannot disturb the parent's connections.
+    """
+
+    def __init__(self, create: Callable[[], Result]) -> None:
+        self._create = create
+        self._values: dict[int, Result] = {}
+
+    def __call__(self) -> Result:
+        process = os.getpid()
+        return self._values[process] if process in self._values else self._values.setdefault(process, self._create())
 
 
 class _Worker(threading.Thread):
@@ -18,6 +38,21 @@ class _Worker(threading.Thread):
 def start_thread(work: Callable[..., None], *arguments: object) -> None:
     """Uses a daemon thread, because Python waits for other threads before the clients are closed."""
     _Worker(target=work, args=arguments, daemon=True).start()
+
+
+def spawn(work: Callable[[], Result]) -> Future[Result]:
+    """Runs `work` on a background thread."""
+    future: Future[Result] = Future()
+    future.set_running_or_notify_cancel()
+    start_thread(_settle, future, work)
+    return future
+
+
+def _settle(future: Future[Result], work: Callable[[], Result]) -> None:
+    try:
+        future.set_result(work())
+    except BaseException as error:
+        future.set_exception(error)
 
 
 # Exit handlers run in reverse order, so all clients are closed by then.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import queue
 import threading
 import time
@@ -18,7 +17,7 @@ from .config_file import ConfigFile
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .history import SEARCH_TIME_MAX, History
 from .messages import Block, bft_consenters
-from .threads import start_thread
+from .threads import PerProcess, start_thread
 
 RECENT_MAX = 256
 """How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
@@ -56,14 +55,13 @@ class Trust(Generic[Node]):
         self.progress_at = -math.inf
         """When the verification of the config history last advanced. Repeating a part of it does not count."""
         self._furthest, self._search_until = 0, math.inf
-        self._turns: dict[int, threading.Lock] = {}
-        """By process ID, because a verification does not continue in a forked child."""
+        self._turn_lock = PerProcess(threading.Lock)
         self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
         self._reported: dict[Node, tuple[int, int]] = {}
         # A config that was accepted under Raft's rules proves nothing after a migration.
         self._raft_proven: Configs = {}
         self._proven: Configs = {}
-        self._lock = threading.Lock()
+        self._lock = PerProcess(threading.Lock)
         self._config_hashes: set[bytes] = set()
         self._recent_hashes: deque[bytes] = deque(maxlen=RECENT_MAX)
 
@@ -103,7 +101,7 @@ class Trust(Generic[Node]):
             consenters = len(bft_consenters(self._fetch(node, newest.last_config)))
         except ValueError as error:
             raise UntrustedError(f"config block {newest.last_config} is malformed: {error}") from error
-        with self._lock:
+        with self._lock():
             self._most_consenters = max(self._most_consenters, consenters)
             self._reported[node] = (newest.last_config, consenters)
 
@@ -158,7 +156,7 @@ class Trust(Generic[Node]):
     @contextmanager
     def _turn(self) -> Iterator[None]:
         """Waits for another thread's verification of the history, unless it has stalled."""
-        lock = self._turns.setdefault(os.getpid(), threading.Lock())
+        lock = self._turn_lock()
         has_turn = lock.acquire(timeout=TURN_IDLE_MAX)
         while not has_turn and time.monotonic() - self.progress_at < TURN_IDLE_MAX:
             has_turn = lock.acquire(timeout=TURN_IDLE_MAX)
@@ -255,7 +253,7 @@ class Trust(Generic[Node]):
             proven[block.number] = ChannelConfig(block)
         if proven is not self._proven:
             return
-        with self._lock:
+        with self._lock():
             self._recent_hashes.append(block.hash())
             if block.is_config():
                 self._config_hashes.add(block.hash())
@@ -319,7 +317,7 @@ class Trust(Generic[Node]):
 
     def _is_linked(self, block: Block) -> bool:
         hashes = (block.previous_hash, block.hash())
-        with self._lock:
+        with self._lock():
             return any(one in self._config_hashes or one in self._recent_hashes for one in hashes)
 
     def _link_back(self, block: Block, source: Node) -> None:

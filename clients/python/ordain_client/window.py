@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from .deadline import Deadline
 from .errors import RefusedError
-from .threads import start_thread
+from .loop import launch, settle, start
+from .threads import PerProcess
 
 IN_FLIGHT_MAX = 256
-"""Each call occupies a thread, and a stream to an orderer."""
+"""Each call occupies a stream to an orderer, and a thread while it reads blocks."""
 IN_FLIGHT_BYTES_MAX = 64 << 20
 """Each request holds a copy of its data. The call that reaches this limit still starts."""
 
@@ -26,7 +26,7 @@ Result = TypeVar("Result")
 
 
 class Window:
-    """Runs jobs on threads, in the order of their arrival."""
+    """Runs jobs in the order of their arrival."""
 
     def __init__(self) -> None:
         self.progress_at = -math.inf
@@ -48,13 +48,13 @@ class Window:
     def _start(self, job: Job[Any]) -> None:
         try:
             self._count, self._bytes = self._count + 1, self._bytes + job.size
-            start_thread(self._run, job)
+            start(self._run(job))
         except RuntimeError as error:  # the process has too many threads
             self._count, self._bytes = self._count - 1, self._bytes - job.size
             job.future.set_exception(error)
 
-    def _run(self, job: Job[Any]) -> None:
-        settle(job.future, job.work)
+    async def _run(self, job: Job[Any]) -> None:
+        await settle(job.future, job.work())
         with self._lock:
             self._count, self._bytes = self._count - 1, self._bytes - job.size
             if isinstance(job.future.exception(), RefusedError | None):
@@ -68,7 +68,7 @@ class Job(Generic[Result]):
 
     window: Window
     deadline: Deadline
-    work: Callable[[], Result]
+    work: Callable[[], Awaitable[Result]]
     size: int = 0
     future: Future[Result] = field(default_factory=Future)
 
@@ -98,24 +98,14 @@ class Job(Generic[Result]):
 
 
 class Shared:
-    """Work for which concurrent callers share one run."""
+    """Work for which concurrent coroutines share one run."""
 
-    def __init__(self, work: Callable[[], None]) -> None:
+    def __init__(self, work: Callable[[], Awaitable[None]]) -> None:
         self._work = work
-        self._runs: dict[int, Future[None]] = {}
-        """By process ID, because a run does not continue in a forked child."""
+        self._runs = PerProcess(list[Future[None]])
 
-    def __call__(self) -> None:
-        own: Future[None] = Future()
-        if (run := self._runs.setdefault(os.getpid(), own)) is own:
-            settle(own, self._work)
-            del self._runs[os.getpid()]
-        run.result()
-
-
-def settle(future: Future[Result], work: Callable[[], Result]) -> None:
-    """Stores the result or the exception of `work`."""
-    try:
-        future.set_result(work())
-    except BaseException as error:
-        future.set_exception(error)
+    def start(self) -> Future[None]:
+        """Returns the run in progress, or a new one."""
+        if not (runs := self._runs()) or runs[0].done():
+            runs[:] = [launch(self._work())]
+        return runs[0]

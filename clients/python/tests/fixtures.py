@@ -1,20 +1,21 @@
 """Recorded chains, and clients whose orderers are mocks."""
 
 import json
-import threading
 from collections import Counter
 from collections.abc import Iterator
+from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 from ordain_client import (
     AsyncClient,
     Client,
 )
 from ordain_client.deadline import Deadline
+from ordain_client.loop import result_of
 from ordain_client.messages import Block, Message, encode
 from ordain_client.orderer import Orderer
 from ordain_client.signer import read_identity
@@ -80,12 +81,13 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
     """
     copies: list[tuple[int, int]] = []
     attempts: Counter[Deadline] = Counter()
+    ended: Future[None] = Future()
 
     def has_passed(deadline: Deadline) -> bool:
         attempts[deadline] += 1
         return attempts[deadline] > 3
 
-    def submit(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
+    async def broadcast(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
         member, height = int(orderer.address[-1]), Message(request).number(14)
         if is_idempotent and is_old:
             return Answer.read(encode({1: 400}), True)
@@ -93,18 +95,21 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
             return Answer(Disposition.STALE, "", height=1 + 5 * len(copies))
         copies.append((member, height))
         if not answers[member]:
-            threading.Event().wait()
+            await result_of(ended)
         return answers[member] or LOST
 
     with (
         patch.object(Deadline, "has_passed", has_passed),
         patch("ordain_client.deadline.PAUSE", 0),
-        patch.object(Orderer, "submit", submit),
-        patch.object(Orderer, "ping", lambda *_: None),
+        patch.object(Orderer, "broadcast", broadcast),
+        patch.object(Orderer, "ping", AsyncMock()),
         patch.object(Orderer, "deliver", lambda *_, **__: iter((BFT if len(answers) == 4 else RAFT)[:1])),
         client_with(len(answers)) as client,
     ):
-        yield client, copies
+        try:
+            yield client, copies
+        finally:
+            ended.set_result(None)
 
 
 def asynchronous(client: Client) -> AsyncClient:

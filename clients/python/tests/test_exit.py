@@ -9,7 +9,7 @@ from .fixtures import ROOT
 SIGNS_UNTIL_CLOSED = """
 import threading
 
-from ordain_client.gather import spawn
+from ordain_client.threads import spawn
 from tests.fixtures import USER, client_with
 
 client, has_signed = client_with(), threading.Event()

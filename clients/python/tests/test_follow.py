@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from hashlib import sha256
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 from ordain_client import Client, Cursor, PositionLostError, RefusedError, UnavailableError, UntrustedError
 from ordain_client.messages import Block, Message
@@ -43,7 +43,7 @@ def serving(*chains: list[Block], alone: Block | None = None) -> Iterator[Client
         return iter([alone] if alone and first == last == alone.number else blocks[first : last + 1])
 
     with (
-        patch.object(Orderer, "ping", lambda *_: None),
+        patch.object(Orderer, "ping", AsyncMock()),
         patch.object(Orderer, "deliver", deliver),
         client_with(len(chains), 0, channel="raft-three") as client,
     ):

@@ -7,7 +7,7 @@ import warnings
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 from ordain_client import (
     Client,
@@ -64,7 +64,7 @@ class InterfaceTest(unittest.TestCase):
         blocks = [RAFT[0], replace(RAFT[1], previous_hash=bytes(32))]
         for channel, message in (("raft-three", "a fork"), ("other", "^block 1 does not continue")):
             with (
-                patch.object(Orderer, "ping", lambda *_: None),
+                patch.object(Orderer, "ping", AsyncMock()),
                 patch.object(Orderer, "deliver", lambda *_, **__: iter(blocks)),
                 patch.object(Trust, "check"),
                 client_with(channel=channel) as client,

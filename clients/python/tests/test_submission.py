@@ -5,9 +5,11 @@ import copy
 import json
 import os
 import pickle
+import signal
 import threading
 import unittest
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import asdict, replace
 from typing import Any
 from unittest.mock import patch
@@ -19,6 +21,7 @@ from ordain_client import (
     UnknownOutcomeError,
     statuses,
 )
+from ordain_client.loop import result_of
 from ordain_client.messages import Message, encode
 from ordain_client.orderer import Orderer
 from ordain_client.statuses import Answer, Disposition
@@ -183,18 +186,26 @@ class SavedTest(unittest.TestCase):
                 self.assertEqual((loaded.kind, loaded.tx_id), (kind, genuine.tx_id))
 
     def test_interrupt_reports_whether_a_copy_was_sent(self) -> None:
+        def interrupt(_: float) -> Future[None]:
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+            return may_retry
+
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
         for answer, may_be_ordered in ((PAUSED, False), (LOST, True)):
-            with members(answer) as (client, _), patch("time.sleep", side_effect=KeyboardInterrupt):
+            may_retry: Future[None] = Future()
+            with members(answer) as (client, _), patch("ordain_client.deadline.Alarm", interrupt):
                 with self.assertRaises(KeyboardInterrupt) as caught:
                     client.submit("x")
                 self.assertIs(vars(caught.exception)["may_be_ordered"], may_be_ordered)
+                may_retry.set_result(None)
 
     def test_cancelled_task_sends_no_copy(self) -> None:
-        is_waiting, may_continue = threading.Event(), threading.Event()
+        is_waiting = threading.Event()
+        may_continue: Future[None] = Future()
 
-        def ping(*_: object) -> None:
+        async def ping(*_: object) -> None:
             is_waiting.set()
-            may_continue.wait()
+            await result_of(may_continue)
 
         async def submit(client: AsyncClient) -> None:
             with self.assertRaises(asyncio.CancelledError) as caught:
@@ -206,8 +217,8 @@ class SavedTest(unittest.TestCase):
             await asyncio.to_thread(is_waiting.wait)
             task.cancel()
             await task
-            may_continue.set()
-            await client.submit("starts after the first thread has ended")
+            may_continue.set_result(None)
+            await client.submit("starts after the first job has ended")
 
         with members(ordered(5)) as (client, copies), patch.object(Orderer, "ping", ping):
             with patch("ordain_client.window.IN_FLIGHT_MAX", 1):
@@ -229,9 +240,9 @@ class SavedTest(unittest.TestCase):
     def test_fork_marks_only_earlier_results_of_sign(self) -> None:
         with members(ordered(5)) as (client, _):
             signed, running = client.sign("x"), client._new_call("x").transaction
-            window = client._window("submissions")
+            window = client._submissions()
             if not (child := os.fork()):
-                os._exit(0 if signed.is_shared and client._window("submissions") is not window else 1)
+                os._exit(0 if signed.is_shared and client._submissions() is not window else 1)
             self.assertEqual(os.waitpid(child, 0)[1], 0)
             self.assertEqual([one.is_shared for one in (signed, running, client.sign("x"))], [True, False, False])
 
@@ -244,7 +255,7 @@ class SavedTest(unittest.TestCase):
 def run_case(case: dict[str, Any]) -> tuple[str, list[int]]:
     heights: list[int] = []
 
-    def submit(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
+    async def broadcast(orderer: Orderer, request: bytes, is_idempotent: bool) -> Answer:
         assert is_idempotent
         height = Message(request).number(14)
         script = case["nodes"][int(orderer.address[-1])]["copy" if height else "query"]
@@ -255,7 +266,7 @@ def run_case(case: dict[str, Any]) -> tuple[str, list[int]]:
         others = {"lost": LOST, "down": PAUSED, "unrecognized": Answer.read(encode({1: 400}), True)}
         return ordered(int(number)) if kind == "ordered" else others[kind]
 
-    with members(*[LOST] * len(case["nodes"])) as (client, _), patch.object(Orderer, "submit", submit):
+    with members(*[LOST] * len(case["nodes"])) as (client, _), patch.object(Orderer, "broadcast", broadcast):
         saved = case["saved_height"] and replace(client.prepare("x"), first_block=case["saved_height"])
         try:
             outcome = f"ordered {client.submit_with_receipt(saved or 'x').block}"

@@ -4,7 +4,6 @@ import asyncio
 import copy
 import threading
 import unittest
-from collections.abc import Iterator
 from concurrent.futures import Future
 from unittest.mock import patch
 
@@ -15,7 +14,7 @@ from ordain_client import (
     UnknownOutcomeError,
 )
 from ordain_client.deadline import Deadline
-from ordain_client.gather import spawn
+from ordain_client.loop import Alarm, Task, launch, on_thread, result_of, until_done
 from ordain_client.orderer import Orderer
 from ordain_client.window import Job, Window
 
@@ -31,7 +30,7 @@ class WindowTest(unittest.TestCase):
     def test_submissions_in_flight_are_bounded_in_number_and_bytes(self) -> None:
         for count, size, expected in [(300, 1, 256), (5, 16 << 20, 4)]:
             receipt: Future[Receipt] = Future()
-            with client_with() as client, patch.object(Client, "_submit", lambda *_, one=receipt: one.result()):
+            with client_with() as client, patch.object(Client, "_submit", lambda *_, one=receipt: result_of(one)):
                 call = client._new_call(bytes(size))
                 jobs = [client._submit_job(call) for _ in range(count)]
                 for job in jobs:
@@ -42,10 +41,10 @@ class WindowTest(unittest.TestCase):
 
     def test_only_an_advancing_queue_postpones_the_timeout(self) -> None:
         window = Window()
-        job = Job(window, Deadline(600), lambda: "done")
+        job = Job(window, Deadline(600), lambda: on_thread(str, "done"))
         job.deadline.start -= 601
         self.assertRaises(UnavailableError, job._next_wait)
-        window._run(Job(window, Deadline(600), lambda: None))
+        launch(window._run(Job(window, Deadline(600), lambda: on_thread(str)))).result()
         self.assertGreater(job._next_wait(), 0)
         self.assertEqual((job.run(), job.deadline.has_passed()), ("done", False))
 
@@ -60,10 +59,14 @@ class WindowTest(unittest.TestCase):
             self.assertRaises(UnavailableError, next, client.follow())
 
     def test_failed_thread_start_frees_its_place(self) -> None:
+        def refuse(task: Task) -> None:
+            task.close()
+            raise RuntimeError
+
         window = Window()
-        with patch.object(threading.Thread, "start", side_effect=RuntimeError):
-            self.assertRaises(RuntimeError, Job(window, Deadline(60), str, 64 << 20).run)
-        self.assertEqual(Job(window, Deadline(60), str).run(), "")
+        with patch("ordain_client.window.start", side_effect=refuse):
+            self.assertRaises(RuntimeError, Job(window, Deadline(60), lambda: on_thread(str), 64 << 20).run)
+        self.assertEqual(Job(window, Deadline(60), lambda: on_thread(str)).run(), "")
 
     def test_forked_child_starts_its_own_discovery(self) -> None:
         with client_with() as client, patch("ordain_client.discovery.spawn") as check:
@@ -77,17 +80,14 @@ class WindowTest(unittest.TestCase):
             self.assertEqual(client.submit_with_receipt("x").block, 5)
 
     def test_concurrent_calls_share_a_health_check(self) -> None:
-        is_sent, may_respond = threading.Event(), threading.Event()
+        async def respond(*_: object) -> None:
+            await until_done(Alarm(0))
 
-        def respond(*_: object) -> Iterator[bytes]:
-            is_sent.set()
-            may_respond.wait(60)
-            yield b""
+        async def ping_twice(orderer: Orderer) -> list[Future[None]]:
+            return [launch(orderer.ping()) for _ in range(2)]
 
-        with patch.object(Orderer, "_call", side_effect=respond) as request, client_with() as client:
-            first = spawn(client._chain.orderers[0].ping)
-            is_sent.wait()
-            with patch.object(Future, "result", lambda _: may_respond.set()):
-                client._chain.orderers[0].ping()
-            first.result()
-            self.assertEqual(request.call_count, 1)
+        with patch.object(Orderer, "_request", side_effect=respond) as request, client_with() as client:
+            for expected in (1, 2):
+                for ping in launch(ping_twice(client._chain.orderers[0])).result():
+                    ping.result()
+                self.assertEqual(request.call_count, expected)

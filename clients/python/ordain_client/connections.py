@@ -1,0 +1,111 @@
+"""The gRPC connections of a process, whose threads must stay out of gRPC's library during a fork.
+
+gRPC prepares itself for a fork only if no thread is inside it. Otherwise the child inherits a poller that belongs to a
+missing thread, and may abort on its first call. Each connection with a call has such a polling thread.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from contextlib import suppress
+from functools import cache
+from queue import Empty, SimpleQueue
+from weakref import WeakSet
+
+import grpc
+
+from .threads import PerProcess
+
+PAUSE_WAIT_MAX = 1.0
+"""Seconds for which a fork waits for the thread of one connection."""
+ATTEMPTS_MAX = 100
+"""An attempt to pause a thread fails only in a race."""
+CAN_FORK = hasattr(os, "register_at_fork")
+CONNECTIONS = threading.RLock()
+"""Guards the opening and closing of all connections, and the start of their calls."""
+
+
+class Connections:
+    """The connections of one process to one orderer."""
+
+    def __init__(self) -> None:
+        self.current: grpc.Channel | None = None
+        self.methods: dict[str, grpc.UnaryUnaryMultiCallable[bytes, bytes]] = {}
+        """Those of the current connection, by path. Creating one costs a quarter as much as a call."""
+        self.previous: grpc.Channel | None = None
+        self.heard_at = -math.inf
+        with CONNECTIONS:
+            _instances().add(self)
+
+    def open(self, channel: grpc.Channel) -> grpc.Channel:
+        """Makes a new connection the current one. The caller holds CONNECTIONS."""
+        self.current, self.methods = channel, {}
+        _close_before_forks()
+        return channel
+
+    def channels(self) -> list[grpc.Channel]:
+        return [channel for channel in (self.current, self.previous) if channel]
+
+    def close(self) -> None:
+        """Cancels the calls. The caller holds CONNECTIONS."""
+        for channel in self.channels():
+            channel.close()
+        self.current = self.previous = None
+
+
+_instances = PerProcess(WeakSet[Connections])
+_resume: list[threading.Event] = []
+
+
+def _pause(connection: grpc.Channel, resume: threading.Event) -> None:
+    """The polling thread runs the callbacks, so it can be held in the callback of a call that expires unsent."""
+    caller = threading.current_thread()
+    is_held: SimpleQueue[bool] = SimpleQueue()
+
+    def hold(_: object) -> None:
+        # The caller runs the callback itself if the call has already ended.
+        is_held.put(is_polling_thread := threading.current_thread() is not caller)
+        if is_polling_thread:
+            resume.wait()
+
+    with suppress(Empty):
+        method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = connection.unary_unary("/grpc.health.v1.Health/Check")
+        for _ in range(ATTEMPTS_MAX):
+            method.future(b"", timeout=0).add_done_callback(hold)
+            if is_held.get(timeout=PAUSE_WAIT_MAX):
+                return
+
+
+def _before_fork() -> None:
+    CONNECTIONS.acquire()
+    _resume.append(resume := threading.Event())
+    for connections in list(_instances()):
+        for channel in connections.channels():
+            _pause(channel, resume)
+
+
+@cache
+def _close_before_forks() -> None:
+    """With GRPC_ENABLE_FORK_SUPPORT, gRPC's child can wait for ever for the parent's calls, so they must end first.
+
+    gRPC registers its own handler with its first connection, and handlers that are registered later run earlier.
+    """
+    if os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in ("1", "true", "yes") and CAN_FORK:
+        os.register_at_fork(before=_close_all, after_in_parent=CONNECTIONS.release, after_in_child=CONNECTIONS.release)
+
+
+def _close_all() -> None:
+    CONNECTIONS.acquire()
+    for connections in list(_instances()):
+        connections.close()
+
+
+def _after_fork_in_parent() -> None:
+    _resume.pop().set()
+    CONNECTIONS.release()
+
+
+if CAN_FORK:
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=CONNECTIONS.release)

@@ -1,0 +1,139 @@
+"""Calls over real gRPC connections to a fake orderer: isolation, logging and forks."""
+
+import logging
+import subprocess
+import sys
+import threading
+import unittest
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from unittest.mock import patch
+
+import grpc
+
+from ordain_client import Client, RefusedError, UnavailableError, UnknownOutcomeError
+from ordain_client.messages import Message, encode
+from ordain_client.orderer import Orderer
+from ordain_client.statuses import Disposition
+
+from .fixtures import LOST, RAFT, ROOT, client_with, members
+
+
+class FakeOrderer:
+    """Rejects the data "invalid", sends no response to "empty", and delays the response to "slow"."""
+
+    def __init__(self) -> None:
+        self.has_slow, self.may_respond = threading.Event(), threading.Event()
+        self.ordered: list[bytes] = []
+
+    def broadcast(self, requests: Iterator[bytes], _: object) -> Iterator[bytes]:
+        for request in map(Message, requests):
+            data = request.message(15).message(1).bytes(2)
+            if data == b"invalid":
+                yield encode({1: 403, 12: Disposition.INVALID})
+                return
+            if not request.number(14):
+                yield encode({1: 503, 12: Disposition.STALE, 15: 1})
+            elif data != b"empty":
+                if data == b"slow":
+                    self.has_slow.set()
+                    self.may_respond.wait()
+                self.ordered.append(data)
+                yield encode({1: 200, 12: Disposition.ORDERED, 13: 1})
+
+
+@contextmanager
+def connected(patience: float = 600) -> Iterator[tuple[Client, FakeOrderer]]:
+    fake, server = FakeOrderer(), grpc.server(ThreadPoolExecutor(8))
+    methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {
+        "Broadcast": grpc.stream_stream_rpc_method_handler(fake.broadcast)
+    }
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("orderer.AtomicBroadcast", methods)])
+    orderers = [{"address": f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"}]
+    server.start()
+    try:
+        with (
+            patch.object(Orderer, "deliver", lambda *_, **__: iter(RAFT[:1])),
+            patch("ordain_client.orderer.SILENCE", 600),
+            client_with(patience=patience, orderers=orderers) as client,
+        ):
+            yield client, fake
+    finally:
+        fake.may_respond.set()
+        server.stop(0).wait()
+
+
+class IsolationTest(unittest.TestCase):
+    def test_slow_and_rejected_envelopes_delay_no_other_call(self) -> None:
+        with ThreadPoolExecutor(21) as pool, connected() as (client, fake):
+            slow = pool.submit(client.submit, "slow")
+            fake.has_slow.wait()
+            texts = ["invalid" if number % 4 == 0 else str(number) for number in range(20)]
+            errors = [type(call.exception()) for call in [pool.submit(client.submit, text) for text in texts]]
+            self.assertEqual(errors, [RefusedError if text == "invalid" else type(None) for text in texts])
+            self.assertCountEqual(fake.ordered, [text.encode() for text in texts if text != "invalid"])
+            fake.may_respond.set()
+            slow.result()
+
+    def test_stream_without_a_response_is_an_unknown_outcome(self) -> None:
+        with connected(patience=0) as (client, _):
+            self.assertRaises(UnknownOutcomeError, client.submit, "empty")
+
+    def test_closing_ends_a_pending_submission(self) -> None:
+        with ThreadPoolExecutor(1) as pool, connected() as (client, fake):
+            slow = pool.submit(client.submit, "slow")
+            fake.has_slow.wait()
+            client.close()
+            self.assertRaisesRegex(UnknownOutcomeError, "closed", slow.result)
+
+
+class LoggingTest(unittest.TestCase):
+    def test_first_failure_of_each_call_is_logged_once(self) -> None:
+        with members(LOST) as (client, _), patch.object(Orderer, "deliver", side_effect=UnavailableError("down")):
+            for call in (lambda: client.submit("x"), lambda: client.prepare("x"), client.height):
+                with self.assertLogs("ordain_client", logging.WARNING) as logs:
+                    self.assertRaises(UnavailableError, call)
+                self.assertEqual(logs.output, ["WARNING:ordain_client:retrying for up to 600 s: down"])
+
+    def test_first_failure_of_follow_is_logged_once(self) -> None:
+        failures = [*[UnavailableError("down")] * 6, RefusedError("ends the test")]
+        with client_with() as client, patch.object(Orderer, "deliver", side_effect=failures):
+            with self.assertLogs("ordain_client") as logs:
+                self.assertRaises(RefusedError, next, client.follow())
+            self.assertEqual(len(logs.output), 1)
+
+    def test_search_for_a_plain_copy_is_not_logged(self) -> None:
+        with members(LOST, is_old=True) as (client, _), self.assertNoLogs("ordain_client"):
+            self.assertRaises(UnknownOutcomeError, client.submit, "x")
+
+
+FORKS_WITH_HELD_LOCKS = """
+import os, signal, sys
+
+from ordain_client import UnavailableError
+from tests.fixtures import client_with
+
+client = client_with(patience=0)
+chain = client._chain
+locks = [chain.discovery._lock(), chain.trust._lock(), chain._survey_lock()]
+for lock in locks:
+    lock.acquire()
+if child := os.fork():
+    for lock in locks:
+        lock.release()
+    sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+signal.alarm(60)
+try:
+    client.height()
+except UnavailableError as error:
+    print(error)
+"""
+
+
+class ForkTest(unittest.TestCase):
+    def test_child_needs_no_lock_of_its_parent(self) -> None:
+        command = [sys.executable, "-B", "-c", FORKS_WITH_HELD_LOCKS]
+        result = subprocess.run(command, cwd=ROOT / "clients/python", capture_output=True, text=True, check=False)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertIn("no response from 127.0.0.1:0", result.stdout)
