@@ -4,7 +4,7 @@
 const { setTimeout: sleep } = require('node:timers/promises');
 const { ConfigFile } = require('./config-file.js');
 const { faultyMax } = require('./config.js');
-const { Deadline, PAUSE } = require('./deadline.js');
+const { Deadline, PAUSE, logFailure } = require('./deadline.js');
 const { Discovery } = require('./discovery.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
@@ -13,6 +13,11 @@ const { CONNECT, IdleError, SILENCE, seek } = require('./orderer.js');
 const { Trust } = require('./trust.js');
 
 /** @typedef {import('./orderer.js').Orderer} Orderer */
+/**
+ * @typedef {object} ReadOptions
+ * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
+ * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
+ */
 
 // All times are in milliseconds.
 
@@ -97,12 +102,12 @@ class Chain {
    * Yields the blocks from `number` on, until the client is closed.
    * @param {number} number
    * @param {number} patience
-   * @param {boolean} mustExist Whether the wait for the first block ends after `patience`.
+   * @param {ReadOptions} options
    * @returns {AsyncGenerator<Block, void>}
    */
-  async *follow(number, patience, mustExist = false) {
+  async *follow(number, patience, options) {
     try {
-      yield* this.blocks(number, FOR_EVER, patience, mustExist);
+      yield* this.blocks(number, FOR_EVER, patience, options);
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
     }
@@ -113,14 +118,15 @@ class Chain {
    * @param {number} number
    * @param {number} until
    * @param {number} patience
-   * @param {boolean} mustExist Whether the wait for the first block ends after `patience`.
+   * @param {ReadOptions} [options]
    * @returns {AsyncGenerator<Block, void>}
    */
-  async *blocks(number, until, patience, mustExist = false) {
+  async *blocks(number, until, patience, { mustExist, signal } = {}) {
     /** @type {Block | undefined} */
     let previous;
     let config;
-    for (let heard = performance.now(); number < until;) {
+    for (let heard = performance.now(), loggedAt = -Infinity; number < until;) {
+      signal?.throwIfAborted();
       const { signer } = this;
       let isWaiting = false;
       try {
@@ -140,7 +146,7 @@ class Chain {
         }
         isWaiting = number > newest.number;
         const last = isWaiting ? FOR_EVER : Math.min(newest.number, until - 1);
-        for await (const { block, source } of this.#deliver(orderer, number, last)) {
+        for await (const { block, source } of this.#deliver(orderer, number, last, signal)) {
           await this.#check(previous, block, number, source, config);
           await this.discovery.poll();
           if (!config || block.isConfig()) config = this.trust.configOf(block);
@@ -151,6 +157,10 @@ class Chain {
       } catch (error) {
         if (error instanceof RefusedError && (await this.discovery.hasRenewed(signer))) continue;
         if (!(error instanceof UnavailableError) || (!isWaiting && performance.now() - heard >= patience)) throw error;
+        if (!isWaiting && loggedAt < heard && !signal?.aborted) {
+          loggedAt = performance.now();
+          logFailure(error, patience);
+        }
         if (error instanceof IdleError) heard = performance.now();
         else await sleep(PAUSE);
       }
@@ -184,9 +194,10 @@ class Chain {
    * @param {Orderer} preferred
    * @param {number} first
    * @param {number} last
+   * @param {AbortSignal} [signal]
    * @returns {AsyncGenerator<{ block: Block, source: Orderer }, void>}
    */
-  async *#deliver(preferred, first, last) {
+  async *#deliver(preferred, first, last, signal) {
     /** @type {Map<Orderer, Error>} */
     const errors = new Map();
     const [waits, sources] = [last === FOR_EVER, [preferred, ...suspectsLast(this.orderers)]];
@@ -195,11 +206,8 @@ class Chain {
         if (errors.size && this.#isAvoided(source)) {
           throw new UnavailableError(`${source.address} has delivered an invalid block`);
         }
-        for await (const block of source.deliver(
-          seek(this.signer, first, last, !waits),
-          waits ? SILENCE : STREAM,
-          waits,
-        )) {
+        const request = seek(this.signer, first, last, !waits);
+        for await (const block of source.deliver(request, waits ? SILENCE : STREAM, { mayIdle: waits, signal })) {
           this.#undelivered.delete(source);
           yield { block, source };
           first += 1;
@@ -208,6 +216,7 @@ class Chain {
         if (first > last) return;
         throw new UnavailableError(`${source.address} ended the stream before block ${first}`);
       } catch (error) {
+        signal?.throwIfAborted();
         this.#undelivered.set(source, first);
         if (waits && error instanceof UnavailableError) throw error;
         errors.set(source, ordererFault(error));

@@ -10,11 +10,13 @@ const { RefusedError, UntrustedError } = require('./errors.js');
 const { sha256 } = require('./messages.js');
 const { fetchProof } = require('./prover.js');
 const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
+const { stoppable } = require('./stoppable.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 const { Window } = require('./window.js');
 
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+/** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
 
 /** How many transaction IDs `dropRepeats` remembers. */
 const REPEATS_WINDOW = 200_000;
@@ -52,7 +54,16 @@ class Client {
 
   /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
   async height() {
-    return (await this.#read((deadline) => deadline.retry(() => this.#chain.newest()))).newest.number + 1;
+    return this.#height();
+  }
+
+  /** @param {AbortSignal} [signal] */
+  async #height(signal) {
+    const attempt = () => {
+      signal?.throwIfAborted();
+      return this.#chain.newest();
+    };
+    return (await this.#read((deadline) => deadline.retry(attempt))).newest.number + 1;
   }
 
   /**
@@ -153,17 +164,30 @@ class Client {
    *
    * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
    * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
+   *
+   * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
    * @param {number | string | Cursor} [start]
-   * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
+   * @param {FollowOptions} [options]
    * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
    */
-  async *follow(start = 0, options = {}) {
-    checkOptions(options, { until: options?.until === 'end' ? 'string' : 'number', dropRepeats: 'boolean' });
+  follow(start = 0, options = {}) {
+    // `#follow` reports a wrong type.
+    const signal = typeof options?.signal === 'object' ? options.signal : undefined;
+    return stoppable((stop) => this.#follow(start, options, stop), signal);
+  }
+
+  /** @param {number | string | Cursor} start @param {FollowOptions} options @param {AbortSignal} signal */
+  async *#follow(start, options, signal) {
+    const untilType = options?.until === 'end' ? 'string' : 'number';
+    checkOptions(options, { until: untilType, dropRepeats: 'boolean', signal: 'object' });
     const [{ channel }, isNew] = [this.#chain.signer, options.dropRepeats ? repeatFilter() : () => true];
     const { first, place } = readStart(start, channel);
     if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
     let config;
-    for await (const block of await this.#blocks(first, typeof start === 'string', options.until)) {
+    for await (const block of await this.#blocks(first, options.until, {
+      mustExist: typeof start === 'string',
+      signal,
+    })) {
       const isResumed = place?.block === block.number;
       if (isResumed && block.hash().toString('hex') !== place.hash) {
         throw positionLost(`block ${block.number} has another hash`);
@@ -176,11 +200,11 @@ class Client {
     }
   }
 
-  /** @param {number} first @param {boolean} mustExist @param {number | 'end'} [until] */
-  async #blocks(first, mustExist, until) {
-    if (until === undefined) return this.#chain.follow(first, this.#patience, mustExist);
-    if (until === 'end') until = Math.max(await this.height(), mustExist ? first + 1 : 0);
-    return this.#chain.blocks(first, checkNumber('until', until), this.#patience, mustExist);
+  /** @param {number} first @param {FollowOptions['until']} until @param {import('./chain.js').ReadOptions} options */
+  async #blocks(first, until, options) {
+    if (until === undefined) return this.#chain.follow(first, this.#patience, options);
+    if (until === 'end') until = Math.max(await this.#height(options.signal), options.mustExist ? first + 1 : 0);
+    return this.#chain.blocks(first, checkNumber('until', until), this.#patience, options);
   }
 
   /**

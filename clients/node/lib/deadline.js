@@ -9,6 +9,17 @@ const PAUSE = 200;
 /** The longest single wait, because timers accept no infinite delay. */
 const WAIT_MAX = 60_000;
 
+/** A search has not found the transaction yet. That is normal for a plain copy, so it is not logged. */
+class PendingError extends UnavailableError {}
+
+/**
+ * Reports the first failure of a call, which would otherwise be silent until its timeout.
+ * @param {UnavailableError} error @param {number} patience
+ */
+function logFailure(error, patience) {
+  process.emitWarning(`retrying for up to ${patience} ms: ${error.message}`, 'OrdainWarning');
+}
+
 /** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
 class Deadline {
   start = performance.now();
@@ -16,6 +27,7 @@ class Deadline {
   #progressAt;
   /** @type {UnavailableError | undefined} */
   #error;
+  #hasLogged = false;
 
   /**
    * @param {number} patience
@@ -43,6 +55,9 @@ class Deadline {
       } catch (error) {
         if (!(error instanceof UnavailableError) || this.hasPassed()) throw error;
         this.#error = error;
+        if (this.#hasLogged || error instanceof PendingError) continue;
+        this.#hasLogged = true;
+        logFailure(error, this.#patience);
       }
     }
   }
@@ -73,4 +88,4 @@ class Deadline {
   }
 }
 
-module.exports = { Deadline, PAUSE };
+module.exports = { Deadline, PAUSE, PendingError, logFailure };

@@ -41,7 +41,7 @@ class ClosedError extends ClientError {
   }
 }
 
-/** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
+/** An AbortSignal has ended `follow`, or a submission whose transaction will not be ordered. */
 class AbortError extends ClientError {}
 
 /** The transaction may have been ordered, or may still be. Submit `transaction` to find out. */

@@ -13,33 +13,60 @@ const { CONNECT, SLOW } = require('./orderer.js');
  * @param {Orderer[]} orderers
  * @param {(orderer: Orderer) => Promise<Result>} call
  * @param {{ isEnough: (all: Result[]) => boolean, isDone?: (all: Result[]) => boolean, stagger?: number }} rules
+ * @returns {Promise<Map<Orderer, Result>>}
  */
-async function gather(orderers, call, { isEnough, isDone = () => false, stagger = 0 }) {
-  let [waiting, calledAt, deadline] = [suspectsLast(orderers), -Infinity, Infinity];
-  /** @type {Map<Orderer, Promise<{ orderer: Orderer, result: Result }>>} */
-  const pending = new Map();
+function gather(orderers, call, { isEnough, isDone = () => false, stagger = 0 }) {
+  const waiting = suspectsLast(orderers);
+  /** @type {Set<Orderer>} */
+  const pending = new Set();
   /** @type {Map<Orderer, Result>} */
   const results = new Map();
-  while ((waiting.length || pending.size) && !isDone([...results.values()])) {
-    const [now, orderer] = [performance.now(), waiting[0]];
-    const due = orderer ? calledAt + Math.max(stagger, orderer.isSuspect ? SLOW : 0) : deadline;
-    if (deadline === Infinity && isEnough([...results.values()])) {
-      [waiting, deadline] = [[], now + SLOW];
-    } else if (now >= deadline) {
-      for (const late of pending.keys()) late.isSuspect = true;
-      break;
-    } else if (orderer && (now >= due || !pending.size)) {
-      [waiting, calledAt] = [waiting.slice(1), now];
-      pending.set(
-        orderer,
-        call(orderer).then((result) => ({ orderer, result })),
-      );
-    } else {
-      const first = await within(Promise.race(pending.values()), Math.min(due - now, CONNECT));
-      if (first && pending.delete(first.orderer)) results.set(first.orderer, first.result);
-    }
-  }
-  return results;
+  let calledAt = -Infinity;
+  let hasEnough = false;
+  let isOver = false;
+  /** @type {NodeJS.Timeout | undefined} */
+  let timer;
+  return new Promise((resolve, reject) => {
+    /** @param {() => void} settle */
+    const end = (settle) => {
+      isOver = true;
+      clearTimeout(timer);
+      settle();
+    };
+    const finish = () => end(() => resolve(results));
+    const giveUp = () => {
+      pending.forEach((late) => (late.isSuspect = true));
+      finish();
+    };
+    const callNext = () => {
+      clearTimeout(timer);
+      for (let next; (next = waiting[0]); waiting.shift()) {
+        const orderer = next;
+        const delay = calledAt + Math.max(stagger, orderer.isSuspect ? SLOW : 0) - performance.now();
+        if (pending.size && delay > 0) return void (timer = setTimeout(callNext, delay));
+        calledAt = performance.now();
+        pending.add(orderer);
+        call(orderer)
+          .then((result) => isOver || receive(orderer, result))
+          .catch((error) => end(() => reject(error)));
+      }
+      if (!pending.size) finish();
+    };
+    /** @param {Orderer} orderer @param {Result} result */
+    const receive = (orderer, result) => {
+      pending.delete(orderer);
+      const all = Array.from(results.set(orderer, result).values());
+      if (isDone(all)) return finish();
+      if (!hasEnough && isEnough(all)) {
+        hasEnough = true;
+        clearTimeout(timer);
+        timer = setTimeout(giveUp, SLOW);
+      }
+      if (!hasEnough) callNext();
+      else if (!pending.size) finish();
+    };
+    callNext();
+  });
 }
 
 /**
@@ -63,7 +90,7 @@ function suspectsLast(orderers) {
   for (const orderer of orderers) {
     if (orderer.isSuspect && performance.now() - orderer.pingedAt >= CONNECT) orderer.ping().catch(() => {});
   }
-  return [...orderers].sort((a, b) => Number(a.isSuspect) - Number(b.isSuspect));
+  return orderers.slice().sort((a, b) => Number(a.isSuspect) - Number(b.isSuspect));
 }
 
 module.exports = { gather, suspectsLast, within };

@@ -1,3 +1,4 @@
+/// <reference types="node" preserve="true" />
 'use strict';
 // Client library for submitting transactions to a channel and following committed transactions.
 

@@ -41,11 +41,10 @@ function sha256(...parts) {
   return hash.digest();
 }
 
-/** @param {number} value */
-function varint(value) {
-  const digits = [];
-  for (; value > 0x7f; value = Math.floor(value / 128)) digits.push((value % 128) | 0x80);
-  return Buffer.from([...digits, value]);
+/** @param {number[]} bytes @param {number} value */
+function pushVarint(bytes, value) {
+  for (; value > 0x7f; value = Math.floor(value / 128)) bytes.push((value % 128) | 0x80);
+  bytes.push(value);
 }
 
 /**
@@ -53,13 +52,25 @@ function varint(value) {
  * @param {Record<number, number | string | Uint8Array>} fields
  */
 function encode(fields) {
-  const parts = Object.entries(fields).flatMap(([field, value]) => {
-    const tag = Number(field) * 8;
-    if (typeof value === 'number') return [varint(tag + VARINT), varint(value)];
-    const content = Buffer.from(value);
-    return [varint(tag + LENGTH_DELIMITED), varint(content.length), content];
-  });
-  return Buffer.concat(parts);
+  /** @type {(number[] | Uint8Array)[]} */
+  const parts = [];
+  for (const field of Object.keys(fields)) {
+    const value = fields[Number(field)] ?? 0;
+    const content = typeof value === 'string' ? Buffer.from(value) : value;
+    /** @type {number[]} */
+    const head = [];
+    pushVarint(head, Number(field) * 8 + (typeof content === 'number' ? VARINT : LENGTH_DELIMITED));
+    pushVarint(head, typeof content === 'number' ? content : content.length);
+    parts.push(head);
+    if (typeof content !== 'number') parts.push(content);
+  }
+  const encoded = Buffer.allocUnsafe(parts.reduce((size, part) => size + part.length, 0));
+  let at = 0;
+  for (const part of parts) {
+    encoded.set(part, at);
+    at += part.length;
+  }
+  return encoded;
 }
 
 /**
@@ -75,10 +86,8 @@ function withHeight(envelope, height) {
 
 /** A decoded message. The constructor throws if the bytes are malformed. */
 class Message {
-  /** @type {Map<number, (bigint | Buffer)[]>} */
-  #fields = new Map();
-  /** @type {Map<number, number>} */
-  #numberEnds = new Map();
+  /** @type {{ tag: number, start: number, end: number }[]} */
+  #fields = [];
   #content;
   #at = 0;
 
@@ -87,47 +96,49 @@ class Message {
     this.#content = content;
     let openGroups = 0;
     while (this.#at < content.length || openGroups) {
-      const tag = Number(this.#readVarint());
-      const [field, kind] = [Math.floor(tag / 8), tag % 8];
+      const tag = this.#readVarint();
+      const kind = tag % 8;
       if (kind === START_GROUP || (kind === END_GROUP && openGroups)) {
         openGroups += kind === START_GROUP ? 1 : -1;
         continue;
       }
-      const value = this.#readValue(kind);
-      // No known field is a group or has a fixed size.
-      if (openGroups || kind === FIXED64 || kind === FIXED32) continue;
-      const values = this.#fields.get(field) ?? [];
-      values.push(value);
-      this.#fields.set(field, values);
-      if (kind === VARINT) this.#numberEnds.set(field, this.#at);
+      const start = this.#skipValue(kind);
+      // No known field is a group.
+      if (!openGroups) this.#fields.push({ tag, start, end: this.#at });
     }
   }
 
   #readVarint() {
-    let value = 0n;
-    for (let shift = 0n; shift < 70n; shift += 7n) {
-      const digit = this.#read(1)[0] ?? 0;
-      value += BigInt(digit % 128) << shift;
+    let value = 0;
+    for (let scale = 1; scale < 2 ** 70; scale *= 128) {
+      const digit = this.#content[this.#skip(1)] ?? 0;
+      value += (digit % 128) * scale;
       if (digit < 128) return value;
     }
     throw new RangeError('varint is too long');
   }
 
-  /** @param {number} kind */
-  #readValue(kind) {
-    if (kind === VARINT) return this.#readVarint();
-    if (kind === LENGTH_DELIMITED) return this.#read(Number(this.#readVarint()));
-    if (kind === FIXED64) return this.#read(8);
-    if (kind === FIXED32) return this.#read(4);
-    throw new RangeError('malformed message');
+  /** Returns the start of the value. @param {number} kind */
+  #skipValue(kind) {
+    if (kind === LENGTH_DELIMITED) return this.#skip(this.#readVarint());
+    if (kind === FIXED64 || kind === FIXED32) return this.#skip(kind === FIXED64 ? 8 : 4);
+    if (kind !== VARINT) throw new RangeError('malformed message');
+    const start = this.#at;
+    this.#readVarint();
+    return start;
   }
 
-  /** @param {number} size */
-  #read(size) {
+  /** Returns the start of the skipped bytes. @param {number} size */
+  #skip(size) {
     const start = this.#at;
     this.#at += size;
     if (this.#at > this.#content.length) throw new RangeError('truncated or malformed message');
-    return this.#content.subarray(start, this.#at);
+    return start;
+  }
+
+  /** @param {number} field @param {number} kind */
+  #last(field, kind) {
+    return this.#fields.findLast(({ tag }) => tag === field * 8 + kind);
   }
 
   /**
@@ -135,7 +146,7 @@ class Message {
    * @param {number} field
    */
   number(field) {
-    return Number(this.#lastVarint(field));
+    return this.#number(field, Infinity);
   }
 
   /**
@@ -143,12 +154,18 @@ class Message {
    * @param {number} field
    */
   uint32(field) {
-    return Number(BigInt.asUintN(32, this.#lastVarint(field)));
+    return this.#number(field, 5) % 2 ** 32;
   }
 
-  /** @param {number} field */
-  #lastVarint(field) {
-    return (this.#fields.get(field) ?? []).filter((value) => typeof value === 'bigint').at(-1) ?? 0n;
+  /** @param {number} field @param {number} digitsMax */
+  #number(field, digitsMax) {
+    const found = this.#last(field, VARINT);
+    if (!found) return 0;
+    let value = 0;
+    for (let at = Math.min(found.end, found.start + digitsMax) - 1; at >= found.start; at--) {
+      value = value * 128 + ((this.#content[at] ?? 0) % 128);
+    }
+    return value;
   }
 
   /**
@@ -157,7 +174,8 @@ class Message {
    * @returns {Buffer[]}
    */
   all(field) {
-    return (this.#fields.get(field) ?? []).flatMap((value) => (typeof value === 'bigint' ? [] : [value]));
+    const found = this.#fields.filter(({ tag }) => tag === field * 8 + LENGTH_DELIMITED);
+    return found.map(({ start, end }) => this.#content.subarray(start, end));
   }
 
   /**
@@ -165,7 +183,8 @@ class Message {
    * @param {number} field
    */
   bytes(field) {
-    return this.all(field).at(-1) ?? Buffer.alloc(0);
+    const found = this.#last(field, LENGTH_DELIMITED);
+    return found ? this.#content.subarray(found.start, found.end) : Buffer.alloc(0);
   }
 
   /**
@@ -190,7 +209,8 @@ class Message {
    * @returns {Message}
    */
   after(field) {
-    return this.#numberEnds.has(field) ? new Message(this.#content.subarray(this.#numberEnds.get(field))) : this;
+    const found = this.#last(field, VARINT);
+    return found ? new Message(this.#content.subarray(found.end)) : this;
   }
 }
 

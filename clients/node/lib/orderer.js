@@ -9,6 +9,7 @@ const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
+const { SharedStream } = require('./stream.js');
 const { shared } = require('./window.js');
 
 // All times are in milliseconds.
@@ -25,6 +26,11 @@ const UPLOAD_RATE_MIN = 500;
 const STATEMENT_BYTES_MAX = 64 << 10;
 /** The size limit for each of many concurrent responses. */
 const OPTIONAL_BYTES_MAX = 1 << 20;
+/** An orderer that has accepted any request is expected to accept this size, which is less than a config update. */
+const SHARED_BYTES_MIN = 4 << 10;
+/** A larger request has its own stream, so that its upload delays no other. */
+const SHARED_BYTES_MAX = 64 << 10;
+const BROADCAST = '/orderer.AtomicBroadcast/Broadcast';
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
 const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
@@ -51,6 +57,10 @@ class Orderer {
   #previous;
   /** @type {Set<grpc.ClientReadableStream<Buffer>>} */
   #streams = new Set();
+  /** @type {Map<string, SharedStream>} */
+  #sharedStreams = new Map();
+  /** The size up to which the orderer is expected to accept idempotent requests. */
+  #acceptedBytes = 0;
   #isClosed = false;
   #wasInMaintenance = false;
   #sharedPing = shared(() => this.#checkHealth());
@@ -78,6 +88,7 @@ class Orderer {
     [this.#previous, this.#client] = [this.#client, this.#connect()];
     this.#limited?.close();
     this.#limited = undefined;
+    this.#sharedStreams.clear();
   }
 
   #connect() {
@@ -109,6 +120,7 @@ class Orderer {
 
   #disconnect() {
     this.isSuspect = true;
+    this.#sharedStreams.clear();
     for (const stream of this.#streams) stream.cancel();
     this.#client.close();
   }
@@ -130,36 +142,75 @@ class Orderer {
 
   /**
    * Sends a request, and waits until its envelope is in a durable block.
+   *
+   * A request with a `group` shares a stream with others of that group, unless it is likely to be rejected. Its result
+   * may then be UNREAD.
    * @param {Buffer} request
    * @param {boolean} isIdempotent
+   * @param {string} [group]
    */
-  async submit(request, isIdempotent) {
-    const metadata = new grpc.Metadata();
-    if (isIdempotent) metadata.set('x-idempotent', 'true');
-    else metadata.set('x-acknowledge', 'committed');
+  async submit(request, isIdempotent, group) {
+    const mayShare = isIdempotent && group && request.length <= this.#acceptedBytes;
+    const answer = await (mayShare ? this.#stream(group).send(request) : this.#submitAlone(request, isIdempotent));
+    if (answer.disposition === Disposition.ORDERED || answer.disposition === Disposition.STALE) {
+      this.#acceptedBytes = Math.min(Math.max(this.#acceptedBytes, request.length, SHARED_BYTES_MIN), SHARED_BYTES_MAX);
+    } else if (mayShare) {
+      this.#acceptedBytes = 0;
+    }
+    return answer;
+  }
+
+  /** @param {Buffer} request @param {boolean} isIdempotent */
+  async #submitAlone(request, isIdempotent) {
     const timeout = SILENCE + Math.floor(request.length / UPLOAD_RATE_MIN);
     try {
-      const response = await only(this.#call('/orderer.AtomicBroadcast/Broadcast', request, timeout, { metadata }));
+      const response = await only(this.#call(BROADCAST, request, timeout, { metadata: mode(isIdempotent) }));
       return Answer.read(response, isIdempotent);
     } catch (error) {
-      if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
-      if (!isServiceError(error)) throw error;
-      if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
-        return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
-      }
-      return new Answer(Disposition.UNKNOWN, this.#describe(error));
+      return this.#failure(error, true);
     }
+  }
+
+  /** @param {string} group */
+  #stream(group) {
+    if (this.#isClosed) throw new ClosedError();
+    let stream = this.#sharedStreams.get(group);
+    if (stream?.isOpen) return stream;
+    const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + SILENCE }];
+    const call = client.makeBidiStreamRequest(BROADCAST, unchanged, unchanged, mode(true), options);
+    this.#streams.add(call);
+    call.on('data', () => this.#recordResponse());
+    call.on('error', (error) => this.#recordFailure(error, client, started));
+    call.on('status', () => this.#streams.delete(call));
+    stream = new SharedStream(call, (error, isLargest) => this.#failure(error, isLargest));
+    this.#sharedStreams.set(group, stream);
+    return stream;
+  }
+
+  /**
+   * The result of a request without a valid response. If any request of a stream is too large, the largest is.
+   * @param {unknown} error @param {boolean} isLargest
+   */
+  #failure(error, isLargest) {
+    if (this.#isClosed) throw new ClosedError();
+    if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
+    if (!isServiceError(error)) throw error;
+    if (isLargest && error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
+      return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
+    }
+    return new Answer(Disposition.UNKNOWN, this.#describe(error));
   }
 
   /**
    * Requests blocks.
    * @param {Buffer} request
    * @param {number} timeMax
+   * @param {{ mayIdle?: boolean, signal?: AbortSignal }} [options]
    * @returns {AsyncGenerator<Block, void>}
    */
-  async *deliver(request, timeMax, mayIdle = false) {
+  async *deliver(request, timeMax, options = {}) {
     try {
-      for await (const response of this.#call('/orderer.AtomicBroadcast/Deliver', request, timeMax, { mayIdle })) {
+      for await (const response of this.#call('/orderer.AtomicBroadcast/Deliver', request, timeMax, options)) {
         const message = new Message(response);
         const status = message.number(1);
         if (status === Status.SUCCESS) return;
@@ -169,7 +220,7 @@ class Orderer {
     } catch (error) {
       if (error instanceof RangeError) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
       if (!isServiceError(error)) throw error;
-      const Kind = mayIdle && error.code === DEADLINE_EXCEEDED ? IdleError : UnavailableError;
+      const Kind = options.mayIdle && error.code === DEADLINE_EXCEEDED ? IdleError : UnavailableError;
       throw new Kind(this.#describe(error), { cause: error });
     }
   }
@@ -247,36 +298,52 @@ class Orderer {
   }
 
   /**
-   * Yields the responses to one request. The call is cancelled when the caller stops reading.
+   * Yields the responses to one request. The call is cancelled when the caller stops reading, or by `signal`.
    * @param {string} path
    * @param {Buffer} request
    * @param {number} timeout
+   * @param {{ metadata?: grpc.Metadata, mayIdle?: boolean, signal?: AbortSignal }} [options]
    * @returns {AsyncGenerator<Buffer, void>}
    */
-  async *#call(path, request, timeout, { metadata = new grpc.Metadata(), mayIdle = false } = {}) {
+  async *#call(path, request, timeout, { metadata = new grpc.Metadata(), mayIdle = false, signal } = {}) {
     if (this.#isClosed) throw new ClosedError();
+    signal?.throwIfAborted();
     const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + timeout }];
     const stream = client.makeServerStreamRequest(path, unchanged, unchanged, request, metadata, options);
+    const cancel = () => stream.cancel();
     this.#streams.add(stream);
+    stream.on('error', () => {}); // a cancellation may follow the last read
+    signal?.addEventListener('abort', cancel);
     try {
       for await (const response of stream) {
-        [this.#heardAt, this.isSuspect] = [performance.now(), false];
+        this.#recordResponse();
         yield response;
       }
     } catch (error) {
+      signal?.throwIfAborted();
       if (this.#isClosed) throw new ClosedError();
-      if (isServiceError(error) && error.code !== DEADLINE_EXCEEDED) {
-        this.isSuspect = NO_RESPONSE.includes(error.code);
-      } else if (!mayIdle && this.#heardAt < started && client === this.#client) {
-        // A proxy or NAT may have dropped the connection without a reset.
-        this.#disconnect();
-        this.#client = this.#connect();
-      }
+      this.#recordFailure(error, client, mayIdle ? -Infinity : started);
       throw error;
     } finally {
       this.#streams.delete(stream);
-      stream.on('error', () => {}); // reports only that the call was cancelled
-      stream.cancel();
+      signal?.removeEventListener('abort', cancel);
+      cancel();
+    }
+  }
+
+  #recordResponse() {
+    this.#heardAt = performance.now();
+    this.isSuspect = false;
+  }
+
+  /** @param {unknown} error @param {grpc.Client} client @param {number} expectedSince When a response became due. */
+  #recordFailure(error, client, expectedSince) {
+    if (isServiceError(error) && error.code !== DEADLINE_EXCEEDED) {
+      this.isSuspect = NO_RESPONSE.includes(error.code);
+    } else if (this.#heardAt < expectedSince && client === this.#client && !this.#isClosed) {
+      // A proxy or NAT may have dropped the connection without a reset.
+      this.#disconnect();
+      this.#client = this.#connect();
     }
   }
 
@@ -284,6 +351,14 @@ class Orderer {
   #describe(error) {
     return `no response from ${this.address}: ${error.details}${this.failoverError}; ${connectionAdvice(this.#file)}`;
   }
+}
+
+/** @param {boolean} isIdempotent */
+function mode(isIdempotent) {
+  const metadata = new grpc.Metadata();
+  if (isIdempotent) metadata.set('x-idempotent', 'true');
+  else metadata.set('x-acknowledge', 'committed');
+  return metadata;
 }
 
 /**

@@ -37,14 +37,14 @@ const origins = new WeakMap();
  * @returns {SignedTransaction}
  */
 function createTransaction(envelope, height, isShared) {
-  const { creator, nonce, data } = readContent(envelope);
+  const { creator, nonce, data, channelHeader } = readContent(envelope);
   const origin = { envelope, height: Math.max(height, 1), isShared, isExposed: false, areCopiesRejected: false };
   /** @type {SignedTransaction} */
   const transaction = {
     txId: transactionId(nonce, creator),
     data: Buffer.from(data),
     nonce,
-    type: readChannelHeader(envelope).uint32(1),
+    type: new Message(channelHeader).uint32(1),
     // Every way to copy the transaction calls this.
     get envelope() {
       origin.isExposed = true;
@@ -147,13 +147,14 @@ function isSaved(bytes) {
 }
 
 /**
- * Returns the parts of an envelope that all its copies share. The signature, the time and the header type may differ.
+ * Returns the parts of an envelope. All its copies share them, except the time and the type in the channel header.
  * @param {Buffer} envelope
  */
 function readContent(envelope) {
   const payload = new Message(envelope).message(1);
-  const header = payload.embedded(1).message(2);
-  return { creator: header.bytes(1), nonce: header.bytes(2), data: payload.bytes(2) };
+  const header = payload.embedded(1);
+  const signer = header.message(2);
+  return { creator: signer.bytes(1), nonce: signer.bytes(2), data: payload.bytes(2), channelHeader: header.bytes(1) };
 }
 
 /**

@@ -72,15 +72,15 @@ class Answer {
   static read(content, isIdempotent) {
     const { INVALID, RETRY, UNKNOWN, UNSUPPORTED } = Disposition;
     const message = new Message(content);
-    const [status, reason] = [message.number(1), message.bytes(2).toString()];
+    const status = message.number(1);
+    const reason = message.bytes(2).toString();
     if (isIdempotent) {
       const answer = new Answer(Math.min(message.number(12) || UNSUPPORTED, UNKNOWN), reason, status);
-      return Object.assign(answer, {
-        block: message.number(13),
-        index: message.number(14),
-        height: message.number(15),
-        isUnrecognized: !message.number(12),
-      });
+      answer.block = message.number(13);
+      answer.index = message.number(14);
+      answer.height = message.number(15);
+      answer.isUnrecognized = !message.number(12);
+      return answer;
     }
     if (status === Status.SUCCESS) {
       return new Answer(UNKNOWN, 'it was acknowledged, but is not yet in a verified block', status);
@@ -89,6 +89,11 @@ class Answer {
       return new Answer(NOT_TAKEN.some((start) => reason.startsWith(start)) ? RETRY : UNKNOWN, reason);
     }
     return new Answer(reason.includes(Text.NO_CHANNEL) ? RETRY : INVALID, reason, status);
+  }
+
+  /** Whether the orderer ends an idempotent stream with this response, and orders none of the later requests. */
+  get isRejection() {
+    return this.isUnrecognized || this.disposition === Disposition.RETRY || this.disposition === Disposition.INVALID;
   }
 
   /** Whether the orderer is not a member of the channel. */

@@ -8,7 +8,7 @@
 const { randomBytes } = require('node:crypto');
 const { Call, UndecidedError } = require('./call.js');
 const { faultyMax } = require('./config.js');
-const { Deadline, PAUSE } = require('./deadline.js');
+const { Deadline, PAUSE, PendingError } = require('./deadline.js');
 const { RefusedError, UnavailableError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
@@ -16,6 +16,7 @@ const { SLOW } = require('./orderer.js');
 const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared, originOf } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
+const { UNREAD } = require('./stream.js');
 const { shared } = require('./window.js');
 
 /** @typedef {import('./orderer.js').Orderer} Orderer */
@@ -263,25 +264,39 @@ class Submitter {
     const { transaction } = call;
     const orderers = descending(this.#chain.orderers, (orderer) => Number(orderer === this.#preferred));
     const results = await new Round(call, mode, faulty, this.#chain.trust.isBft).run(orderers);
-    const answers = [...results.values()];
-    this.#preferred = [...results.keys()].at(-1);
+    const answers = Array.from(results.values());
+    this.#preferred = Array.from(results.keys()).at(-1);
     transaction.doubt = descending(answers, (one) => (one.lacksChannel ? 0 : one.disposition))[0]?.reason ?? '';
-    const isNowhere = answers.filter((answer) => answer.lacksChannel).length === orderers.length;
+    if (answers.some((answer) => answer.isRejection)) {
+      this.#throwIfRefused(call, results, { mode, faulty, listed: orderers.length });
+    }
+    return answers;
+  }
+
+  /**
+   * @param {Call} call
+   * @param {Map<Orderer, Answer>} results
+   * @param {{ mode: Mode, faulty: number, listed: number }} round
+   */
+  #throwIfRefused(call, results, { mode, faulty, listed }) {
+    const { transaction } = call;
+    const answers = [...results.values()];
+    const isNowhere = answers.filter((answer) => answer.lacksChannel).length === listed;
     const invalid = isNowhere ? answers : having(answers, INVALID);
     if (invalid.some(({ reason }) => reason.includes(Text.ONLY_TRANSACTIONS)) && this.#retype(transaction)) {
       throw new UnavailableError(transaction.doubt);
     }
     if (mode === 'query' && isShared(transaction) && reached(answers, faulty) >= absentBelow(transaction)) {
-      return answers; // the responses to the copies decide
+      return; // the responses to the copies decide
     }
     const [common] = descending(invalid, ({ reason }) => invalid.filter((other) => other.reason === reason).length);
     // One BFT member must not prevent the search for a shared transaction.
     const accepted = answers.filter(({ status }) => status === Status.SUCCESS).length;
-    if (!common || invalid.length <= faulty || accepted > (isShared(transaction) ? faulty : 0)) return answers;
+    if (!common || invalid.length <= faulty || accepted > (isShared(transaction) ? faulty : 0)) return;
     const refusedByConfig = answers.filter((answer) => answer.isRefusedByConfig).length;
-    call.isRefusedByConfig = refusedByConfig >= overlappingQuorum(orderers.length, faulty);
+    call.isRefusedByConfig = refusedByConfig >= overlappingQuorum(listed, faulty);
     // A silent member cannot get the votes for a copy that a quorum finds invalid.
-    const isOutvoted = faulty && invalid.length >= Math.max(2 * faulty + 1, orderers.length - faulty);
+    const isOutvoted = faulty && invalid.length >= Math.max(2 * faulty + 1, listed - faulty);
     const isHeld = [...results].some(
       ([{ address }, one]) => invalid.includes(one) && transaction.holders.includes(address),
     );
@@ -302,7 +317,7 @@ class Submitter {
     if (transaction.pendingUntil && waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
       throw new UndecidedError(transaction.doubt);
     }
-    throw new UnavailableError(transaction.doubt);
+    throw new PendingError(transaction.doubt);
   }
 }
 
@@ -347,23 +362,37 @@ class Round {
     return hasHeight || Boolean(position(answers, this.faulty));
   }
 
-  /** @param {Orderer} orderer */
-  async #send(orderer) {
+  /**
+   * @param {Orderer} orderer
+   * @returns {Promise<Answer>}
+   */
+  async #send(orderer, mayShare = true) {
     const isIdempotent = this.mode !== 'plain';
     let request;
     try {
       await orderer.ping(isIdempotent ? JUST_NOW : 0);
+      // A copy that has had no response must not delay other calls again.
+      mayShare &&= !this.#isHeld(orderer.address);
       request = this.#recordCopy(orderer.address);
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       return new Answer(RETRY, error.message);
     }
-    const answer = await orderer.submit(request, isIdempotent);
+    // Queries have their own streams, because the response to a copy waits for a block.
+    const answer = await orderer.submit(request, isIdempotent, mayShare ? this.mode : undefined);
     const copy = this.transaction.holders.indexOf(orderer.address);
     if (this.mode !== 'query' && copy >= 0 && ![ORDERED, UNKNOWN].includes(answer.disposition)) {
       this.transaction.holders.splice(copy, 1);
     }
-    return answer;
+    return answer === UNREAD ? this.#send(orderer, false) : answer;
+  }
+
+  /**
+   * Whether an earlier copy may be pending at this orderer. Raft orderers forward their copies.
+   * @param {string} address
+   */
+  #isHeld(address) {
+    return this.isBft ? this.transaction.holders.includes(address) : this.transaction.holders.length > 0;
   }
 
   /**
@@ -372,17 +401,17 @@ class Round {
    */
   #recordCopy(address) {
     this.call.check();
-    const [transaction, isPlain] = [this.transaction, this.mode === 'plain'];
-    const { holders } = transaction;
+    const { transaction } = this;
+    const isPlain = this.mode === 'plain';
     const { envelope } = originOf(transaction);
     const height = absentBelow(transaction);
-    const isHeld = this.isBft ? holders.includes(address) : holders.length;
+    const isHeld = this.#isHeld(address);
     if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil)) || (isPlain && isShared(transaction))) {
       throw new UnavailableError('another copy may be ordered');
     }
     transaction.hasEarlierCopy ||= this.isBft || this.faulty > 0;
     if (this.mode === 'query') return encode({ 15: envelope });
-    holders.push(address);
+    transaction.holders.push(address);
     transaction.pendingUntil = isPlain ? Date.now() + SETTLE : 0;
     if (isPlain) return this.isBft ? withHeight(envelope, height) : envelope;
     return encode({ 14: height, 15: envelope });
@@ -438,7 +467,7 @@ function position(answers, faulty) {
  * @param {(item: Item) => number} key
  */
 function descending(items, key) {
-  return [...items].sort((a, b) => key(b) - key(a));
+  return items.slice().sort((a, b) => key(b) - key(a));
 }
 
 module.exports = { Submitter };

@@ -71,16 +71,18 @@ class Trust {
 
   /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
   get witnesses() {
+    if (!this.isBft) return 1;
     const listed = this.#nodes.length;
     const consenters = this.#proven.get(Math.max(...this.#proven.keys()))?.consenters.size;
     // Any node can claim a number of consenters, so that number is the last resort.
     const members = consenters || (listed >= 4 ? listed : this.#mostConsenters);
-    return this.isBft ? Math.min(faultyMax(Math.max(members, listed)) + 1, listed) : 1;
+    return Math.min(faultyMax(Math.max(members, listed)) + 1, listed);
   }
 
   /** The greatest number of BFT consenters that a node currently reports, without verification. */
   get claimedConsenters() {
-    return Math.max(0, ...this.#reports().map(({ consenters }) => consenters)) || this.#mostConsenters;
+    const most = this.#nodes.reduce((count, node) => Math.max(count, this.#reported.get(node)?.consenters ?? 0), 0);
+    return most || this.#mostConsenters;
   }
 
   /** Each node with its config's block number, newest first. Omits numbers that no correct node has reached. */

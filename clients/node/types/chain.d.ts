@@ -1,4 +1,14 @@
 export type Orderer = import("./orderer.js").Orderer;
+export type ReadOptions = {
+    /**
+     * Whether the wait for the first block ends after `patience`.
+     */
+    mustExist?: boolean | undefined;
+    /**
+     * Cancels the stream, and prevents further attempts.
+     */
+    signal?: AbortSignal | undefined;
+};
 /** The blocks of a channel. */
 export class Chain {
     /** @param {import('./connection-file.js').Connection} file */
@@ -22,19 +32,19 @@ export class Chain {
      * Yields the blocks from `number` on, until the client is closed.
      * @param {number} number
      * @param {number} patience
-     * @param {boolean} mustExist Whether the wait for the first block ends after `patience`.
+     * @param {ReadOptions} options
      * @returns {AsyncGenerator<Block, void>}
      */
-    follow(number: number, patience: number, mustExist?: boolean): AsyncGenerator<Block, void>;
+    follow(number: number, patience: number, options: ReadOptions): AsyncGenerator<Block, void>;
     /**
      * Yields every block from `number` to below `until`, or throws. Waits for blocks that are missing.
      * @param {number} number
      * @param {number} until
      * @param {number} patience
-     * @param {boolean} mustExist Whether the wait for the first block ends after `patience`.
+     * @param {ReadOptions} [options]
      * @returns {AsyncGenerator<Block, void>}
      */
-    blocks(number: number, until: number, patience: number, mustExist?: boolean): AsyncGenerator<Block, void>;
+    blocks(number: number, until: number, patience: number, { mustExist, signal }?: ReadOptions): AsyncGenerator<Block, void>;
     /**
      * Returns a verified block.
      * @param {number} number
@@ -43,6 +53,11 @@ export class Chain {
     #private;
 }
 /** @typedef {import('./orderer.js').Orderer} Orderer */
+/**
+ * @typedef {object} ReadOptions
+ * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
+ * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
+ */
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
 export const STREAM: 60000;
 /**

@@ -1,4 +1,9 @@
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export type FollowOptions = {
+    until?: number | "end";
+    dropRepeats?: boolean;
+    signal?: AbortSignal;
+};
 export class Client {
     /**
      * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -57,14 +62,13 @@ export class Client {
      *
      * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
      * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
+     *
+     * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
      * @param {number | string | Cursor} [start]
-     * @param {{ until?: number | 'end', dropRepeats?: boolean }} [options]
+     * @param {FollowOptions} [options]
      * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
      */
-    follow(start?: number | string | Cursor, options?: {
-        until?: number | "end";
-        dropRepeats?: boolean;
-    }): AsyncGenerator<import("./transaction.js").Transaction, void>;
+    follow(start?: number | string | Cursor, options?: FollowOptions): AsyncGenerator<import("./transaction.js").Transaction, void>;
     /**
      * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
      *

@@ -25,3 +25,12 @@ export class Deadline {
 }
 /** Polling interval. */
 export const PAUSE: 200;
+/** A search has not found the transaction yet. That is normal for a plain copy, so it is not logged. */
+export class PendingError extends UnavailableError {
+}
+/**
+ * Reports the first failure of a call, which would otherwise be silent until its timeout.
+ * @param {UnavailableError} error @param {number} patience
+ */
+export function logFailure(error: UnavailableError, patience: number): void;
+import { UnavailableError } from "./errors.js";

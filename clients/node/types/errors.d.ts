@@ -1,5 +1,5 @@
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
-/** An AbortSignal has ended a submission before anything was sent. The transaction will not be ordered. */
+/** An AbortSignal has ended `follow`, or a submission whose transaction will not be ordered. */
 export class AbortError extends ClientError {
 }
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */

@@ -8,12 +8,13 @@ export type Orderer = import("./orderer.js").Orderer;
  * @param {Orderer[]} orderers
  * @param {(orderer: Orderer) => Promise<Result>} call
  * @param {{ isEnough: (all: Result[]) => boolean, isDone?: (all: Result[]) => boolean, stagger?: number }} rules
+ * @returns {Promise<Map<Orderer, Result>>}
  */
 export function gather<Result>(orderers: Orderer[], call: (orderer: Orderer) => Promise<Result>, { isEnough, isDone, stagger }: {
     isEnough: (all: Result[]) => boolean;
     isDone?: (all: Result[]) => boolean;
     stagger?: number;
-}): Promise<Map<import("./orderer.js").Orderer, Result>>;
+}): Promise<Map<Orderer, Result>>;
 /**
  * Also checks in the background whether the suspects have recovered.
  * @param {Orderer[]} orderers

@@ -1,3 +1,4 @@
+/// <reference types="node" preserve="true" />
 export type Receipt = import("./transaction.js").Receipt;
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
 export type Transaction = import("./transaction.js").Transaction;

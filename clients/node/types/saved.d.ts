@@ -59,13 +59,14 @@ export function originOf(transaction: SignedTransaction): Origin;
 /** @param {Buffer} envelope */
 export function readChannelHeader(envelope: Buffer): Message;
 /**
- * Returns the parts of an envelope that all its copies share. The signature, the time and the header type may differ.
+ * Returns the parts of an envelope. All its copies share them, except the time and the type in the channel header.
  * @param {Buffer} envelope
  */
 export function readContent(envelope: Buffer): {
     creator: Buffer<ArrayBufferLike>;
     nonce: Buffer<ArrayBufferLike>;
     data: Buffer<ArrayBufferLike>;
+    channelHeader: Buffer<ArrayBufferLike>;
 };
 /**
  * Returns the transaction itself, or the one of which it is a clone or the parsed JSON. Returns undefined for other values.

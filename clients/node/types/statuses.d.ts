@@ -17,6 +17,8 @@ export class Answer {
     disposition: number;
     reason: string;
     status: number;
+    /** Whether the orderer ends an idempotent stream with this response, and orders none of the later requests. */
+    get isRejection(): boolean;
     /** Whether the orderer is not a member of the channel. */
     get lacksChannel(): boolean;
     /** Pending copies are validated again under each new config, but not when a certificate expires. */

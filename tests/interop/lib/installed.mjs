@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Client, ClosedError, verifyProof } from 'ordain-client';
+import { Client, ClosedError, RefusedError, verifyProof } from 'ordain-client';
 
 /** @param {string} name */
 const open = (name) => new Client(join(process.argv[2], `${name}.json`));
@@ -64,4 +64,17 @@ test('close ends follow and later calls fail', async () => {
   assert.equal((await waiting).done, true);
   client.close();
   await assert.rejects(client.submit('late'), ClosedError);
+});
+
+test('rejected envelopes fail no other call of their stream', async () => {
+  const client = new Client(join(process.argv[2], 'connection.json'), { patience: 0 });
+  const start = (await client.submitWithReceipt('first')).block + 1;
+  const forged = Buffer.from(client.sign('forged').envelope);
+  forged[forged.indexOf('forged')] ^= 1;
+  const invalid = () =>
+    assert.rejects(client.submit(Object.assign(client.sign(''), { envelope: forged })), RefusedError);
+  const calls = Array.from({ length: 100 }, (_, number) => (number % 10 === 3 ? invalid() : client.submit('valid')));
+  const [submitted, ordered] = [(await Promise.all(calls)).filter(Boolean), []];
+  for await (const { txId } of open('connection').follow(start, { until: 'end' })) ordered.push(txId);
+  assert.deepEqual([submitted.length, submitted.sort()], [90, ordered.sort()]);
 });
