@@ -16,7 +16,8 @@ Dimension = Literal["members", "readers", "channels", "history", "blocks", "upda
 @dataclass(frozen=True)
 class Load:
     kind: (
-        Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent", "application"] | Dimension
+        Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent", "application", "packages"]
+        | Dimension
     ) = "order"
     others: tuple[str, ...] = (BASELINE, FABRIC)
     consensus: Literal["etcdraft", "BFT"] = "etcdraft"
@@ -263,6 +264,11 @@ OFFERED = [
     Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
     for rate in (100, 500, 2000, 5000, 10_000, 20_000)
 ]
+PACKAGE = Load(kind="packages", others=(), nodes=3, batch_timeout="25ms", payload=200, in_flight=200, receivers="all")
+PACKAGES = [
+    Row("packages-raft", "Raft, 3 nodes", PACKAGE),
+    Row("packages-bft", "BFT, 4 nodes", replace(PACKAGE, consensus="BFT", nodes=4)),
+]
 # The rows of the README's table.
 HEADLINES = {
     "app-10": Headline("Application, 10 per second, tuned", "p50"),
@@ -283,6 +289,12 @@ CPU = {"cpu": "CPU time, µs"}
 STALL = {"stall": "Longest stall, ms"}
 WAIT = {"max": "Longest wait, ms"}
 UNCONFIRMED = {"failed": "Failed", "lost": "Lost"}
+PACKAGE_CPU = {
+    "python_plain": "Python, µs",
+    "python_prepared": "Python, prepared, µs",
+    "node_plain": "Node.js, µs",
+    "node_prepared": "Node.js, prepared, µs",
+}
 TABLES = [
     Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY),
     *(Table(name, STALL | UNCONFIRMED, rows, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
@@ -294,6 +306,7 @@ TABLES = [
     Table("bft-pause", WAIT, [Row("kill-bft", "A BFT leader is killed", BFT_FAILOVER)]),
     Table("plot", RATE | LATENCY, OFFERED),
     Table("growth", CPU | {"memory": "Memory, MB", "start": "Start, ms"}, GROWTH, pairs=1, has_ratios=False),
+    Table("packages", PACKAGE_CPU, PACKAGES),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
     Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]

@@ -5,7 +5,7 @@ The systems of a row take turns, each run on a new cluster. A system is compared
 to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
 needs Cargo and nginx, measures the source tree, and ignores --seconds. A run of the table `elections` lasts 60 times
 --seconds, and that table is measured only if it is named. The tables of the application need --peer, iproute2, iptables
-and permission to create a network namespace. They and the table `growth` need Node.js with npm.
+and permission to create a network namespace. They and the tables `growth` and `packages` need Node.js with npm.
 
 Exit status: 0 if all rows were measured, 1 if a row failed.
 """
@@ -26,6 +26,7 @@ from etcd import Etcd
 from growth import DIMENSIONS, Growth
 from jetstream import JetStream
 from network import Network
+from packages import measure_packages
 from report import (
     Results,
     Runs,
@@ -88,6 +89,8 @@ class Benchmark:
                 if load.kind == "application":
                     cleanup.enter_context(namespace.tcp_settings(SHORT_TCP_SETTINGS if load.short_timeouts else {}))
                     return measure_application(network, self.options.peer, seconds)
+                if load.kind == "packages":
+                    return measure_packages(network)
                 if load.kind in DIMENSIONS:
                     return DIMENSIONS[load.kind](Growth(network, seconds))
                 return network.measure(seconds)
@@ -197,7 +200,7 @@ def main() -> None:
     kinds = {row.load.kind for row in chosen}
     if "application" in kinds and not options.peer:
         parser.error("the application needs Fabric's peer; pass --peer, or select other tables")
-    if kinds & {"application", "readers"}:
+    if kinds & {"application", "readers", "packages"}:
         install_node_packages()
     if "application" in kinds:
         namespace.enter()
