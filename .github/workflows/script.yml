@@ -69,6 +69,8 @@ jobs:
             echo "ORDAIN_FABRIC_ORDERER=$RUNNER_TEMP/3.1.5/bin/orderer"
             echo "ORDAIN_PEER=$RUNNER_TEMP/3.1.5/bin/peer"
             echo "ORDAIN_FABRIC_2_ORDERER=$RUNNER_TEMP/2.5.16/bin/orderer"
+            echo "ORDAIN_FABRIC_BIN=$RUNNER_TEMP/3.1.5/bin"
+            echo "ORDAIN_FABRIC_2_BIN=$RUNNER_TEMP/2.5.16/bin"
           } >>"$GITHUB_ENV"
       # The suites need root to install packages and to create namespaces.
       - name: ${{ inputs.command }}

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tests::history::Outcome;
 
 use crate::load::Submission;
-use crate::network::Network;
+use crate::network::{Channel, Network, Program};
 use crate::shell::Job;
 
 /// A newly started client. With these flags it retries after a failover, as an application's client does.
@@ -18,17 +18,20 @@ impl Network {
     pub(crate) fn check_outcomes(&mut self, stops_every_node: bool) {
         self.wait_until_all_vote();
         let loaded = self.loaded_channels();
-        self.check_writers(&loaded);
+        self.check_commits();
         self.check_refusals(&loaded);
         self.is_settled = true;
         self.check_proofs();
         self.check_doctor();
-        self.check_channel_creation();
+        // An operator from Fabric creates channels with configtxgen.
+        if self.fabric.is_none() {
+            self.check_channel_creation();
+        }
         if self.shape().tolerates_failure() {
-            let chosen = self.any_node();
-            for node in (0..self.nodes.len()).filter(|node| stops_every_node || *node == chosen) {
+            let chosen = self.nodes_to_stop();
+            for node in (0..self.nodes.len()).filter(|node| stops_every_node || chosen.contains(node)) {
                 self.stop_or_kill(node);
-                self.check_writers(&loaded);
+                self.check_commits();
                 self.start(node);
                 self.wait_until_all_vote();
             }
@@ -40,6 +43,22 @@ impl Network {
                 node.address
             );
         }
+    }
+
+    /// Fabric reports `active` even if it does not vote, so each Fabric node must be needed for a quorum once.
+    fn nodes_to_stop(&mut self) -> Vec<usize> {
+        let node = self.any_node();
+        if self.nodes[node].program == Program::Fabric {
+            vec![node, (node + 1) % self.nodes.len()]
+        } else {
+            vec![node]
+        }
+    }
+
+    /// Checks that the writers can submit to the channels under load, and that a peer commits their envelopes.
+    pub(crate) fn check_commits(&mut self) {
+        self.check_writers(&self.loaded_channels());
+        self.check_peer();
     }
 
     /// Waits until the nodes are exactly the consenters of every channel, and `ordain status` reports no problem.
@@ -63,7 +82,11 @@ impl Network {
             let channels = report.map_or(&Value::Null, |report| &report["channels"]);
             for name in self.all_channels() {
                 let channel = items(channels).find(|channel| channel["name"] == *name);
-                if !channel.is_some_and(|channel| self.votes(channel, &name)) {
+                let votes = |channel| match self.nodes[node].program {
+                    Program::Fabric => self.has_caught_up(channel, &name),
+                    Program::Ordain | Program::TakenOver => self.votes(channel, &name),
+                };
+                if !channel.is_some_and(votes) {
                     return Err(format!(
                         "{address} does not vote with all nodes in {name}: {channels}"
                     ));
@@ -81,6 +104,13 @@ impl Network {
             && channel["consensusRelation"] == "consenter"
             && (consensus["type"] != "etcdraft") == self.is_bft(name)
             && consenters.collect::<BTreeSet<_>>() == self.addresses()
+    }
+
+    fn has_caught_up(&self, report: &Value, name: &str) -> bool {
+        let channel = self.channels.iter().find(|channel| channel.name == name);
+        report["ready"] == true
+            && report["consensusRelation"] == "consenter"
+            && report["height"].as_u64() > channel.map(Channel::checked_block)
     }
 
     pub(crate) fn check_writers(&mut self, channels: &[usize]) {

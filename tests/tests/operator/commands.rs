@@ -7,6 +7,7 @@ use std::process::Command;
 use tests::fixture::binaries;
 
 use crate::procedures;
+use crate::shape::Maker;
 
 /// The commands that change neither a running network nor a node's data.
 const UNCHANGING: &[&str] = &[
@@ -50,11 +51,11 @@ const UNCHANGING: &[&str] = &[
     "orderer version",
 ];
 
-/// The commands that need a volume of Fabric's orderer. The suite `takeover` runs them in random sequences.
+/// The commands that need a volume of Fabric's orderer. Only the procedures of networks from Fabric run them.
 const WITH_FABRIC: &[&str] = &["orderer ledger hand-back", "orderer ledger take-over"];
 
-pub(crate) fn changing() -> impl Iterator<Item = &'static str> {
-    procedures::all()
+pub(crate) fn changing(maker: Maker) -> impl Iterator<Item = &'static str> {
+    procedures::all(maker)
         .flat_map(|procedure| procedure.commands)
         .copied()
 }
@@ -62,7 +63,7 @@ pub(crate) fn changing() -> impl Iterator<Item = &'static str> {
 /// Returns the name of the command in `line`, if it is one that changes a network or a node's data.
 pub(crate) fn changing_in(line: &str) -> Option<&'static str> {
     let line = format!("{line} ");
-    changing().find(|name| line.starts_with(&format!("{name} ")))
+    changing(Maker::Ordain).find(|name| line.starts_with(&format!("{name} ")))
 }
 
 /// Returns the commands without subcommands at or below `words`, according to `--help`.
@@ -89,7 +90,7 @@ fn leaves(binary: &Path, words: &[&str]) -> BTreeSet<String> {
 fn every_command_is_classified_once() {
     let mut existing = leaves(binaries::ordain(), &["ordain"]);
     existing.extend(leaves(binaries::orderer(), &["orderer"]));
-    let changing: BTreeSet<_> = changing().collect();
+    let changing: BTreeSet<_> = changing(Maker::Ordain).collect();
     let classified: Vec<_> = changing.iter().chain(UNCHANGING).chain(WITH_FABRIC).collect();
     for name in classified {
         assert!(

@@ -13,6 +13,7 @@ impl Network {
         match shape.origin {
             Origin::Init | Origin::System => self.found_alone(shape, consensus),
             Origin::Members(count) => self.found_together(shape, consensus, count),
+            Origin::Fabric(design) => return self.found_with_fabric(shape, design),
         }
         self.add_channel(FIRST_CHANNEL, shape.has_bft, BTreeMap::new());
         for site in self.members() {

@@ -4,7 +4,7 @@
 //! seed ─▶ shape ─▶ founding ─▶ procedure ─▶ checks ─▶ procedure ─▶ checks ... ─▶ history checker
 //! ```
 //!
-//! Run with `cargo suite operator -- --ignored`. `docs/testing.md` lists the variables.
+//! Run with `cargo suite operator -- --ignored random_procedures`, or `fabric_network`. `docs/testing.md` lists the variables.
 //!
 //! | file | contents |
 //! |---|---|
@@ -12,6 +12,7 @@
 //! | `run` | one seed, and its failure report |
 //! | `shape` | the kinds of networks |
 //! | `founding` | the creation of a network and of its members |
+//! | `fabric` | networks that Fabric's tools have made, and their peer |
 //! | `network` | the directories, nodes, channels and users |
 //! | `procedures` | the table of procedures, and their commands |
 //! | `commands` | the classification of all commands |
@@ -28,6 +29,7 @@
 mod checks;
 mod commands;
 mod connections;
+mod fabric;
 mod founding;
 mod load;
 mod network;
@@ -48,6 +50,7 @@ use tests::fixture::variables;
 
 use run::Scenario;
 use seeds::Settings;
+use shape::Maker;
 
 /// Returns the comma-separated items of a variable.
 fn list(variable: &str) -> Vec<String> {
@@ -58,14 +61,24 @@ fn list(variable: &str) -> Vec<String> {
 #[test]
 #[ignore = "needs OpenSSL 3"]
 fn random_procedures_leave_a_healthy_network() {
+    run_seeds(Maker::Ordain);
+}
+
+#[test]
+#[ignore = "needs OpenSSL 3, and the programs of Fabric 2.5 and 3"]
+fn fabric_network_stays_healthy_after_a_takeover() {
+    run_seeds(Maker::Fabric);
+}
+
+fn run_seeds(maker: Maker) {
     seeds::run(&Settings {
         seeds: seeds::parse(&variables::number("ORDAIN_SEED", "1".to_owned())),
         scenario: Scenario {
+            maker,
             steps: variables::number("ORDAIN_STEPS", 8),
             procedures: list("ORDAIN_PROCEDURES")
                 .iter()
-                .map(String::as_str)
-                .map(procedures::named)
+                .map(|name| procedures::named(maker, name))
                 .collect(),
             shape: list("ORDAIN_SHAPE"),
         },

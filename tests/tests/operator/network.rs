@@ -14,6 +14,7 @@ use tests::fixture::recorder::Recorder;
 use tests::fixture::{ports, process};
 use tokio::runtime::Runtime;
 
+use crate::fabric::{Design, Fabric, Programs};
 use crate::load::Load;
 use crate::operator::Tally;
 use crate::shape::{Origin, Shape};
@@ -23,7 +24,9 @@ pub(crate) const FIRST_CHANNEL: &str = "mychannel";
 pub(crate) const SYSTEM_CHANNEL: &str = "system-channel";
 /// The file in an organisation's directory that names its administrator after a succession.
 pub(crate) const SUCCESSOR: &str = "administrator";
-const STOP_TIMEOUT: Duration = Duration::from_mins(2);
+/// The directory in a site from Fabric that has its organisations.
+pub(crate) const CRYPTOGEN_OUTPUT: &str = "crypto-config";
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Between procedures, every node runs and is a consenter of every channel.
 pub(crate) struct Network {
@@ -48,6 +51,7 @@ pub(crate) struct Network {
     pub(crate) users: Vec<User>,
     pub(crate) channels: Vec<Channel>,
     pub(crate) has_system_channel: bool,
+    pub(crate) fabric: Option<Fabric>,
     /// Whether a node has left or has a new TLS CA, so that a genesis block may not lead to the channel.
     pub(crate) has_changed_founders: bool,
     pub(crate) nodes: Vec<Node>,
@@ -120,7 +124,16 @@ pub(crate) struct Node {
     pub(crate) directory: PathBuf,
     pub(crate) address: String,
     pub(crate) admin: String,
+    pub(crate) program: Program,
     pub(crate) process: process::Node,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    Ordain,
+    Fabric,
+    /// Ordain on a volume from Fabric.
+    TakenOver,
 }
 
 impl Network {
@@ -143,6 +156,7 @@ impl Network {
             users: Vec::new(),
             channels: Vec::new(),
             has_system_channel: false,
+            fabric: None,
             has_changed_founders: false,
             nodes: Vec::new(),
             retired: Vec::new(),
@@ -167,7 +181,16 @@ impl Network {
 
     pub(crate) fn shape(&self) -> Shape {
         let first = &self.sites[0];
-        let origin = if self.has_system_channel {
+        let origin = if let Some(fabric) = &self.fabric {
+            Origin::Fabric(Design {
+                operators: self.members().len(),
+                programs: Programs {
+                    fabric: self.nodes_with(Program::Fabric).len(),
+                    taken_over: self.nodes_with(Program::TakenOver).len(),
+                },
+                ..fabric.design
+            })
+        } else if self.has_system_channel {
             Origin::System
         } else if first.orderers == first.clients {
             Origin::Members(self.members().len())
@@ -202,6 +225,18 @@ impl Network {
         (0..self.nodes.len())
             .filter(|node| self.nodes[*node].site == site)
             .collect()
+    }
+
+    pub(crate) fn nodes_with(&self, program: Program) -> Vec<usize> {
+        (0..self.nodes.len())
+            .filter(|node| self.nodes[*node].program == program)
+            .collect()
+    }
+
+    pub(crate) fn ordain_nodes(&self) -> Vec<usize> {
+        [Program::Ordain, Program::TakenOver]
+            .map(|program| self.nodes_with(program))
+            .concat()
     }
 
     pub(crate) fn addresses(&self) -> BTreeSet<String> {
@@ -278,6 +313,7 @@ impl Network {
             admin: listed
                 .and_then(|node| node.admin)
                 .expect("the connection file lists the node"),
+            program: Program::Ordain,
             // The settings of the admin and operations listeners have paths relative to the working directory.
             process: process::Node::new(directory)
                 .within(&["env", "-C", &directory.display().to_string()])
@@ -339,7 +375,18 @@ impl Network {
     }
 }
 
+impl Channel {
+    /// Returns the block of the newest envelope that a check has submitted, or else the genesis block.
+    pub(crate) fn checked_block(&self) -> u64 {
+        self.positions.iter().map(|(block, _)| *block).max().unwrap_or(0)
+    }
+}
+
 impl Site {
+    pub(crate) fn is_from_cryptogen(&self) -> bool {
+        self.directory.join(CRYPTOGEN_OUTPUT).exists()
+    }
+
     pub(crate) fn connection_file(&self) -> ConnectionFile {
         connection_file(&self.directory)
     }
@@ -359,9 +406,16 @@ impl Organisation {
         self.directory.join("msp").display().to_string()
     }
 
+    pub(crate) fn domain(&self) -> String {
+        self.directory
+            .file_name()
+            .expect("a domain")
+            .display()
+            .to_string()
+    }
+
     pub(crate) fn user_msp(&self, name: &str) -> PathBuf {
-        let domain = self.directory.file_name().expect("a domain").display();
-        self.directory.join(format!("users/{name}@{domain}/msp"))
+        self.directory.join(format!("users/{name}@{}/msp", self.domain()))
     }
 
     /// Returns the name of the first administrator, or of its successor.
@@ -394,6 +448,11 @@ impl Organisation {
 }
 
 impl Node {
+    pub(crate) fn host_and_port(&self) -> (&str, u16) {
+        let (host, port) = self.address.split_once(':').expect("a port");
+        (host, port.parse().expect("a port"))
+    }
+
     pub(crate) fn data(&self) -> PathBuf {
         self.directory.join("data")
     }

@@ -172,7 +172,8 @@ impl Network {
         })
     }
 
-    fn execute(&mut self, directory: &Path, line: &str) -> Output {
+    /// Runs a command once.
+    pub(crate) fn execute(&mut self, directory: &Path, line: &str) -> Output {
         let job = self.shell.start(directory, line, "");
         self.finish(job)
     }

@@ -12,7 +12,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use crate::network::Network;
 use crate::operator::Tally;
 use crate::procedures::{self, Procedure};
-use crate::shape::Shape;
+use crate::shape::{Maker, Shape};
 
 /// Enough random shapes to include every kind.
 const SHAPES_MAX: usize = 10_000;
@@ -20,6 +20,7 @@ const SHAPES_MAX: usize = 10_000;
 /// The choices that are not left to a seed.
 #[derive(Clone)]
 pub(crate) struct Scenario {
+    pub(crate) maker: Maker,
     pub(crate) steps: usize,
     /// The procedures of the first steps. A random procedure replaces one that does not apply.
     pub(crate) procedures: Vec<&'static Procedure>,
@@ -30,7 +31,7 @@ pub(crate) struct Scenario {
 impl Scenario {
     fn draw_shape(&self, rng: &mut StdRng, first: &Procedure) -> Shape {
         let is_selected = |shape: &Shape| self.shape.iter().all(|text| shape.to_string().contains(text));
-        let mut shapes = std::iter::repeat_with(|| Shape::random(rng)).take(SHAPES_MAX);
+        let mut shapes = std::iter::repeat_with(|| Shape::random(self.maker, rng)).take(SHAPES_MAX);
         let found = shapes.find(|shape| (first.applies)(shape) && is_selected(shape));
         found.unwrap_or_else(|| panic!("{} applies to no shape with {:?}", first.name, self.shape))
     }
@@ -46,7 +47,7 @@ pub(crate) fn seed(
     let mut rng = StdRng::seed_from_u64(seed);
     let mut listed = scenario.procedures.clone();
     if listed.is_empty() {
-        listed.push(procedures::first(seed));
+        listed.push(procedures::first(scenario.maker, seed));
     }
     let shape = scenario.draw_shape(&mut rng, listed[0]);
     let root = tempfile::TempDir::with_prefix(format!("ordain-operator-{seed}-")).expect("a directory");
@@ -55,10 +56,12 @@ pub(crate) fn seed(
     let result = catch_unwind(AssertUnwindSafe(|| {
         network.reseed(&mut rng);
         network.found(&shape);
-        procedures::vary_msps(&mut network);
+        if scenario.maker == Maker::Ordain {
+            procedures::vary_msps(&mut network);
+        }
         for step in 0..scenario.steps {
             network.reseed(&mut rng);
-            let procedure = choose(&mut network, listed.get(step).copied());
+            let procedure = choose(&mut network, scenario.maker, listed.get(step).copied());
             names.push(procedure.name);
             let is_last = step + 1 == scenario.steps || deadline.is_some_and(|end| Instant::now() > end);
             perform(&mut network, procedure, step > 0 && is_last);
@@ -82,6 +85,9 @@ pub(crate) fn seed(
         let name = format!("node-{}.log", node.address);
         fs::write(root.path().join(name), node.process.stderr()).expect("a log file");
     }
+    if let Some(log) = network.peer_log() {
+        fs::write(root.path().join("peer.log"), log).expect("a log file");
+    }
     let cause = panic.downcast_ref::<String>().map(String::as_str);
     Err(format!(
         "seed {seed}: FAILED {summary}\n{}\n{}\nThe files, the nodes' logs and transcript.log are in {}. Repeat with ORDAIN_SEED={seed}.",
@@ -93,12 +99,12 @@ pub(crate) fn seed(
     ))
 }
 
-fn choose(network: &mut Network, listed: Option<&'static Procedure>) -> &'static Procedure {
+fn choose(network: &mut Network, maker: Maker, listed: Option<&'static Procedure>) -> &'static Procedure {
     let shape = network.shape();
     if let Some(procedure) = listed.filter(|procedure| (procedure.applies)(&shape)) {
         return procedure;
     }
-    let possible: Vec<_> = procedures::all()
+    let possible: Vec<_> = procedures::all(maker)
         .filter(|procedure| (procedure.applies)(&shape))
         .collect();
     let chosen = possible.choose_weighted(&mut network.rng, |procedure| procedure.weight);

@@ -52,7 +52,7 @@ pub(crate) fn run(settings: &Settings) {
         deadline: (!settings.duration.is_zero()).then(|| Instant::now() + settings.duration),
         listed: settings.seeds.clone().into_iter(),
         next: 0,
-        commands: commands::changing()
+        commands: commands::changing(settings.scenario.maker)
             .map(|name| (name, Tally::default()))
             .collect(),
         failed_seeds: Vec::new(),
@@ -107,10 +107,10 @@ impl Progress {
         }
         // A run that was too short for some commands adds the first step of the seeds that start with them.
         let is_needed = |seed: &u64| {
-            let mut commands = procedures::first(*seed).commands.iter();
+            let mut commands = procedures::first(scenario.maker, *seed).commands.iter();
             commands.any(|name| self.commands[name].succeeded == 0)
         };
-        let end_of_first_round = settings.seeds[0] + procedures::all().count() as u64;
+        let end_of_first_round = settings.seeds[0] + procedures::all(scenario.maker).count() as u64;
         let seed = (self.next..end_of_first_round).find(is_needed)?;
         self.next = seed + 1;
         scenario.steps = 1;

@@ -5,6 +5,15 @@ use std::fmt;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
+use crate::fabric::{Design, Programs};
+
+/// The project whose tools make the networks of a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Maker {
+    Ordain,
+    Fabric,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// From `ordain network init`: one operator, an orderer organisation and an application organisation.
@@ -13,6 +22,8 @@ pub(crate) enum Origin {
     System,
     /// From `ordain network init-member`: this many organisations, each with its own nodes and keys.
     Members(usize),
+    /// From cryptogen and configtxgen.
+    Fabric(Design),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -28,10 +39,11 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    pub(crate) fn random(rng: &mut StdRng) -> Self {
+    pub(crate) fn random(maker: Maker, rng: &mut StdRng) -> Self {
         let has_bft = rng.random_ratio(1, 3);
         let nodes = if has_bft || rng.random_ratio(1, 4) { 4 } else { 3 };
         let origin = match rng.random_range(0..8) {
+            _ if maker == Maker::Fabric => Origin::Fabric(Design::random(rng, has_bft, nodes)),
             0..=2 if !has_bft => Origin::System,
             0..=3 => Origin::Init,
             4 => Origin::Members(1),
@@ -58,6 +70,21 @@ impl Shape {
         matches!(self.origin, Origin::Members(_))
     }
 
+    pub(crate) fn operators(&self) -> usize {
+        match self.origin {
+            Origin::Init | Origin::System => 1,
+            Origin::Members(count) => count,
+            Origin::Fabric(design) => design.operators,
+        }
+    }
+
+    pub(crate) fn programs(&self) -> Programs {
+        match self.origin {
+            Origin::Fabric(design) => design.programs,
+            _ => Programs::default(),
+        }
+    }
+
     /// The limit bounds the CPU time of the checks.
     pub(crate) fn can_grow(&self) -> bool {
         self.nodes < 5
@@ -68,10 +95,14 @@ impl fmt::Display for Shape {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let consensus = if self.has_bft { "BFT" } else { "Raft" };
         let ca = if self.has_own_ca { "OpenSSL" } else { "generated" };
+        match self.origin {
+            Origin::Fabric(design) => write!(formatter, "{design}")?,
+            origin => write!(formatter, "{origin:?}")?,
+        }
         write!(
             formatter,
-            "{:?}, {} {consensus} nodes, {ca} CA, channels: {}",
-            self.origin, self.nodes, self.channels
+            ", {} {consensus} nodes, {ca} CA, channels: {}",
+            self.nodes, self.channels
         )
     }
 }

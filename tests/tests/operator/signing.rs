@@ -4,13 +4,22 @@ use std::path::Path;
 
 use rand::RngExt as _;
 
-use crate::network::{Network, SYSTEM_CHANNEL};
+use crate::network::{Network, SYSTEM_CHANNEL, Site};
 
 impl Network {
     /// Runs `ordain config EDIT` on a channel, directly if one operator has all keys, or else through a signed file.
     pub(crate) fn update(&mut self, site: usize, channel: &str, edit: &str) {
         if self.rng.random_ratio(2, 3) && self.has_one_signer() {
-            self.update_alone(site, channel, edit);
+            let Site {
+                orderers, clients, ..
+            } = &self.sites[site];
+            // A hand-written connection file leads only to the administrator of the nodes.
+            let signers = if self.sites[site].is_from_cryptogen() {
+                format!("{} {}", orderers.sign_as(), clients.sign_as())
+            } else {
+                String::new()
+            };
+            self.update_alone(site, channel, &format!("{edit} {signers}"));
         } else if let Some(file) = self.propose(site, channel, edit) {
             self.submit(site, channel, &file);
         }
@@ -55,6 +64,11 @@ impl Network {
             self.run(site, &sign);
         }
         if !only_orderers_read {
+            for site in self.members() {
+                if self.sites[site].is_from_cryptogen() {
+                    self.run(site, &format!("{sign} {}", self.sites[site].clients.sign_as()));
+                }
+            }
             for partner in self.partners.clone() {
                 self.run(author, &format!("{sign} {}", partner.sign_as()));
             }

@@ -6,7 +6,7 @@ use configtx::identity::Certificate;
 use rand::RngExt as _;
 
 use super::Procedure;
-use crate::network::{FIRST_CHANNEL, Network, Node, Organisation, Role, SYSTEM_CHANNEL};
+use crate::network::{CRYPTOGEN_OUTPUT, FIRST_CHANNEL, Network, Node, Organisation, Role, SYSTEM_CHANNEL};
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new("replace-ca", &["ordain config replace-ca"], replace_ca),
@@ -67,7 +67,7 @@ pub(super) fn replace_ca_of(network: &mut Network, site: usize) {
     }
 }
 
-fn renew(network: &mut Network) {
+pub(super) fn renew(network: &mut Network) {
     let node = network.any_node();
     renew_node(network, node, "");
     network.restart(node);
@@ -120,8 +120,8 @@ fn renew_ca(network: &mut Network) {
     }
 }
 
-fn rotate(network: &mut Network) {
-    let node = network.any_node();
+pub(super) fn rotate(network: &mut Network) {
+    let node = network.any_of(&network.ordain_nodes());
     new_key(network, node);
     let site = network.nodes[node].site;
     let command = format!("ordain config rotate {}", network.nodes[node].address);
@@ -149,7 +149,7 @@ fn rotate(network: &mut Network) {
     }
 }
 
-fn rotate_consenter_cert(network: &mut Network) {
+pub(super) fn rotate_consenter_cert(network: &mut Network) {
     // The node cannot vote between the update and its restart, so no other node may be stopped.
     network.wait_until_all_vote();
     let node = node_with_generated_ca(network);
@@ -175,11 +175,15 @@ fn new_key(network: &mut Network, node: usize) {
 
 fn renew_node(network: &mut Network, node: usize, flags: &str) {
     let site = network.nodes[node].site;
-    let csr = network.csr_flag(site);
+    let issuer = if network.sites[site].is_from_cryptogen() {
+        format!("--crypto {CRYPTOGEN_OUTPUT}")
+    } else {
+        network.csr_flag(site).to_owned()
+    };
     network.run(
         site,
         &format!(
-            "ordain crypto renew {flags} {csr} {}",
+            "ordain crypto renew {flags} {issuer} {}",
             network.nodes[node].directory.display()
         ),
     );
@@ -194,8 +198,8 @@ fn node_with_generated_ca(network: &mut Network) -> usize {
 
 impl Network {
     /// Changes an organisation's own part of a channel. A system channel is readable only by the orderers.
-    pub(super) fn update_own(&mut self, site: usize, channel: &str, organisation: &Organisation, edit: &str) {
-        let signer = if channel == SYSTEM_CHANNEL {
+    pub(crate) fn update_own(&mut self, site: usize, channel: &str, organisation: &Organisation, edit: &str) {
+        let signer = if channel == SYSTEM_CHANNEL || self.sites[site].is_from_cryptogen() {
             organisation.sign_as()
         } else {
             String::new()

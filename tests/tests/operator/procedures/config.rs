@@ -97,7 +97,7 @@ fn set_anchor_peers(network: &mut Network) {
     network.update_alone(site, &channel, &edit);
 }
 
-fn set_endpoints(network: &mut Network) {
+pub(super) fn set_endpoints(network: &mut Network) {
     let node = network.any_node();
     let channel = network.any_channel();
     network.publish_endpoints(network.nodes[node].site, &channel);
@@ -154,6 +154,7 @@ fn channel_update(network: &mut Network) {
 impl Network {
     /// Lists the site's current nodes as its organisation's endpoints.
     pub(super) fn publish_endpoints(&mut self, site: usize, channel: &str) {
+        self.replace_global_addresses(channel, Some(site));
         let mut addresses: Vec<_> = self
             .nodes_of(site)
             .iter()

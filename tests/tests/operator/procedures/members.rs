@@ -19,13 +19,13 @@ pub(super) const PROCEDURES: &[Procedure] = &[
         .only_if(|shape| matches!(shape.origin, Origin::Members(3..)) && shape.tolerates_failure()),
 ];
 
-fn add(network: &mut Network) {
+pub(super) fn add(network: &mut Network) {
     let site = network.any_member();
     network.create_node(site);
     update_member(network, site, "");
 }
 
-fn replace(network: &mut Network) {
+pub(super) fn replace(network: &mut Network) {
     let is_old_node_lost = network.rng.random_ratio(1, 3) && network.shape().tolerates_failure();
     let old = network.any_node();
     network.create_node(network.nodes[old].site);

@@ -4,6 +4,7 @@
 mod certificates;
 mod channels;
 mod config;
+mod fabric;
 mod members;
 mod misdescribed;
 mod mistakes;
@@ -14,7 +15,7 @@ mod recovery;
 mod users;
 
 use crate::network::Network;
-use crate::shape::Shape;
+use crate::shape::{Maker, Shape};
 pub(crate) use msps::vary_msps;
 
 pub(crate) struct Procedure {
@@ -48,8 +49,11 @@ impl Procedure {
     }
 }
 
-pub(crate) fn all() -> impl Iterator<Item = &'static Procedure> {
-    let tables = [
+pub(crate) fn all(maker: Maker) -> impl Iterator<Item = &'static Procedure> {
+    if maker == Maker::Fabric {
+        return vec![fabric::PROCEDURES].into_iter().flatten();
+    }
+    let tables = vec![
         nodes::PROCEDURES,
         certificates::PROCEDURES,
         users::PROCEDURES,
@@ -65,13 +69,13 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Procedure> {
     tables.into_iter().flatten()
 }
 
-pub(crate) fn named(name: &str) -> &'static Procedure {
-    let found = all().find(|procedure| procedure.name == name);
+pub(crate) fn named(maker: Maker, name: &str) -> &'static Procedure {
+    let found = all(maker).find(|procedure| procedure.name == name);
     found.unwrap_or_else(|| panic!("there is no procedure {name:?}"))
 }
 
 /// Consecutive seeds start with different procedures, so one round of the table covers every command.
-pub(crate) fn first(seed: u64) -> &'static Procedure {
-    let index = usize::try_from(seed % all().count() as u64).expect("a small index");
-    all().nth(index).expect("a procedure")
+pub(crate) fn first(maker: Maker, seed: u64) -> &'static Procedure {
+    let index = usize::try_from(seed % all(maker).count() as u64).expect("a small index");
+    all(maker).nth(index).expect("a procedure")
 }

@@ -6,8 +6,8 @@ use rand::RngExt as _;
 use serde_json::Value;
 
 use super::Procedure;
-use crate::network::{FIRST_CHANNEL, Network, SYSTEM_CHANNEL, certificate_in};
-use crate::shape::{Origin, Shape};
+use crate::network::{FIRST_CHANNEL, Network, Program, SYSTEM_CHANNEL, certificate_in};
+use crate::shape::Shape;
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new(
@@ -29,10 +29,10 @@ pub(super) const PROCEDURES: &[Procedure] = &[
 
 /// Whether the channels tolerate a failure, and an organisation has two nodes.
 pub(super) fn has_spare_node(shape: &Shape) -> bool {
-    shape.tolerates_failure() && shape.origin != Origin::Members(shape.nodes)
+    shape.tolerates_failure() && shape.operators() < shape.nodes
 }
 
-fn replace_consenter(network: &mut Network) {
+pub(super) fn replace_consenter(network: &mut Network) {
     let is_old_node_lost = network.rng.random_ratio(1, 3) && network.shape().tolerates_failure();
     let old = network.any_node();
     let site = network.nodes[old].site;
@@ -81,7 +81,7 @@ fn add_node(network: &mut Network) {
     }
 }
 
-fn add_consenter(network: &mut Network) {
+pub(super) fn add_consenter(network: &mut Network) {
     let site = network.any_member();
     let node = network.create_node(site);
     for channel in network.all_channels() {
@@ -91,7 +91,7 @@ fn add_consenter(network: &mut Network) {
     }
 }
 
-fn remove_consenter(network: &mut Network) {
+pub(super) fn remove_consenter(network: &mut Network) {
     let has_sibling = |node: &usize| network.nodes_of(network.nodes[*node].site).len() > 1;
     let candidates: Vec<_> = (0..network.nodes.len()).filter(has_sibling).collect();
     let node = network.any_of(&candidates);
@@ -113,6 +113,11 @@ fn restart(network: &mut Network) {
 impl Network {
     /// Creates and starts a node that is not a consenter yet.
     pub(super) fn create_node(&mut self, site: usize) -> usize {
+        if self.sites[site].is_from_cryptogen() {
+            let node = self.generate_node(site);
+            self.start(node);
+            return node;
+        }
         let address = self.new_address();
         let csr = self.csr_flag(site);
         let created = self.run(
@@ -191,7 +196,7 @@ impl Network {
     }
 
     /// Returns the arguments that describe a node as a consenter.
-    fn consenter(&self, node: usize, channel: &str) -> String {
+    pub(super) fn consenter(&self, node: usize, channel: &str) -> String {
         let node = &self.nodes[node];
         let arguments = format!(
             "{} --tls-cert {}/tls/server.crt",
@@ -226,7 +231,9 @@ impl Network {
     fn decommission(&mut self, node: usize) {
         self.end_outage();
         if self.nodes[node].process.is_running() {
-            for channel in self.all_channels() {
+            // On BFT, Fabric completes its removal only at a restart.
+            let completes_removal = self.nodes[node].program != Program::Fabric || !self.shape().has_bft;
+            for channel in self.all_channels().into_iter().filter(|_| completes_removal) {
                 self.wait_until_follower(node, &channel);
             }
         }

@@ -79,12 +79,14 @@ fn part(channel: &str) -> &'static str {
     }
 }
 
-fn add_member(network: &mut Network) {
-    let has_own_ca = network.rng.random_ratio(1, 3);
+pub(super) fn add_member(network: &mut Network) {
+    // Fabric supports only some of the key types of the own CAs.
+    let has_own_ca = network.rng.random_ratio(1, 3) && network.fabric.is_none();
     let site = network.init_member(1, has_own_ca);
     let edit = format!("add-member {}", network.member_file(site));
     for channel in network.all_channels() {
         let author = network.any_member();
+        network.publish_endpoints_if_advised(author, &channel, &edit);
         let plan = network
             .propose(author, &channel, &edit)
             .expect("the member is new");
@@ -97,6 +99,10 @@ fn add_member(network: &mut Network) {
             );
         }
         network.submit(author, &channel, &plan);
+        // The new member can take days to start its node.
+        if network.fabric.is_some() {
+            network.check_commits();
+        }
         join_as_new_member(network, site, &channel);
         network.submit(site, &channel, &plan);
     }

@@ -28,10 +28,14 @@ pub(super) fn add_user_of(network: &mut Network, site: usize) {
     } else {
         ""
     };
-    let csr = network.csr_flag(site);
-    network.run(site, &format!("ordain network add-user {name} {role} {csr}"));
-    network.sign_and_install(site);
     let directory = network.sites[site].directory.join("users").join(&name);
+    if network.sites[site].is_from_cryptogen() {
+        network.generate_user(site, &directory);
+    } else {
+        let csr = network.csr_flag(site);
+        network.run(site, &format!("ordain network add-user {name} {role} {csr}"));
+        network.sign_and_install(site);
+    }
     let user = User {
         site,
         organisation: network.sites[site].clients.id.clone(),
@@ -64,7 +68,7 @@ fn user_to_revoke(network: &mut Network) -> usize {
     user
 }
 
-fn revoke(network: &mut Network) {
+pub(super) fn revoke(network: &mut Network) {
     let user = user_to_revoke(network);
     let list = network.revocation_list(user);
     network.revoke_in_partners(user, &list);
@@ -73,7 +77,9 @@ fn revoke(network: &mut Network) {
     if network.rng.random() {
         hand_over(network, user);
     }
-    let source = if network.sites[site].own_ca.is_some() {
+    let source = if network.sites[site].is_from_cryptogen() {
+        format!("--crl {list} {}", network.sites[site].clients.sign_as())
+    } else if network.sites[site].own_ca.is_some() {
         format!("--crl {list}")
     } else {
         format!("--user {name}")
@@ -171,7 +177,7 @@ fn check_listeners_refuse(network: &mut Network, site: usize, tls: &Path) {
 }
 
 /// Passes a list from OpenSSL to each application channel, and to a system channel only if a refusal asks for that.
-fn revoke_by_channel(network: &mut Network) {
+pub(super) fn revoke_by_channel(network: &mut Network) {
     let user = user_to_revoke(network);
     let list = network.revocation_list(user);
     network.revoke_in_partners(user, &list);
