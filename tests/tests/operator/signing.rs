@@ -64,10 +64,10 @@ impl Network {
             self.run(site, &sign);
         }
         if !only_orderers_read {
-            for site in self.members() {
-                if self.sites[site].is_from_cryptogen() {
-                    self.run(site, &format!("{sign} {}", self.sites[site].clients.sign_as()));
-                }
+            let separate = self.sites.iter().filter(|site| site.is_from_cryptogen());
+            let signers: Vec<_> = separate.map(|site| site.clients.sign_as()).collect();
+            if !signers.is_empty() {
+                self.run(author, &format!("{sign} {}", signers.join(" ")));
             }
             for partner in self.partners.clone() {
                 self.run(author, &format!("{sign} {}", partner.sign_as()));

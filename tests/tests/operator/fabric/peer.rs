@@ -34,7 +34,7 @@ impl Peer {
         if log.contains(&format!("[{channel}] Committed block [{number}]")) {
             return Ok(());
         }
-        let lines: Vec<_> = log.lines().collect();
+        let lines: Vec<_> = log.lines().filter(|line| line.contains(channel)).collect();
         Err(format!(
             "the peer does not commit block {number} of {channel}:\n{}",
             lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
