@@ -4,7 +4,8 @@
 //! seed ─▶ shape ─▶ founding ─▶ procedure ─▶ checks ─▶ procedure ─▶ checks ... ─▶ history checker
 //! ```
 //!
-//! Run with `cargo suite operator -- --ignored random_procedures`, or `fabric_network`. `docs/testing.md` lists the variables.
+//! Run with `cargo suite operator random_procedures -- --ignored`, or with `fabric_network` for networks from Fabric.
+//! `docs/testing.md` lists the variables.
 //!
 //! | file | contents |
 //! |---|---|

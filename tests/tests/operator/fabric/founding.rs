@@ -43,7 +43,7 @@ impl Network {
         }
         self.wait_until_all_vote();
         for channel in 0..shape.channels {
-            self.wait_for_first_block(channel);
+            self.publish_anchor_peer(design, channel);
             self.start_load(channel);
         }
         self.check_commits();
@@ -79,16 +79,15 @@ impl Network {
         }
     }
 
-    /// Fabric reports a channel as active before it has a leader. A config update is not part of the clients' history.
-    fn wait_for_first_block(&mut self, channel: usize) {
-        let name = self.channels[channel].name.clone();
-        let Organisation { id, .. } = &self.sites[0].clients;
+    /// Also waits for a leader, because Fabric reports a channel as active before it has one.
+    fn publish_anchor_peer(&mut self, design: Design, channel: usize) {
+        let (channel, owner) = (self.channels[channel].name.clone(), self.sites[0].clients.clone());
         let edit = format!(
             "set-anchor-peers {} {}",
-            self.fabric.as_ref().expect("a design").design.name_of(id),
+            design.name_of(&owner.id),
             self.peer_address()
         );
-        self.update_own(0, &name, &self.sites[0].clients.clone(), &edit);
+        self.update_own(0, &channel, &owner, &edit);
     }
 
     /// Follows Fabric's sample file, except for timeouts that would make the checks slow.

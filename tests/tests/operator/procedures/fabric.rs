@@ -294,6 +294,40 @@ fn warns_of_older_peers(output: &Output) -> bool {
 }
 
 impl Network {
+    pub(super) fn has_fabric_bft_members(&self) -> bool {
+        let shape = self.shape();
+        shape.has_bft && shape.programs().fabric > 0
+    }
+
+    /// On BFT, `new` gets the ID of `old`. Fabric sends to the old address until it restarts with the new config.
+    pub(super) fn redirect_fabric_members(&mut self, old: usize, new: usize) {
+        if !self.has_fabric_bft_members() {
+            return;
+        }
+        self.end_outage();
+        for channel in self.all_channels() {
+            self.wait_for_info(new, &channel, |info| info["consensusRelation"] == "consenter");
+        }
+        self.check_commits();
+        for node in self
+            .nodes_with(Program::Fabric)
+            .into_iter()
+            .filter(|node| *node != old)
+        {
+            self.wait_for_checked_blocks(node);
+            self.stop(node);
+            self.start(node);
+        }
+    }
+
+    fn wait_for_checked_blocks(&mut self, node: usize) {
+        for channel in self.loaded_channels() {
+            let channel = &self.channels[channel];
+            let (name, block) = (channel.name.clone(), channel.checked_block());
+            self.wait_for_info(node, &name, |info| info["height"].as_u64() > Some(block));
+        }
+    }
+
     /// Gives each organisation but `except` its endpoints, because peers ignore the global addresses once any has one.
     pub(super) fn replace_global_addresses(&mut self, channel: &str, except: Option<usize>) {
         let fabric = self.fabric.as_mut();

@@ -28,11 +28,20 @@ pub(super) fn add(network: &mut Network) {
 pub(super) fn replace(network: &mut Network) {
     let is_old_node_lost = network.rng.random_ratio(1, 3) && network.shape().tolerates_failure();
     let old = network.any_node();
-    network.create_node(network.nodes[old].site);
+    let site = network.nodes[old].site;
+    let new = network.create_node(site);
     if is_old_node_lost {
         network.kill(old);
     }
-    retire(network, old);
+    if network.has_fabric_bft_members() {
+        let plan = signed_plan(network, site, &format!("--remove {}", network.nodes[old].address));
+        network.run(site, &format!("ordain config submit {plan} --yes --no-wait"));
+        network.redirect_fabric_members(old, new);
+        network.run(site, &format!("ordain config submit {plan} --yes"));
+        network.retire(old);
+    } else {
+        retire(network, old);
+    }
     network.forget_retired_nodes();
 }
 
@@ -100,16 +109,23 @@ fn retire(network: &mut Network, node: usize) {
 }
 
 pub(super) fn update_member(network: &mut Network, site: usize, flags: &str) {
-    let command = format!("ordain config update-member {flags}");
     if network.rng.random_ratio(2, 3) && network.has_one_signer() {
-        network.run(site, &format!("{command} --yes"));
+        network.run(site, &format!("ordain config update-member {flags} --yes"));
         return;
     }
-    let plan = network.new_path("plan");
-    network.run(site, &format!("{command} --output {plan}"));
-    network.sign_by_others(site, FIRST_CHANNEL, &plan);
+    let plan = signed_plan(network, site, flags);
     // An interrupted submission counts as done after any step, so it is repeated.
     for _ in 0..2 {
         network.run(site, &format!("ordain config submit {plan} --yes"));
     }
+}
+
+fn signed_plan(network: &mut Network, site: usize, flags: &str) -> String {
+    let plan = network.new_path("plan");
+    network.run(
+        site,
+        &format!("ordain config update-member {flags} --output {plan}"),
+    );
+    network.sign_by_others(site, FIRST_CHANNEL, &plan);
+    plan
 }

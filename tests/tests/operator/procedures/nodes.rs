@@ -49,8 +49,17 @@ pub(super) fn replace_consenter(network: &mut Network) {
             network.nodes[old].address,
             network.consenter(new, &channel)
         );
-        network.update(site, &channel, &edit);
+        if network.has_fabric_bft_members() {
+            let file = network.propose(site, &channel, &edit).expect("the node is new");
+            network.run(
+                site,
+                &format!("ordain config submit {file} --channel {channel} --yes --no-wait"),
+            );
+        } else {
+            network.update(site, &channel, &edit);
+        }
     }
+    network.redirect_fabric_members(old, new);
     network.decommission(old);
 }
 
@@ -179,10 +188,11 @@ impl Network {
     }
 
     /// Waits until the output of `ordain channel info` for a node `is_expected`.
-    pub(super) fn wait_for_info(&mut self, node: usize, channel: &str, is_expected: fn(&Value) -> bool) {
+    pub(super) fn wait_for_info(&mut self, node: usize, channel: &str, is_expected: impl Fn(&Value) -> bool) {
         let directory = self.sites[self.nodes[node].site].directory.clone();
+        // Without `-c`, the file applies only while it lists the node, which a plan may have removed.
         let line = format!(
-            "ordain channel info {channel} --admin {} --json",
+            "ordain channel info {channel} -c connection.json --admin {} --json",
             self.nodes[node].admin
         );
         self.until(|network| {
@@ -230,10 +240,10 @@ impl Network {
     /// Retires a node that is no longer a consenter, once its vote is not needed, and deletes its endpoint.
     fn decommission(&mut self, node: usize) {
         self.end_outage();
-        if self.nodes[node].process.is_running() {
-            // On BFT, Fabric completes its removal only at a restart.
-            let completes_removal = self.nodes[node].program != Program::Fabric || !self.shape().has_bft;
-            for channel in self.all_channels().into_iter().filter(|_| completes_removal) {
+        // On BFT, Fabric becomes a follower only at a restart.
+        let becomes_follower = self.nodes[node].program != Program::Fabric || !self.shape().has_bft;
+        if self.nodes[node].process.is_running() && becomes_follower {
+            for channel in self.all_channels() {
                 self.wait_until_follower(node, &channel);
             }
         }
