@@ -37,6 +37,8 @@ pub(super) struct Partners(BTreeMap<String, Partner>);
 struct Partner {
     answered: watch::Receiver<Option<Account>>,
     stored: Option<Account>,
+    /// The name's record has another address, so all other records may describe a former owner.
+    has_moved: bool,
     inherited: Mutex<Inherited>,
 }
 
@@ -45,7 +47,7 @@ struct Partner {
 enum Inherited {
     Nothing,
     Account(Account),
-    /// The records may describe a former owner of the name.
+    /// The records disagree, or their account has connected without answering at the name's address.
     Unreliable,
 }
 
@@ -67,11 +69,9 @@ impl Partners {
         for (name, answered) in answers {
             let (record_key, address) = (key(&[RECORDS, name.as_bytes()]), addresses.get(&name));
             let record: Option<Record> = store.read(&record_key)?;
-            let (stored, inherited) = match &record {
-                None => (None, Inherited::Nothing),
-                Some(record) if Some(&record.address) != address => (None, Inherited::Unreliable),
-                Some(record) => (Account::from_bytes(&record.account).ok(), Inherited::Nothing),
-            };
+            let current = record.as_ref().filter(|record| Some(&record.address) == address);
+            let stored = current.and_then(|record| Account::from_bytes(&record.account).ok());
+            let has_moved = record.is_some() && current.is_none();
             if let Some(address) = address.cloned() {
                 let storing = store_answers(store.clone(), record_key, record, address, answered.clone());
                 tasks.spawn(storing);
@@ -79,7 +79,8 @@ impl Partners {
             let partner = Partner {
                 answered,
                 stored,
-                inherited: Mutex::new(inherited),
+                has_moved,
+                inherited: Mutex::new(Inherited::Nothing),
             };
             partners.insert(name, partner);
         }
@@ -142,7 +143,7 @@ async fn store_answers(
             match store.write(writes).await {
                 Ok(()) => stored = Some(record),
                 Err(error) => {
-                    tracing::error!("cannot store the account of the partner at {address}: {error}")
+                    tracing::error!("cannot store the account of the partner at {address}: {error}");
                 }
             }
         }
@@ -163,8 +164,23 @@ impl Payments {
             };
             // A new connection is noted only once the agent has caught up.
             let is_online = self.0.links.is_connected(account);
-            (!is_online && self.0.partners.verified_name(account).is_none()).then_some(account)
+            let has_other_name = self.0.partners.verified_name(account).is_some();
+            (!partner.has_moved && !is_online && !has_other_name).then_some(account)
         })
+    }
+
+    /// Returns whether `name` means another member than `account`, or has a new address that has not answered yet.
+    #[doc(hidden)]
+    pub fn is_name_of_other(&self, name: &str, account: Account) -> bool {
+        let has_moved = || {
+            self.0
+                .partners
+                .0
+                .get(name)
+                .is_some_and(|partner| partner.has_moved)
+        };
+        self.account_of(name)
+            .map_or_else(has_moved, |named| named != account)
     }
 
     /// Returns the account that `text` means, which is a partner's name or an account.

@@ -154,6 +154,11 @@ impl Payments {
     /// Returns whether a payment of the invoice with this hash has been made or may still be made.
     #[doc(hidden)]
     pub fn may_pay(&self, hash: &Hash) -> bool {
+        self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash)
+    }
+
+    /// Whether an outgoing lock with this hash is requested or exists, or its preimage is known.
+    pub(crate) fn is_locked_or_paid(&self, hash: &Hash) -> bool {
         let is_listed = |id: &Id| !self.find(id, |listed| listed.hash == Some(*hash)).is_empty();
         self.ids().iter().any(is_listed) || self.0.preimages.get(hash).is_some()
     }

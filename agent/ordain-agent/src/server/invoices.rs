@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use services::Account;
 use services::member::{Invoice, PaymentError, Payments};
 use services::state::operations::Paid;
 use tonic::{Response, Status};
@@ -54,8 +55,31 @@ pub(super) async fn pay_checked(
 }
 
 fn read(channel: &Channel, text: &str) -> Result<Invoice, Status> {
-    let invoice = channel.member.payments().read_invoice(text);
-    invoice.map_err(|error| Status::invalid_argument(error.to_string()))
+    let payments = channel.member.payments();
+    let invoice = payments.read_invoice(text);
+    let invoice = invoice.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    recorded_payment(payments, &invoice)?;
+    Ok(invoice)
+}
+
+/// Returns the record of the invoice's payment, and refuses an invoice whose hash belongs to another payment.
+fn recorded_payment(payments: &Payments, invoice: &Invoice) -> Result<Option<Paid>, Status> {
+    match payments.paid_with(&invoice.hash).map_err(failed)? {
+        Some(other) if other != Paid::from(invoice) => {
+            Err(outcomes::refused(Status::invalid_argument(format!(
+                "the invoice cannot be paid, because it has the same hash as an earlier invoice for {}; ask \
+                 the payee for a new invoice",
+                describe(payments, &other)
+            ))))
+        }
+        recorded => Ok(recorded),
+    }
+}
+
+fn describe(payments: &Payments, paid: &Paid) -> String {
+    let payee = Account::from_bytes(&paid.payee).map(|payee| payments.name_of(payee));
+    let asset = paid.asset.escape_debug();
+    format!("{} {asset} to {}", paid.amount, payee.unwrap_or_default())
 }
 
 /// Compares an invoice with the payer's expectation.
@@ -67,12 +91,7 @@ fn check(payments: &Payments, invoice: &Invoice, request: &PayCheckedInvoiceRequ
         "" => only_asset(payments, request.via.first().unwrap_or(&request.payee)),
         asset => Some(asset.to_owned()),
     };
-    let actual = format!(
-        "the invoice is for {} {} to {}",
-        invoice.amount,
-        invoice.asset.escape_debug(),
-        payments.name_of(invoice.payee)
-    );
+    let actual = format!("the invoice is for {}", describe(payments, &invoice.into()));
     let Some(asset) = asset else {
         return Err(Status::invalid_argument(format!(
             "{actual}, and the expected asset is unclear, because there is no payment channel with {} or \
@@ -106,6 +125,8 @@ async fn pay(
 ) -> Result<Response<PayInvoiceResponse>, Status> {
     let payments = channel.member.payments();
     let receipt = payments.send_over(via, invoice).await;
+    // The call may have waited for a concurrent payment of another invoice.
+    let paid = recorded_payment(payments, invoice)?;
     let receipt = receipt.map_err(|error| {
         let may_succeed = payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_));
         if may_succeed {
@@ -120,10 +141,8 @@ async fn pay(
     let response = Response::new(PayInvoiceResponse {
         receipt: hex::encode(receipt),
     });
-    let paid = Paid {
-        payee: invoice.payee.to_bytes(),
-        asset: invoice.asset.clone(),
-        amount: invoice.amount,
-    };
-    Ok(receipts::attach_paid(response, payments, &paid))
+    Ok(match paid {
+        Some(paid) => receipts::attach_paid(response, payments, &paid),
+        None => response,
+    })
 }

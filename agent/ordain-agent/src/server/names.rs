@@ -34,9 +34,13 @@ pub(super) fn check_selection(payments: &Payments, text: &str) -> Result<(), Sta
 /// Returns the account of a name in the settings of these ordering channels, unless they disagree. A name whose account
 /// is not known is an error.
 pub(super) fn partner(channels: &[&Payments], name: &str) -> Result<Option<Account>, Status> {
-    let mut accounts = channels.iter().filter_map(|payments| payments.account_of(name));
-    match accounts.next() {
-        Some(first) => Ok(accounts.all(|other| other == first).then_some(first)),
+    let is_ambiguous = |account| {
+        channels
+            .iter()
+            .any(|payments| payments.is_name_of_other(name, account))
+    };
+    match channels.iter().find_map(|payments| payments.account_of(name)) {
+        Some(account) => Ok((!is_ambiguous(account)).then_some(account)),
         None if channels.iter().any(|payments| payments.is_partner_name(name)) => {
             Err(Status::not_found(unknown_account(name)))
         }

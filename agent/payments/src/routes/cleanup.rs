@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
+use super::attempts::attempt_key;
 use super::{MAX_LOCK_LIFETIME, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
@@ -25,6 +26,8 @@ pub(crate) const UNUSED: &[u8] = b"forget/";
 /// Placeholder beat for index entries written while the replica's beat may have been stale, such as during a rebuild.
 /// The value of such an entry is the additional retention in seconds.
 const UNDATED: u64 = u64::MAX;
+/// The value of an index entry that only removes the record of a failed attempt. A receipt has its own entry.
+pub(super) const ATTEMPT: &[u8] = b"attempt";
 /// Retention after the indexed beat. Longer than the lifetime of any lock, including one signed while the preimage was
 /// being written.
 const RETENTION: Duration = MAX_LOCK_LIFETIME.saturating_add(Duration::from_hours(24));
@@ -134,15 +137,20 @@ impl Payments {
     /// because otherwise the invoice could be paid again.
     async fn forget_unlocked(&self, old: Vec<Record>) -> Result<(), StoreError> {
         let (mut hashes, mut writes) = (Vec::new(), Writes::new());
-        for (entry, _) in old {
+        for (entry, value) in old {
             let hash: Option<Hash> = entry.last_chunk().copied();
-            if let Some(hash) = hash.filter(|hash| self.0.locks.case(hash).places.is_empty()) {
+            let Some(hash) = hash.filter(|hash| self.0.locks.case(hash).places.is_empty()) else {
+                continue;
+            };
+            if value != ATTEMPT {
                 hashes.push(hash);
-                writes.insert(invoice_key(&hash), None);
-                writes.insert(entry, None);
+                writes.extend([(invoice_key(&hash), None), (attempt_key(&hash), None)]);
+            } else if !self.may_pay(&hash) {
+                writes.insert(attempt_key(&hash), None);
             }
+            writes.insert(entry, None);
         }
-        if hashes.is_empty() {
+        if writes.is_empty() {
             return Ok(());
         }
         self.0.preimages.forget(&hashes, writes).await

@@ -12,10 +12,12 @@
 //! | `driver` | the loop that executes the actions |
 //! | `cleanup` | how long preimages and invoices are kept |
 //! | `invoice` | payment requests |
+//! | `attempts` | the invoice that this member pays with each hash |
 //!
 //! The loop derives each action from the records and the state of the ordering channel, so it continues after a restart
 //! (`docs/spec/services.md` §2.6, §7.3).
 
+mod attempts;
 pub(crate) mod cleanup;
 mod driver;
 mod invoice;
@@ -125,6 +127,7 @@ impl Payments {
     async fn begin_route(&self, route: &[String], invoice: &Invoice) -> Result<(), PaymentError> {
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
         self.current().await?; // a stale beat would make the lock expire too early and be refused
+        self.record_attempt(invoice).await?;
         let members = u32::try_from(behind.len()).unwrap_or(u32::MAX);
         let total_delta = self.0.terms.hop_delta.saturating_mul(members);
         let expiry = self.0.replica.read(|state| {

@@ -160,6 +160,12 @@ impl Locks {
         is_new
     }
 
+    /// Whether this member's own payment has begun and has no result yet.
+    pub(crate) fn is_paying(&self, hash: &Hash) -> bool {
+        let registry = self.registry.lock();
+        registry.hashes.get(hash).is_some_and(|entry| entry.own.is_some())
+    }
+
     /// Records that the lock to the first hop exists or is already settled.
     pub fn has_paid(&self, hash: &Hash) {
         if let Some(entry) = self.registry.lock().hashes.get_mut(hash) {

@@ -20,8 +20,8 @@ pub enum SwapError {
     #[error("several ordering channels have the asset `{asset}`; specify the channel as well")]
     AmbiguousAsset { asset: String },
     #[error(
-        "the settings of the two ordering channels give the name {name} to different members; specify the \
-         account, or correct Channel.Partners"
+        "the settings of the two ordering channels give the name {name} to different members, or its new \
+         address has not answered yet; specify the account, or correct Channel.Partners"
     )]
     AmbiguousPartner { name: String },
     #[error(

@@ -187,9 +187,8 @@ impl Swaps {
     pub(super) fn partner_name(&self, channel: &Channel) -> String {
         let account = channel.partner();
         let is_unambiguous = |name: &str| {
-            let ledgers = self.ledgers_of(&channel.agreement).into_iter().flatten();
-            let mut named = ledgers.filter_map(|ledger| ledger.payments.account_of(name));
-            named.all(|named| named == account)
+            let mut ledgers = self.ledgers_of(&channel.agreement).into_iter().flatten();
+            !ledgers.any(|ledger| ledger.payments.is_name_of_other(name, account))
         };
         let ledgers = self.0.ledgers.iter();
         let mut names = ledgers.map(|ledger| ledger.payments.name_of(account));

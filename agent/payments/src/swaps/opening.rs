@@ -144,13 +144,14 @@ impl Swaps {
         let is_named = |ledger: &&SwapLedger| terms.iter().any(|terms| terms.channel == ledger.tag().0[..]);
         let ledgers = || self.0.ledgers.iter().filter(is_named);
         let account = ledgers().find_map(|ledger| ledger.payments.partner(partner).ok());
-        let mut named = ledgers().filter_map(|ledger| ledger.payments.resolve(partner));
-        if account.is_some() && named.any(|named| Some(named) != account) {
-            let name = partner.to_owned();
+        let name = partner.to_owned();
+        let Some(account) = account else {
+            return Err(PaymentError::NoPartner { name }.into());
+        };
+        if ledgers().any(|ledger| ledger.payments.is_name_of_other(partner, account)) {
             return Err(SwapError::AmbiguousPartner { name });
         }
-        let name = partner.to_owned();
-        Ok(account.ok_or(PaymentError::NoPartner { name })?)
+        Ok(account)
     }
 
     /// Signs the params offered by another member. The error contains the reason for declining.

@@ -1,8 +1,11 @@
 //! A name means the member at its address in the current settings, and an invoice is paid only as expected.
 
+use prost::Message as _;
 use serde_json::{Value, json};
+use services::account::Purpose;
 use services::member::OWN;
 use services::store::Store;
+use services::wire::payments::Invoice;
 use tokio::runtime::Runtime;
 
 use super::keys::{output, restart, start, words};
@@ -144,26 +147,29 @@ fn name_without_an_account_is_refused_and_keeps_the_key() {
 fn name_of_different_members_selects_no_swap_channel() {
     let runtime = Runtime::new().expect("the runtime should start");
     let Market {
-        agents: [_bank, mut north, _south],
+        agents: [mut bank, mut north, _south],
         channels,
     } = runtime.block_on(Market::start_with(Agent::launch));
     let open = "swap open south --own paris/eur=10 --theirs rome/eur=20 --window 3s --timeout 60s";
     until_known(&runtime, &north, "south --channel paris");
     north.succeed(&words(open));
+    bank.kill();
     rename(
         &mut north,
         &channels[0],
         &[("south", "bank"), ("former", "south")],
     );
-    for name in [
-        "south --channel paris",
-        "south --channel rome",
-        "former --channel paris",
-    ] {
+    for name in ["south --channel rome", "former --channel paris"] {
         until_known(&runtime, &north, name);
     }
-    assert_refused(&north, open, "different members");
-    assert_refused(&north, "swap close south", "no swap channel matches south");
+    let assert_ambiguous = || {
+        assert_refused(&north, "swap withdraw south", "no swap channel matches south");
+        assert_refused(&north, open, "different members");
+    };
+    assert_ambiguous();
+    bank.launch();
+    until_known(&runtime, &north, "south --channel paris");
+    assert_ambiguous();
     north.succeed(&words("swap finish former --timeout 2m"));
 }
 
@@ -256,4 +262,59 @@ fn invoice_for_another_payee_amount_or_asset_is_refused() {
     assert_eq!(output(&north, &words(&send(&by_account))), paid);
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(all.expect("the balances"), [0, MONEY - 1000, 1000]);
+}
+
+/// Signs an invoice of `payee` that has the hash of `invoice`.
+fn reuse_hash(members: &Members, invoice: &str, payee: &str, amount: u64) -> String {
+    let key = members.settings(payee).key;
+    let original = Invoice::decode(&hex::decode(invoice).expect("hexadecimal")[..]).expect("an invoice");
+    let mut copy = Invoice {
+        payee: key.account().to_bytes(),
+        amount,
+        asset: original.asset,
+        hash: original.hash,
+        ..Invoice::default()
+    };
+    let purpose = Purpose {
+        module: "payments",
+        kind: "invoice",
+    };
+    copy.signature = key.sign(purpose, &members.tag(), &copy.encode_to_vec());
+    hex::encode(copy.encode_to_vec())
+}
+
+#[test]
+fn invoice_with_the_hash_of_another_payment_is_refused() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (members, [_bank, mut north, south]) = start(&runtime);
+    runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    let invoice = output(&south, &words("payment request eur 100"));
+    let invoice = invoice.trim();
+    let send = |expected: &str, invoice: &str| format!("payment send {expected}--invoice {invoice}");
+    let (smaller, larger, foreign) = (
+        reuse_hash(&members, invoice, "south", 99),
+        reuse_hash(&members, invoice, "south", 937),
+        reuse_hash(&members, invoice, "bank", 100),
+    );
+    let assert_copies_are_refused = |north: &Agent| {
+        let to_bank = format!("{} 100 ", account(&members, "bank"));
+        for (expected, copy) in [("south 937 ", &larger), ("", &larger), (&to_bank, &foreign)] {
+            let reason = "same hash as an earlier invoice for 100 eur to south";
+            assert_refused(north, &send(expected, copy), reason);
+        }
+    };
+    // A refunded attempt does not occupy the hash.
+    assert_refused(&north, &send("south 99 ", &smaller), "refunded");
+
+    south.pause();
+    let pay = send("south 100 ", invoice);
+    north.spawn_until_waiting(&words(&pay)).interrupt();
+    assert_copies_are_refused(&north);
+    south.resume();
+    let paid = output(&north, &words(&format!("{pay} --timeout 2m")));
+    assert!(paid.starts_with("paid 100 eur to south; receipt "), "{paid}");
+
+    restart(&mut north);
+    assert_copies_are_refused(&north);
+    assert_eq!(output(&north, &words(&pay)), paid);
 }

@@ -123,6 +123,34 @@ async fn new_and_old_receipts_expire_after_two_years() {
 }
 
 #[tokio::test]
+async fn record_of_an_attempt_expires_unless_it_has_a_receipt() {
+    let chain = Chain::with(Rules::default(), |setup| setup.interval_ms = DAY_MS);
+    let (orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[]).await;
+    let payments = &bob.payments;
+    let mut invoice = payments.request(EURO, 5).await.unwrap();
+    for secret in [SECRET, [8; 32]] {
+        invoice.hash = hash(&secret);
+        let failed = payments.send_over(&[], &invoice).await;
+        assert!(
+            matches!(failed, Err(crate::PaymentError::NoPartner { .. })),
+            "{failed:?}"
+        );
+    }
+    orderer.append(vec![tick("orderers", 1)]);
+    until(|| payments.0.replica.position().borrow().beat == 1).await;
+    payments.ready().await;
+    payments.learn(SECRET).await.unwrap();
+    for (day, count) in [(739, 2), (740, 1), (741, 0)] {
+        payments.forget_until(day).await.unwrap();
+        let records = payments.0.store.scan_prefix(b"attempt/").unwrap();
+        let is_paid = payments.paid_with(&hash(&SECRET)).unwrap().is_some();
+        assert_eq!((records.len(), is_paid), (count, count > 0), "day {day}");
+    }
+    bob.tasks.end().await;
+}
+
+#[tokio::test]
 async fn receipt_stored_during_rebuild_is_kept_two_years() {
     let mut chain = Chain::with(Rules::default(), |setup| setup.interval_ms = DAY_MS);
     let seen = chain.sealed();

@@ -201,3 +201,18 @@ async fn settled_invoice_that_cannot_be_read_is_reported() {
     until(|| bob.payments.received_from(0, 9).unwrap() == [(0, paid_invoice(&pair))]).await;
     bob.tasks.end().await;
 }
+
+/// The first call waits for the replica or the disk, and has not requested its lock yet.
+#[tokio::test]
+async fn invoice_may_be_paid_before_its_lock_is_requested() {
+    let (chain, _) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[]).await;
+    let invoice = bob.payments.request(EURO, 5).await.unwrap();
+    let mut paying = Box::pin(bob.payments.send_over(&[], &invoice));
+    assert!(futures::FutureExt::now_or_never(&mut paying).is_none());
+    assert!(bob.payments.may_pay(&invoice.hash));
+    paying.await.unwrap_err();
+    assert!(!bob.payments.may_pay(&invoice.hash));
+    bob.tasks.end().await;
+}
