@@ -36,6 +36,8 @@ class Connections:
         """Those of the current connection, by path. Creating one costs a quarter as much as a call."""
         self.previous: grpc.Channel | None = None
         self.heard_at = -math.inf
+        self.inherited: list[object] = []
+        """Streams that a forked child must not free, because their finalizers cancel them on the parent's socket."""
         with CONNECTIONS:
             _instances().add(self)
 

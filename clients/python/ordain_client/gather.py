@@ -61,7 +61,7 @@ class _Calls(Generic[Result]):
         self.pending: list[Orderer] = []
         self._call = call
         self._results: dict[Orderer, Result] = {}
-        self._error: Exception | None = None
+        self._error: BaseException | None = None
         self._alarm: Alarm | None = None
 
     def start(self, orderer: Orderer) -> None:
@@ -71,7 +71,9 @@ class _Calls(Generic[Result]):
     async def _run(self, orderer: Orderer) -> None:
         try:
             self._results[orderer] = await self._call(orderer)
-        except Exception as error:
+        except GeneratorExit:
+            raise
+        except BaseException as error:
             self._error = error
         if self._alarm:
             self._alarm.ring()

@@ -48,8 +48,10 @@ class _Loop:
 
     def _run(self) -> None:
         with self._turn:
-            while self._step(self._next_task()):
-                pass
+            with self._lock:
+                has_tasks = bool(self._tasks)  # an interrupt may have ended `start`
+            while has_tasks:
+                has_tasks = self._step(self._next_task())
 
     def _next_task(self) -> Task:
         while True:

@@ -224,6 +224,8 @@ class Orderer:
         finally:
             if own is self._connections():
                 call.cancel()
+            else:
+                own.inherited.append(call)
 
     def _open(self, own: Connections) -> grpc.Channel:
         """Returns the connection for a new call. The caller holds CONNECTIONS."""

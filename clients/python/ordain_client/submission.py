@@ -122,7 +122,7 @@ class Submitter:
             await self._chain.recent(CONFIG_TTL)
         except RefusedError as error:
             if error.status == Status.BAD_REQUEST:
-                warnings.warn(f"transactions may state a wrong time: {error}", RuntimeWarning, stacklevel=1)
+                await on_thread(_warn_of_wrong_time, error)  # the application's handlers may block
             # The identity may be a writer only, and cannot rule out BFT.
             return faulty_max(max(trust.claimed_consenters, len(self._chain.orderers)))
         return max(faulty_max(trust.claimed_consenters), trust.witnesses - 1)
@@ -337,6 +337,10 @@ class Round:
         if is_plain:
             return (height_prefix(height) if self._is_bft else b"") + transaction._envelope
         return encode({14: height, 15: transaction._envelope})
+
+
+def _warn_of_wrong_time(error: RefusedError) -> None:
+    warnings.warn(f"transactions may state a wrong time: {error}", RuntimeWarning, stacklevel=1)
 
 
 def _is_in_doubt(transaction: SignedTransaction) -> bool:

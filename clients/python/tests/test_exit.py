@@ -2,7 +2,12 @@
 
 import subprocess
 import sys
+import threading
 import unittest
+from collections.abc import Callable
+from unittest.mock import Mock, patch
+
+from ordain_client.loop import _Loop
 
 from .fixtures import ROOT
 
@@ -32,3 +37,16 @@ class ExitTest(unittest.TestCase):
         command = [sys.executable, "-B", "-c", SIGNS_UNTIL_CLOSED]
         result = subprocess.run(command, cwd=ROOT / "clients/python", capture_output=True, text=True, check=False)
         self.assertEqual((result.returncode, result.stdout, result.stderr), (0, "ended\n", ""))
+
+    def test_interrupted_start_leaves_no_thread(self) -> None:
+        threads: list[threading.Thread] = []
+
+        def start_thread(work: Callable[[], None]) -> None:
+            threads.append(threading.Thread(target=work, daemon=True))
+            threads[0].start()
+            raise KeyboardInterrupt
+
+        with patch("ordain_client.loop.start_thread", start_thread):
+            self.assertRaises(KeyboardInterrupt, _Loop().start, Mock())
+        threads[0].join(10)
+        self.assertFalse(threads[0].is_alive())

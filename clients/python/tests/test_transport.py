@@ -5,19 +5,20 @@ import subprocess
 import sys
 import threading
 import unittest
+import weakref
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import grpc
 
 from ordain_client import Client, RefusedError, UnavailableError, UnknownOutcomeError
-from ordain_client.messages import Message, encode
+from ordain_client.messages import Message, Status, encode
 from ordain_client.orderer import Orderer
 from ordain_client.statuses import Disposition
 
-from .fixtures import LOST, RAFT, ROOT, client_with, members
+from .fixtures import LOST, RAFT, ROOT, client_with, members, ordered
 
 
 class FakeOrderer:
@@ -87,6 +88,26 @@ class IsolationTest(unittest.TestCase):
             client.close()
             self.assertRaisesRegex(UnknownOutcomeError, "closed", slow.result)
 
+    def test_warning_handler_may_call_the_client(self) -> None:
+        refusal = RefusedError("wrong clock", status=Status.BAD_REQUEST)
+        with members(ordered(1)) as (client, _), client_with(patience=5) as other:
+            heights: list[int] = []
+            with (
+                patch.object(client._chain, "recent", side_effect=refusal),
+                patch("warnings.warn", lambda *_, **__: heights.append(other.height())),
+            ):
+                client.submit("x")
+            self.assertEqual(heights, [1])
+
+    def test_panic_in_a_library_fails_only_its_call(self) -> None:
+        class Panic(BaseException):
+            """Like the exception for a panic in `cryptography`."""
+
+        with members(ordered(1)) as (_, _), client_with(patience=5) as client:
+            with patch.object(Orderer, "deliver", side_effect=Panic):
+                self.assertRaises(Panic, client.height)
+            self.assertEqual(client.height(), 1)
+
 
 class LoggingTest(unittest.TestCase):
     def test_first_failure_of_each_call_is_logged_once(self) -> None:
@@ -137,3 +158,14 @@ class ForkTest(unittest.TestCase):
         result = subprocess.run(command, cwd=ROOT / "clients/python", capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, 0, result.stderr)
         self.assertIn("no response from 127.0.0.1:0", result.stdout)
+
+    def test_child_never_frees_a_stream_of_its_parent(self) -> None:
+        responses: list[Iterator[bytes]] = [(response for response in (b"1", b"2"))]
+        stream, connection = weakref.ref(responses[0]), Mock()
+        connection.unary_stream.return_value = lambda *_, **__: responses.pop()
+        with client_with() as client, patch.object(Orderer, "_connect", return_value=connection):
+            inherited = client._chain.orderers[0]._call("/path", b"", 1)
+            next(inherited)
+            with patch("os.getpid", return_value=0):
+                self.assertRaisesRegex(UnavailableError, "parent", next, inherited)
+            self.assertIsNotNone(stream())
