@@ -17,6 +17,8 @@ use super::votes::Votes;
 const PROBE_TICKS: u64 = 8;
 /// Consecutive failed probes after which a member no longer counts. A reconnection or a short catch-up ends sooner.
 const FAILED_PROBES_MAX: u32 = 4;
+/// The time for which a member may leave the probes unanswered.
+pub(super) const UNANSWERED_TICKS: u64 = PROBE_TICKS * (FAILED_PROBES_MAX as u64 + 1);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Participation {
@@ -71,7 +73,7 @@ impl Participation {
     }
 
     /// Probes the members that have not responded or are behind. A probe counts only while the member's messages arrive,
-    /// so a member that was down starts with a clean record.
+    /// so the time for which a member was down does not count against it.
     pub(super) fn tick(&mut self, own: OwnState, votes: &Votes, members: &Membership, ctx: &mut Step<'_>) {
         if !ctx.now.is_multiple_of(PROBE_TICKS) {
             return;

@@ -4,6 +4,7 @@ use protos::{ConsenterId, Height};
 
 use super::BftCore;
 use super::accepted::Phase;
+use super::participation::UNANSWERED_TICKS;
 use super::shutdown::RunState;
 use super::step::{Snapshot, ticks};
 use crate::bft::request::{Request, RequestId};
@@ -97,11 +98,13 @@ impl BftCore {
                 "waiting for consenter {leader} to start view {view}, which requires {quorum} consenters"
             ));
         }
-        if self.is_cut_off_from_leader() {
-            return Some(LEADER_DOES_NOT_HEAR.to_owned());
-        }
         // Right after startup, no member has sent a message yet.
         let is_known = self.now > self.members.activity_ticks();
+        // Without messages from a quorum, the leader is more likely down than unreachable.
+        let is_isolated = is_known && self.members.summary(self.now).active.len() < quorum;
+        if !is_isolated && self.is_cut_off_from_leader() {
+            return Some(LEADER_DOES_NOT_HEAR.to_owned());
+        }
         if is_known && active < quorum {
             return Some(format!(
                 "{active} of {all} consenters are responding, {quorum} are needed"
@@ -123,18 +126,30 @@ impl BftCore {
     /// after one heartbeat timeout, so a longer silence means that the other members still follow it.
     fn is_cut_off_from_leader(&self) -> bool {
         let (state, config) = (self.snapshot(), self.members.config());
-        let timeout = ticks(self.pace.extend(config.heartbeat_timeout, config));
-        let silent_since = self.now.checked_sub(2 * timeout);
-        let is_silent = silent_since.is_some_and(|tick| !self.members.is_seen_since(state.leader, tick));
+        let silence = 2 * ticks(self.pace.extend(config.heartbeat_timeout, config));
+        let since = self.now.saturating_sub(silence);
+        // The monitor restarts with the view, because a config can make a member the leader before it has sent anything.
+        let is_silent = self.monitor.is_leader_timed_out(silence, self.now)
+            && !self.members.is_seen_since(state.leader, since);
         state.is_in_view() && (is_silent || self.participation.is_unheard_by(state.leader))
+    }
+
+    /// Whether the members that do not respond to this one are a quorum. They may then follow a leader that this member
+    /// does not know, even if it is between views or considers itself the leader.
+    fn is_cut_off_from_quorum(&self) -> bool {
+        let silence = 2 * self.members.activity_ticks() + UNANSWERED_TICKS;
+        self.now.checked_sub(silence).is_some_and(|since| {
+            let responding = self.participation.responses_since(since);
+            self.members.others().count() >= responding + self.members.config().quorum()
+        })
     }
 
     /// Whether this member must refuse envelopes. The leader alone cannot cause that, because it may be Byzantine, and
     /// other members would pass the envelopes on.
     pub fn is_unheard(&self) -> bool {
         let since = self.now.saturating_sub(self.members.activity_ticks());
-        self.is_cut_off_from_leader()
-            && self.participation.responses_since(since) + 1 < self.members.config().quorum()
+        let lacks_quorum = self.participation.responses_since(since) + 1 < self.members.config().quorum();
+        (lacks_quorum && self.is_cut_off_from_leader()) || self.is_cut_off_from_quorum()
     }
 
     fn behind(&self) -> u64 {

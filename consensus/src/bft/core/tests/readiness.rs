@@ -1,6 +1,6 @@
 //! The lag that a member reports (`docs/spec/bft.md` §3.9).
 
-use super::forging::state;
+use super::forging::{state, view_change};
 use super::world::*;
 
 /// Whether member 4 is ready, and the number of blocks that it lacks.
@@ -58,7 +58,7 @@ fn false_report_does_not_make_a_member_unready() {
 
 /// The documented time within which all members know whether one of them takes part.
 fn detection_ticks(world: &World) -> u64 {
-    (2 * world.core(2).members.config().heartbeat_timeout.as_secs() + 15) * SECOND
+    (2 * world.core(4).members.config().heartbeat_timeout.as_secs() + 15) * SECOND
 }
 
 fn is_active(world: &World, reporter: u64, id: u64) -> bool {
@@ -145,4 +145,76 @@ fn leader_that_ignores_state_requests_is_replaced_and_causes_no_refusal() {
     }
     assert_eq!(world.core(4).status().leader, Some(ConsenterId(2)));
     assert_eq!(health(&world), (true, 0));
+}
+
+#[test]
+fn lost_quorum_is_reported_although_the_leader_is_down_too() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.crash(1);
+    world.crash(2);
+    world.ticks(detection_ticks(&world));
+    let problem = "2 of 4 consenters are responding, 3 are needed";
+    assert_eq!(world.core(4).status().trouble.as_deref(), Some(problem));
+}
+
+#[test]
+fn added_member_that_becomes_the_leader_has_time_to_start() {
+    let mut world = World::running(2..=5);
+    world.ticks(detection_ticks(&world));
+    world.next_config = Some(config(1..=5));
+    world.submit(2, config_request("with 1"));
+    world.ticks(2 * SECOND);
+    assert_eq!(world.core(4).status().leader, Some(ConsenterId(1)));
+    assert_eq!(world.core(4).status().trouble, None);
+}
+
+#[test]
+fn isolated_leader_refuses_envelopes() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.cut_off(1);
+    world.ticks(detection_ticks(&world));
+    assert_eq!(world.core(4).status().leader, Some(ConsenterId(2)));
+    assert!(world.core(1).is_unheard());
+    world.cut.clear();
+    world.ticks(3 * SECOND);
+    assert!(!world.core(1).is_unheard());
+}
+
+#[test]
+fn member_that_cannot_send_refuses_envelopes_between_views() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.cut.extend([(4, 1), (4, 2), (4, 3)]);
+    for from in [2, 3] {
+        world.forge(from, 4, view_change(1));
+    }
+    world.ticks(detection_ticks(&world));
+    assert_eq!(world.core(4).status().leader, None);
+    assert!(world.core(4).is_unheard());
+}
+
+#[test]
+fn members_that_hear_each_other_accept_envelopes_without_a_quorum() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.crash(2);
+    world.crash(3);
+    world.ticks(detection_ticks(&world));
+    assert!(!world.core(1).is_unheard() && !world.core(4).is_unheard());
+}
+
+#[test]
+fn leader_that_ignores_one_member_does_not_make_it_leave_the_view() {
+    let mut world = World::running(1..=4);
+    world.loses =
+        |from, to, content| (from, to) == (1, 4) && matches!(content, Content::StateTransferResponse(_));
+    world.ticks(2 * detection_ticks(&world));
+    assert!(!world.core(4).is_unheard());
+    world.crash(3);
+    let ticket = world.submit(4, request("a"));
+    world.ticks(SECOND);
+    assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
+    assert_eq!(world.core(4).status().leader, Some(ConsenterId(1)));
 }
