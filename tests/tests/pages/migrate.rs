@@ -14,10 +14,12 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     book.follow("Take over a node", 2);
     book.run(&format!("{TAKE_OVER} systemctl start orderer"));
     book.verify("Take over a node", 4);
-    book.follow("After the migration", 1);
+    book.follow("After the migration", 3);
     book.run("systemctl stop orderer; rm -r $DATA/chains/?Ordain*");
     book.follow("If files were deleted", 0);
-    let settings = book.follow("After the migration", 2);
+    let settings = [1, 2, 4]
+        .map(|step| book.follow("After the migration", step))
+        .concat();
     assert!(!settings.contains("do not match any key"), "{settings}");
     book.run("systemctl start orderer; order; ordain deliver > before");
     book.follow("Go back to Fabric", 1);
