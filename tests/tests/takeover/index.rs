@@ -93,7 +93,9 @@ pub(crate) async fn index_on_another_mount_is_emptied() {
     let data = cluster.members[0].data_folder();
     assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
     let _other = move_to_another_mount(&data.join("index"));
+    fs::create_dir(data.join("index/lost+found")).expect("a folder");
     let free = |data: &Path| fs::remove_file(data.join("chains/second/blockfile_000000")).expect("a file");
     round_trip(&mut cluster, free, REBUILT).await;
     assert!(data.join("index").is_dir() && index_files(&cluster).is_empty());
+    assert!(!data.join("index/lost+found").exists());
 }

@@ -62,12 +62,9 @@ pub(crate) async fn missing_snapshot_folder_and_unstarted_channel_are_handed_bac
     let with_snapshot = sole_node();
     assert_ledger_tool(&with_snapshot, &["take-over"], 0, "took over");
     fs::remove_dir_all(with_snapshot.members[0].snap_folder()).expect("a folder");
-    assert_ledger_tool(
-        &with_snapshot,
-        &["hand-back"],
-        0,
-        "Fabric needs the Raft snapshots",
-    );
+    for command in [&["hand-back", "--dry-run"][..], &["hand-back"]] {
+        assert_ledger_tool(&with_snapshot, command, 0, "Fabric needs the Raft snapshots");
+    }
 }
 
 pub(crate) async fn dry_run_beside_the_node_names_keys_and_unchecked_states() {

@@ -92,11 +92,16 @@ fn empty_in_place(index: &Path) -> io::Result<()> {
         folder.remove_file(ENTRY_POINT)?;
         folder.sync_dir()?;
     }
-    for file in ledger::foreign::entries(index)?
-        .iter()
-        .filter(|path| path.is_file())
-    {
-        fs::remove_file(file)?;
+    for entry in ledger::foreign::entries(index)? {
+        if !entry.is_dir() {
+            fs::remove_file(entry)?;
+        } else if let Err(error) = fs::remove_dir(&entry) {
+            let text = format!(
+                "Fabric creates an index only in an empty directory, so move {} away: {error}",
+                entry.display()
+            );
+            return Err(io::Error::new(error.kind(), text));
+        }
     }
     folder.sync_dir()
 }

@@ -20,6 +20,7 @@ use super::volume::{at, awaited_join};
 use super::{Converter, in_channel};
 use crate::config::fabric_volume::FabricVersion;
 use crate::multichannel::manager::system::markers::Markers;
+use crate::server::ownership::remove_folder;
 use crate::tools::config_check::resources::are_on_different_mounts;
 use crate::tools::ledger::fabric_data::{Contents, chain_folder};
 use crate::tools::ledger::members::OwnKey;
@@ -84,12 +85,18 @@ impl Converter<'_> {
     /// Without `ledgers`, the node may be running, and the plan has no logs.
     pub(super) fn plan(&self, ledgers: Option<&LedgerFactory>, options: Options) -> Result<Plan, Failure> {
         self.check_own_logs_exist()?;
-        let had_snapshots = self.config.consensus.snap_dir.is_dir();
+        let snap_dir = &self.config.consensus.snap_dir;
+        let had_snapshots = snap_dir.is_dir();
         let plan = match ledgers {
             Some(ledgers) => self
                 .with_own_logs(|logs| Planner::new(self, Some(Storage { ledgers, logs }), options)?.plan()),
             None => Planner::new(self, None, options)?.plan(),
-        }?;
+        };
+        if !had_snapshots && ledgers.is_some() {
+            // Opening the logs has created the folder, which would hide the warning from the next attempt.
+            remove_folder(snap_dir).map_err(at(snap_dir))?;
+        }
+        let plan = plan?;
         if !had_snapshots && plan.channels.values().any(ChannelPlan::has_snapshot) {
             self.warn(format!(
                 "{0}/_ordain was missing, and Fabric needs the Raft snapshots that a hand-back writes to {0}; \
