@@ -5,6 +5,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `disk` | a disk that loses unsynced data |
+//! | `reads` | reads that fail temporarily |
 //! | `store` | records |
 //! | `messages` | pending submissions |
 //!
@@ -13,6 +14,7 @@
 pub mod disk;
 #[cfg(test)]
 mod messages;
+pub mod reads;
 #[cfg(test)]
 mod store;
 

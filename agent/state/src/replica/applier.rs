@@ -236,7 +236,7 @@ impl BlockApplier {
             sum: StateSum::read(&view)?,
             tip,
         };
-        at.read_setup(&rules, &view);
+        at.read_setup(&rules, &view)?;
         Ok(Self {
             store,
             rules,
@@ -342,7 +342,7 @@ impl BlockApplier {
             if let Some(sum) = &at.sum {
                 batch.writes.insert(SUM.to_vec(), Some(sum.to_bytes()));
             }
-            at.read_setup(&self.rules, &batch);
+            at.read_setup(&self.rules, &batch)?;
             batch.writes.insert(TIP.to_vec(), Some(at.tip.encode_to_vec()));
         }
         Ok(Step {
@@ -367,13 +367,14 @@ impl BlockApplier {
             return Err(ReplicaError::OtherChain { number });
         }
         if number > 0 {
-            let mut consumed = Writes::new();
+            let (mut consumed, fault) = (Writes::new(), RefCell::default());
             let folded = self.rules.fold_observed(
                 batch,
                 &content,
                 &at.config,
-                &mut orders::recorder(self.account, number, batch, &mut consumed),
+                &mut orders::recorder(self.account, number, batch, &mut consumed, &fault),
             )?;
+            fault.into_inner().map_or(Ok(()), Err)?;
             batch.writes.extend(consumed);
             let kept = self.store_block(&content, folded, batch, at);
             kept.map_err(|error| self.store.error(error.to_string()))?;
@@ -402,8 +403,8 @@ impl BlockApplier {
         }
         batch.writes.extend(folded.writes);
         self.note_changes(block, &folded.events, &folded.codes);
-        store_events(block, folded.events, batch, at);
-        self.store_outcomes(block, folded.codes, batch, &at.config);
+        store_events(block, folded.events, batch, at)?;
+        self.store_outcomes(block, folded.codes, batch, &at.config)?;
         if begins_hashing {
             batch.include_events();
             at.sum = Some(StateSum::compute(batch)?);
@@ -457,7 +458,7 @@ impl BlockApplier {
         codes: Vec<(usize, Code)>,
         batch: &mut Batch<'_>,
         config: &Bundle,
-    ) {
+    ) -> Result<(), SourceError> {
         for (tx_index, code) in codes {
             let message = message_at(block, tx_index);
             if code == Code::Ok
@@ -478,10 +479,11 @@ impl BlockApplier {
                 code: code as u32,
             };
             // Keep the outcome of the first copy.
-            if !matches!(batch.get(&key), Ok(Some(_))) {
+            if batch.get(&key)?.is_none() {
                 batch.writes.insert(key, Some(outcome.encode_to_vec()));
             }
         }
+        Ok(())
     }
 }
 
@@ -509,7 +511,7 @@ fn store_events(
     events: Vec<(Option<usize>, crate::fold::Event)>,
     batch: &mut Batch<'_>,
     at: &mut FoldPosition,
-) {
+) -> Result<(), SourceError> {
     for (tx_index, event) in events {
         let message = tx_index.and_then(|tx_index| message_at(block, tx_index));
         let event = Event {
@@ -529,13 +531,14 @@ fn store_events(
             batch.event_writes.push((about, Some(Vec::new())));
         }
         if let Some(key) = disputed_swap_channel(&event).map(|id| swap_closing_key(&id))
-            && matches!(batch.get(&key), Ok(None))
+            && batch.get(&key)?.is_none()
         {
             batch.writes.insert(key, Some(encoded.clone()));
         }
         batch.event_writes.push((event_key(number), Some(encoded)));
         at.tip.next_event += 1;
     }
+    Ok(())
 }
 
 fn disputed_swap_channel(event: &Event) -> Option<Bytes> {
@@ -580,13 +583,13 @@ fn signed_setup(message: &Message) -> Option<Record> {
 
 impl FoldPosition {
     /// Determines the rules of the next blocks from the setups in `state`.
-    fn read_setup(&mut self, rules: &Fold, state: &dyn Source) {
-        // A disk error is ignored here, because the fold will encounter and report it too.
+    fn read_setup(&mut self, rules: &Fold, state: &dyn Source) -> Result<(), SourceError> {
         let no_writes = Writes::new();
         let fault = RefCell::default();
         let state = StateTx::new(state, &no_writes, &fault, "");
         self.missing_rules = setup::next(&state).and_then(|next| rules.missing(&next));
         self.rules = RulesVersion::of(&setup::for_block(&state, self.tip.height));
+        fault.take().map_or(Ok(()), Err)
     }
 }
 
@@ -612,3 +615,45 @@ impl From<SourceError> for ReplicaError {
 /// The former name of [`BlockApplier`].
 #[deprecated(note = "renamed to `BlockApplier`")]
 pub type Keeper = BlockApplier;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crash::disk::Disk;
+    use crate::crash::open;
+    use crate::crash::reads::fail_one;
+    use crate::modules::settlement::testing::alice;
+    use crate::replica::tests::{chain, new_applier};
+
+    #[tokio::test]
+    async fn failed_read_stops_the_block_or_changes_nothing() {
+        let store = open(&Disk::default());
+        let mut applier = new_applier(&store, Rules::default());
+        applier.account = Some(alice().account());
+        let mut blocks = chain();
+        // The second copy of an envelope must not replace the outcome of the first.
+        let repeated = blocks.issue_message(alice().account(), 1);
+        assert_eq!(blocks.send(vec![repeated.clone()]), [Code::Ok]);
+        assert_eq!(blocks.send(vec![repeated]), [Code::OldNumber]);
+        let mut wrong = Vec::new();
+        for block in blocks.sealed() {
+            let fold = || {
+                let step = applier.fold(std::slice::from_ref(&block), &Writes::new()).ok()?;
+                step.stopped.is_none().then_some((step.writes, step.at.rules))
+            };
+            let expected = fold().expect("the block applies");
+            for index in 0.. {
+                let has_failed = fail_one(&store, b"", index);
+                if fold().is_some_and(|result| result != expected) {
+                    wrong.push((block.number().0, index));
+                }
+                if !has_failed() {
+                    break;
+                }
+            }
+            store.fail_reads(|_| false);
+            applier.take(vec![block]).await.unwrap();
+        }
+        assert!(wrong.is_empty(), "ignored errors, by block and read: {wrong:?}");
+    }
+}

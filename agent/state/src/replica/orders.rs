@@ -12,8 +12,9 @@ use protos::TxId;
 use super::Replica;
 use super::applier::OUTCOMES;
 use crate::account::Account;
-use crate::fold::{Code, Message, Source, StateTx, Writes};
+use crate::fold::{Code, Message, Source, SourceError, StateTx, Writes};
 use crate::modules::asset;
+use crate::store::StoreError;
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
 
 /// A sequence number, which only one message can consume.
@@ -54,12 +55,13 @@ fn key(account: Account, number: Number<'_>) -> Vec<u8> {
 }
 
 /// Returns an observer for the fold of one block, which adds a record to `records` for each consumed number. `before` is
-/// the state before the block.
+/// the state before the block. If reading it fails, the error is stored in `fault`, and the records are incomplete.
 pub(super) fn recorder(
     account: Option<Account>,
     block: u64,
     before: &dyn Source,
     records: &mut Writes,
+    fault: &RefCell<Option<SourceError>>,
 ) -> impl FnMut(&Message, Code, &Writes) {
     let watched = account.map(|account| (account, asset::next_order_record(account)));
     move |message, code, writes| {
@@ -84,38 +86,42 @@ pub(super) fn recorder(
         {
             record(Number::Order(next - 1));
         }
-        if let Some(issue) = consumed_issue(message, before, writes) {
+        if let Some(issue) = consumed_issue(message, before, writes, fault) {
             record(Number::Issue(&issue.asset, issue.number));
         }
     }
 }
 
 /// Returns the issuance in a message, if the block's `writes` so far have consumed its number.
-fn consumed_issue(message: &Message, before: &dyn Source, writes: &Writes) -> Option<Issue> {
+fn consumed_issue(
+    message: &Message,
+    before: &dyn Source,
+    writes: &Writes,
+    fault: &RefCell<Option<SourceError>>,
+) -> Option<Issue> {
     let data = (message.module == asset::NAME).then(|| message.data.clone())?;
     let asset_message::Kind::Issue(issue) = AssetMessage::decode(data).ok()?.kind? else {
         return None;
     };
-    let fault = RefCell::default();
-    let next = |writes: &Writes| asset::next_issue(&StateTx::new(before, writes, &fault, ""), &issue.asset);
+    let next = |writes: &Writes| asset::next_issue(&StateTx::new(before, writes, fault, ""), &issue.asset);
     let consumed = next(&Writes::new())..next(writes);
-    (consumed.contains(&issue.number) && fault.into_inner().is_none()).then_some(issue)
+    consumed.contains(&issue.number).then_some(issue)
 }
 
 impl Replica {
     /// Whether the state's next number has passed `number`.
-    pub(crate) fn is_consumed(&self, number: Number<'_>) -> bool {
-        let has_passed = self.read(|state| match number {
+    pub(crate) fn is_consumed(&self, number: Number<'_>) -> Result<bool, StoreError> {
+        self.read(|state| match number {
             Number::Order(number) => self
                 .account
                 .is_some_and(|own| asset::next_order(state, own) > number),
             Number::Issue(name, number) => asset::next_issue(state, name) > number,
-        });
-        has_passed.unwrap_or(false)
+        })
     }
 
     /// Returns `None` if this replica has no record of the block that consumed `number`, for example after an import.
-    pub(crate) fn consumed_by(&self, number: Number<'_>) -> Option<ConsumedNumber> {
-        self.store.read(&key(self.account?, number)).ok()?
+    pub(crate) fn consumed_by(&self, number: Number<'_>) -> Result<Option<ConsumedNumber>, StoreError> {
+        self.account
+            .map_or(Ok(None), |account| self.store.read(&key(account, number)))
     }
 }

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Builds a chain in which two members are funded and one closes a payment channel unilaterally. One message has an
 /// invalid signature.
-fn chain() -> Chain {
+pub(super) fn chain() -> Chain {
     let mut chain = Chain::new(Rules::default());
     for key in [alice(), bob()] {
         chain.issue(key.account(), 50);
@@ -44,7 +44,7 @@ fn chain() -> Chain {
 }
 
 /// Creates an applier with a small part size, so that one call writes several parts.
-fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
+pub(super) fn new_applier(store: &Store, rules: Rules) -> BlockApplier {
     let own = signer("bank").creator().clone();
     let mut applier = BlockApplier::open(store.clone(), &MATERIAL.genesis, rules, own).unwrap();
     applier.part_bytes = 4 << 10;

@@ -6,6 +6,8 @@
 //! write() ──┘                    └── the disk is full: the file is reopened, and the write is retried until it succeeds
 //! ```
 //!
+//! A read can fail temporarily while the file is reopened, so a read error never means that a record is absent.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `corruption` | errors for corrupt pages |
@@ -23,6 +25,7 @@ mod writer;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
@@ -30,6 +33,7 @@ use redb::{
     AccessGuard, Builder, Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _,
     StorageBackend, StorageError, TableDefinition, TableError,
 };
+use sdk::Backoff;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::interface::state::Record;
@@ -43,6 +47,8 @@ const REPAIR: &str = "run `ordain-agent state rebuild` to recreate state.redb; f
      `ordain-agent restore` with a backup";
 /// Capacity of the write queue. Further callers wait for a free slot.
 const WAITING_MAX: usize = 1024;
+/// Backoff between attempts to read.
+const READ_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// A file of records. Cheap to clone.
 #[derive(Clone)]
@@ -74,6 +80,8 @@ struct Shared {
     database: RwLock<Option<Database>>,
     /// The error that is blocking writes.
     write_error: Mutex<Option<String>>,
+    #[cfg(any(test, feature = "testing"))]
+    read_faults: crate::crash::reads::ReadFaults,
 }
 
 /// Opens the file of a store.
@@ -86,6 +94,8 @@ type Entry<'a> = (AccessGuard<'a, &'static [u8]>, AccessGuard<'a, &'static [u8]>
 pub struct View {
     /// `None` if nothing has ever been written.
     records: Option<ReadOnlyTable<&'static [u8], &'static [u8]>>,
+    #[cfg(any(test, feature = "testing"))]
+    read_faults: crate::crash::reads::ReadFaults,
 }
 
 impl Store {
@@ -118,6 +128,12 @@ impl Store {
         Self::new(open(), Some(Box::new(open)), name)
     }
 
+    /// Makes reads fail whenever `fails` accepts the key, or the first key of a range.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn fail_reads(&self, fails: impl FnMut(&[u8]) -> bool + Send + 'static) {
+        self.shared.read_faults.set(fails);
+    }
+
     fn new(
         database: Result<Database, DatabaseError>,
         open: Option<Open>,
@@ -132,6 +148,8 @@ impl Store {
             path: path.to_owned(),
             database: RwLock::new(Some(database)),
             write_error: Mutex::default(),
+            #[cfg(any(test, feature = "testing"))]
+            read_faults: crate::crash::reads::ReadFaults::default(),
         });
         let (jobs, queue) = mpsc::channel(WAITING_MAX);
         let writer = Writer {
@@ -173,7 +191,11 @@ impl Store {
             opened => Ok::<_, redb::Error>(Some(opened?)),
         });
         let records = records.map_err(|error| self.error(explain(&error)))?;
-        Ok(View { records })
+        Ok(View {
+            records,
+            #[cfg(any(test, feature = "testing"))]
+            read_faults: self.shared.read_faults.clone(),
+        })
     }
 
     /// Returns the current value of a record. Use one [`view`](Self::view) for reads that must be consistent with each
@@ -228,12 +250,30 @@ impl Store {
     }
 }
 
+/// Repeats `read` until it succeeds.
+#[doc(hidden)]
+pub async fn retry_read<T>(read: impl Fn() -> Result<T, StoreError>) -> T {
+    let mut backoff = READ_BACKOFF;
+    loop {
+        match read() {
+            Ok(value) => return value,
+            Err(error) if backoff.failures() == 0 => {
+                tracing::warn!("cannot read a record (retrying): {error}")
+            }
+            Err(_) => {}
+        }
+        backoff.wait().await;
+    }
+}
+
 fn owned((key, value): Entry<'_>) -> Record {
     (key.value().to_vec(), value.value().to_vec())
 }
 
 impl Source for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
+        #[cfg(any(test, feature = "testing"))]
+        self.read_faults.check(key)?;
         let Some(records) = &self.records else {
             return Ok(None);
         };
@@ -241,6 +281,8 @@ impl Source for View {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], max: usize) -> Result<Vec<Record>, SourceError> {
+        #[cfg(any(test, feature = "testing"))]
+        self.read_faults.check(from)?;
         let Some(records) = self.records.as_ref().filter(|_| from < to) else {
             return Ok(Vec::new());
         };

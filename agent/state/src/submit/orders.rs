@@ -12,8 +12,8 @@ use crate::modules::{RulesVersion, clock};
 use crate::operations::{Key, Outcome};
 use crate::receipt::Receipt;
 use crate::replica::gate::{Closed, probe_message};
-use crate::replica::orders::Number;
-use crate::store::StoreError;
+use crate::replica::orders::{ConsumedNumber, Number};
+use crate::store::{StoreError, retry_read};
 use crate::wire::replica::Submission;
 
 /// The facts by which an order is recognised in the message that consumes its number.
@@ -79,22 +79,23 @@ impl Submitter {
         let Some(number) = number_in(key) else {
             let first = sending.await;
             // The copies are looked up one by one, so a block with two of them may have arrived in between.
-            return End::InBlock(self.outcome(&submission).unwrap_or(first));
+            let outcome = retry_read(|| self.outcome(&submission)).await;
+            return End::InBlock(outcome.unwrap_or(first));
         };
         let unconsumed = tokio::select! {
             biased;
             () = self.until_consumed(number) => None,
-            own = sending => (!self.0.replica.is_consumed(number)).then_some(own),
+            own = sending => (!self.is_consumed(number).await).then_some(own),
         };
-        if let Some(executed @ (Code::Ok, _)) = self.outcome(&submission) {
+        if let Some(executed @ (Code::Ok, _)) = retry_read(|| self.outcome(&submission)).await {
             return End::InBlock(executed);
         }
         let order = SentOrder::new(key, submission, progress);
         match unconsumed {
             Some(own) if self.is_final_without_number(number, own.0, &order) => End::InBlock(own),
             Some((code, _)) => End::Replayable(code, order.encode_to_vec().into()),
-            None => self
-                .order_result(number, &order)
+            None => retry_read(|| self.order_result(number, &order))
+                .await
                 .map_or_else(|| undetermined(key), End::InBlock),
         }
     }
@@ -103,16 +104,23 @@ impl Submitter {
     #[doc(hidden)]
     pub fn replay_outcome(&self, order: Bytes) -> Outcome {
         let order = SentOrder::decode(order).unwrap_or_default();
-        let number = number_in(&order.key);
-        if number.is_some_and(|number| !self.0.replica.is_consumed(number)) {
+        self.try_replay_outcome(&order)
+            .unwrap_or_else(|error| Outcome::Undecided(error.to_string()))
+    }
+
+    fn try_replay_outcome(&self, order: &SentOrder) -> Result<Outcome, StoreError> {
+        let Some(number) = number_in(&order.key) else {
+            return Ok(Outcome::Lost);
+        };
+        if !self.0.replica.is_consumed(number)? {
             let reason =
                 "the order was rejected, but a copy can be executed until another order takes its number";
-            return Outcome::Undecided(reason.to_owned());
+            return Ok(Outcome::Undecided(reason.to_owned()));
         }
-        let result = number.and_then(|number| self.order_result(number, &order));
-        result.map_or(Outcome::Lost, |(code, receipt)| {
+        let result = self.order_result(number, order)?;
+        Ok(result.map_or(Outcome::Lost, |(code, receipt)| {
             Outcome::from_code(code, Some(receipt), None)
-        })
+        }))
     }
 
     /// Whether a rejection that has left the number unused is final. The channel records only the rejected envelope of
@@ -123,9 +131,13 @@ impl Submitter {
             && (code == Code::Bad || order.tx_ids.len() == 1)
     }
 
+    async fn is_consumed(&self, number: Number<'_>) -> bool {
+        retry_read(|| self.0.replica.is_consumed(number)).await
+    }
+
     async fn until_consumed(&self, number: Number<'_>) {
         let mut position = self.0.replica.position();
-        while !self.0.replica.is_consumed(number) {
+        while !self.is_consumed(number).await {
             if position.changed().await.is_err() {
                 return std::future::pending().await; // the agent is stopping
             }
@@ -133,8 +145,20 @@ impl Submitter {
     }
 
     /// Compares an order with the message that consumed its number. Returns `None` if the records do not suffice.
-    fn order_result(&self, number: Number<'_>, order: &SentOrder) -> Option<(Code, Receipt)> {
+    fn order_result(
+        &self,
+        number: Number<'_>,
+        order: &SentOrder,
+    ) -> Result<Option<(Code, Receipt)>, StoreError> {
         let consumed = self.0.replica.consumed_by(number)?;
+        Ok(consumed.and_then(|consumed| Self::compare_with_consumer(number, order, &consumed)))
+    }
+
+    fn compare_with_consumer(
+        number: Number<'_>,
+        order: &SentOrder,
+        consumed: &ConsumedNumber,
+    ) -> Option<(Code, Receipt)> {
         let is_identical = (&consumed.module, &consumed.data) == (&order.module, &order.data);
         // Version 1 and custom modules may accept another encoding of the same order.
         let decode = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);

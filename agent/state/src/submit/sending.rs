@@ -12,6 +12,7 @@ use super::{Progress, Submitter};
 use crate::fold::{Code, Message};
 use crate::modules::{RulesVersion, setup};
 use crate::receipt::Receipt;
+use crate::store::{StoreError, retry_read};
 use crate::wire::replica::Submission;
 
 /// Delay after an orderer has rejected a message. The message is then signed again, since the certificate or the config
@@ -34,9 +35,10 @@ impl Submitter {
     ) -> (Code, Receipt) {
         let mut is_resumed = progress.is_resumed;
         loop {
-            let outcome = self.outcome(submission);
-            let is_outdated =
-                matches!(outcome, Some((Code::BadSignature, _))) && self.is_outdated(&submission.envelope);
+            // The message is sent even if the state is unreadable, because it may refute an old state.
+            let outcome = self.outcome(submission).unwrap_or(None);
+            let is_outdated = matches!(outcome, Some((Code::BadSignature, _)))
+                && retry_read(|| self.is_outdated(&submission.envelope)).await;
             if let Some(outcome) = outcome.filter(|_| !is_outdated) {
                 return outcome;
             }
@@ -82,7 +84,7 @@ impl Submitter {
                 }
             }
             self.wait_for_block_with(submission, until).await;
-            if self.outcome(submission).is_none() {
+            if !matches!(self.outcome(submission), Ok(Some(_))) {
                 self.change_orderer(sent_at);
                 // The envelope may be in a block that an import has skipped, and BFT orders no envelope twice.
                 if std::mem::take(&mut is_resumed) {
@@ -115,7 +117,8 @@ impl Submitter {
         if is_signed && progress.may_be_ordered() {
             earlier.push(last.tx_id.clone());
         }
-        let can_count = is_signed && self.is_own(&last.envelope) && !self.is_outdated(&last.envelope);
+        let can_count =
+            is_signed && self.is_own(&last.envelope) && !self.is_outdated(&last.envelope).unwrap_or(false);
         if earlier.len() > EARLIER_MAX && can_count {
             earlier.pop();
             last.earlier_tx_ids = earlier;
@@ -141,14 +144,14 @@ impl Submitter {
 
     /// Returns whether the envelope was signed under rules that were replaced while it was in flight, and therefore has
     /// no channel tag.
-    fn is_outdated(&self, envelope: &Bytes) -> bool {
+    fn is_outdated(&self, envelope: &Bytes) -> Result<bool, StoreError> {
         // Read from the state, which is written together with the result code. The position is updated later.
         let rules = self
             .0
             .replica
-            .read(|state| RulesVersion::of(&setup::current(state)));
-        let has_ended = rules.is_ok_and(|rules| rules > RulesVersion::V1);
-        has_ended && Message::read(envelope.clone()).is_some_and(|message| message.channel.is_none())
+            .read(|state| RulesVersion::of(&setup::current(state)))?;
+        let has_ended = rules > RulesVersion::V1;
+        Ok(has_ended && Message::read(envelope.clone()).is_some_and(|message| message.channel.is_none()))
     }
 
     /// Returns when a copy is in a block or the deadline has passed.
@@ -156,7 +159,7 @@ impl Submitter {
         let mut position = self.0.replica.position();
         loop {
             position.mark_unchanged();
-            if self.outcome(submission).is_some() {
+            if matches!(self.outcome(submission), Ok(Some(_))) {
                 return;
             }
             match timeout_at(until, position.changed()).await {
@@ -168,25 +171,29 @@ impl Submitter {
     }
 
     /// Returns the outcome of the first copy that took effect, or else of the first copy in a block.
-    pub(super) fn outcome(&self, submission: &Submission) -> Option<(Code, Receipt)> {
-        let outcome = |tx_id: &Bytes| {
-            let tx_id = TxId::from_bytes(tx_id.as_ref().try_into().ok()?);
-            let outcome = self.0.replica.outcome(&tx_id).ok()??;
-            let code = Code::from_number(u8::try_from(outcome.code).ok()?)?;
-            Some((
-                code,
-                Receipt {
-                    tx_id,
-                    block: outcome.block,
-                },
-            ))
+    pub(super) fn outcome(&self, submission: &Submission) -> Result<Option<(Code, Receipt)>, StoreError> {
+        let mut all = Vec::from_iter(self.outcome_of_copy(&submission.tx_id)?);
+        for tx_id in &submission.earlier_tx_ids {
+            // A rejected signature does not determine the outcome of a later copy.
+            all.extend(
+                self.outcome_of_copy(tx_id)?
+                    .filter(|(code, _)| *code != Code::BadSignature),
+            );
+        }
+        Ok(all
+            .into_iter()
+            .min_by_key(|(code, receipt)| (*code != Code::Ok, receipt.block)))
+    }
+
+    fn outcome_of_copy(&self, tx_id: &[u8]) -> Result<Option<(Code, Receipt)>, StoreError> {
+        let Ok(tx_id) = tx_id.try_into().map(TxId::from_bytes) else {
+            return Ok(None); // the message is not signed yet
         };
-        let newest = outcome(&submission.tx_id);
-        let earlier = submission.earlier_tx_ids.iter().filter_map(outcome);
-        // A rejected signature does not determine the outcome of a later copy.
-        let earlier = earlier.filter(|(code, _)| *code != Code::BadSignature);
-        let all = newest.into_iter().chain(earlier);
-        all.min_by_key(|(code, receipt)| (*code != Code::Ok, receipt.block))
+        Ok(self.0.replica.outcome(&tx_id)?.and_then(|outcome| {
+            let code = Code::from_number(u8::try_from(outcome.code).ok()?)?;
+            let block = outcome.block;
+            Some((code, Receipt { tx_id, block }))
+        }))
     }
 
     /// Returns how long to wait for a block before resending a message.

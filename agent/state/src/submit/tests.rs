@@ -14,6 +14,7 @@ use super::sending::EARLIER_MAX;
 use super::*;
 use crate::crash::disk::{Disk, Trouble};
 use crate::crash::open;
+use crate::crash::reads::fail_one;
 use crate::fold::Source as _;
 use crate::modules::{Rules, RulesVersion, asset};
 use crate::operations::{Claim, Outcome};
@@ -47,6 +48,7 @@ fn waiting_store(disk: &Disk) -> Store {
 struct Bank {
     submitter: Submitter,
     own: Store,
+    state: Store,
     task_group: TaskGroup,
 }
 
@@ -65,7 +67,7 @@ impl Bank {
             client.clone(),
             &MATERIAL.genesis,
             rules,
-            state,
+            state.clone(),
             &task_group,
         )
         .unwrap();
@@ -73,6 +75,7 @@ impl Bank {
         Self {
             submitter,
             own,
+            state,
             task_group,
         }
     }
@@ -412,6 +415,9 @@ async fn replayable_rejection_is_decided_when_its_number_is_consumed() {
         orderer.append(vec![if is_replayed { own } else { identical }]);
         let replica = &bank.submitter.0.replica;
         until(|| replica.read(|state| asset::next_issue(state, EURO)).unwrap() == 1).await;
+        let has_failed = fail_one(&bank.state, b"oissue/", 0);
+        assert!(matches!(bank.repeat_key().await, Outcome::Undecided(_)));
+        assert!(has_failed());
         match (is_replayed, bank.repeat_key().await) {
             (true, Outcome::Done(_)) | (false, Outcome::Failed { .. }) => {}
             unexpected => panic!("{unexpected:?}"),
@@ -448,4 +454,53 @@ async fn orders_are_released_before_a_setup_is_active() {
     let known = timeout(TIMEOUT, bank.submitter.until_numbers_are_known()).await;
     known.expect("the probe returns").unwrap();
     bank.task_group.end().await;
+}
+
+/// An earlier copy has succeeded, so the newest copy is rejected. Without its own outcomes, the submitter relies on the
+/// record of the consumed number.
+#[tokio::test]
+async fn executed_message_succeeds_whichever_read_fails() {
+    let slot = format!("{ISSUE}{EURO}/0").into_bytes();
+    for (organisation, slot) in [("bank", KEY), ("bank", &slot[..]), ("north", &slot[..])] {
+        let mut chain = Chain::new(Rules::default());
+        let data = Bytes::from(issue().encode_to_vec());
+        let copies = [(); 2].map(|()| chain.envelope("bank", asset::NAME, &issue()));
+        assert_eq!(chain.send(copies.to_vec()), [Code::Ok, Code::OldNumber]);
+        let tx_id = |envelope: &Bytes| {
+            let message = crate::fold::Message::read(envelope.clone()).unwrap();
+            let header = message.signature_header();
+            Bytes::copy_from_slice(protos::TxId::compute(&header.nonce, &header.creator).as_bytes())
+        };
+        let submission = Submission {
+            module: asset::NAME.to_owned(),
+            data,
+            envelope: copies[1].clone(),
+            tx_id: tx_id(&copies[1]),
+            earlier_tx_ids: vec![tx_id(&copies[0])],
+        };
+        let (_orderer, address) =
+            FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
+        let bank = Bank::start_as(organisation, address, open(&Disk::default()));
+        bank.follows(&chain).await;
+        let submitter = &bank.submitter;
+        for index in 0.. {
+            let has_failed = fail_one(&bank.state, b"o", index);
+            let end = submitter.drive(
+                slot.to_vec(),
+                submission.clone(),
+                Extension::default(),
+                Origin::Unrecorded,
+            );
+            let end = timeout(TIMEOUT, submitter.wait_for_end(end)).await;
+            assert!(
+                matches!(end, Ok(End::InBlock((Code::Ok, _)))),
+                "{organisation}, read {index}: {end:?}"
+            );
+            if !has_failed() {
+                assert!(index > 0, "no read has failed");
+                break;
+            }
+        }
+        bank.task_group.end().await;
+    }
 }
