@@ -55,11 +55,13 @@ impl Payments {
         let state = family.state();
         let is_over = family.is_over || state.r#final;
         let channel = self.0.replica.read(|state| payment_channel(state, &id));
+        let is_readable = channel.is_ok();
         let channel = channel.ok().flatten();
         let dispute = channel.as_ref().and_then(|channel| channel.dispute.as_ref());
         let shown = match (&channel, dispute) {
             (_, None) if family.is_unchecked => "restored",
-            (None, _) if is_over => "closed",
+            (None, _) if is_over && is_readable => "closed",
+            (None, _) if is_over => "closing",
             (None, _) => "opening",
             (Some(_), Some(_)) => "closing",
             (Some(_), None) if is_over => "closing",

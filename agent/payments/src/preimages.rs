@@ -160,25 +160,37 @@ impl Preimages {
         Ok(())
     }
 
-    /// Returns the preimage of `hash`, if known.
+    /// Returns the preimage of `hash`, if it is known and currently readable. Use [`try_get`](Self::try_get) for
+    /// decisions that rely on the absence of a preimage.
     pub fn get(&self, hash: &Hash) -> Option<Preimage> {
-        self.claimable(hash).or_else(|| self.read(RECEIPTS, hash))
+        self.try_get(hash).unwrap_or_else(|error| {
+            tracing::error!("cannot read a preimage: {error}");
+            None
+        })
     }
 
-    fn claimable(&self, hash: &Hash) -> Option<Preimage> {
+    /// Returns the preimage of `hash`, or `None` if it is unknown. Can fail temporarily while the disk is full, unless
+    /// the preimage is cached.
+    pub fn try_get(&self, hash: &Hash) -> Result<Option<Preimage>, StoreError> {
+        match self.claimable(hash)? {
+            None => self.read(RECEIPTS, hash),
+            found => Ok(found),
+        }
+    }
+
+    fn claimable(&self, hash: &Hash) -> Result<Option<Preimage>, StoreError> {
         let mut known = self.0.known.lock();
         let cached = known.preimages.get(hash).copied();
         if cached.is_some() || !known.is_partial {
-            return cached;
+            return Ok(cached);
         }
-        self.read(RECORDS, hash)
-            .inspect(|preimage| known.insert(*hash, *preimage))
+        let stored = self.read(RECORDS, hash)?;
+        Ok(stored.inspect(|preimage| known.insert(*hash, *preimage)))
     }
 
-    fn read(&self, area: &[u8], hash: &Hash) -> Option<Preimage> {
-        let value = self.0.store.get(&key(&[area, hash]));
-        let value = value.inspect_err(|error| tracing::error!("cannot read a preimage: {error}"));
-        value.ok()??.try_into().ok()
+    fn read(&self, area: &[u8], hash: &Hash) -> Result<Option<Preimage>, StoreError> {
+        let value = self.0.store.get(&key(&[area, hash]))?;
+        Ok(value.and_then(|value| value.try_into().ok()))
     }
 
     /// Returns a receiver that is notified of each new preimage.
@@ -223,6 +235,17 @@ mod tests {
             assert!((1..=2).all(|byte| preimages.get(&hash(&[byte; 32])) == Some([byte; 32])));
             assert!(preimages.0.known.lock().preimages.is_empty());
         }
+    }
+
+    #[tokio::test]
+    async fn only_cached_preimages_are_available_while_reads_fail() {
+        let store = Store::on(InMemoryBackend::new(), Path::new("own")).unwrap();
+        let preimages = Preimages::with_capacity(store.clone(), 1).unwrap();
+        preimages.learn([1; 32]).await.unwrap();
+        preimages.learn([2; 32]).await.unwrap();
+        store.fail_reads(|key| key.starts_with(RECORDS));
+        assert!(preimages.try_get(&hash(&[1; 32])).is_err());
+        assert_eq!(preimages.try_get(&hash(&[2; 32])).unwrap(), Some([2; 32]));
     }
 
     #[tokio::test]

@@ -151,7 +151,8 @@ impl Payments {
         self.listed(id, |listed| listed.hash.is_none())
     }
 
-    /// Returns whether a payment of the invoice with this hash has been made or may still be made.
+    /// Returns whether a payment of the invoice with this hash has been made or may still be made. Returns true if the
+    /// receipts cannot be read.
     #[doc(hidden)]
     pub fn may_pay(&self, hash: &Hash) -> bool {
         self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash)
@@ -160,7 +161,7 @@ impl Payments {
     /// Whether an outgoing lock with this hash is requested or exists, or its preimage is known.
     pub(crate) fn is_locked_or_paid(&self, hash: &Hash) -> bool {
         let is_listed = |id: &Id| !self.find(id, |listed| listed.hash == Some(*hash)).is_empty();
-        self.ids().iter().any(is_listed) || self.0.preimages.get(hash).is_some()
+        self.ids().iter().any(is_listed) || !matches!(self.0.preimages.try_get(hash), Ok(None))
     }
 
     /// Like [`pay_until_decided`](Self::pay_until_decided) for one payment, unless `is_duplicate` accepts an undecided

@@ -14,7 +14,7 @@ use super::error::{LogError, ResolverError};
 use super::log::ArbitratorLog;
 use super::times::BACKOFF;
 use super::{PaymentChannels, StateReader};
-use crate::preimages::{Hash, Preimages};
+use crate::preimages::{Hash, Preimage, Preimages};
 use crate::watch::Ct;
 use crate::watch::channel::submission_key;
 use crate::wire::arbitrator::{Contract, ContractKind};
@@ -103,7 +103,10 @@ impl Resolver {
         loop {
             let hash = self.contract.hash();
             let alarm = self.kit.clock.listen(&self.contract.id, hash);
-            match self.next_action(hash.as_ref())? {
+            // The action and the wake-up condition must use the same lookup. The alarm repeats a failed lookup at each
+            // block, so an unreadable store delays only the actions that need the preimage.
+            let preimage = hash.and_then(|hash| self.kit.preimages.get(&hash));
+            match self.next_action(hash.as_ref(), preimage)? {
                 Action::Submit(kind) => {
                     let message = SettlementMessage { kind: Some(kind) };
                     let key = submission_key(&message);
@@ -115,7 +118,8 @@ impl Resolver {
                 }
                 Action::Wait(beat) => {
                     sent = None;
-                    alarm.ring(beat, self.wanted(hash)).await;
+                    let wanted = hash.filter(|_| preimage.is_none());
+                    alarm.ring(beat, Vec::from_iter(wanted)).await;
                 }
                 Action::Credited => {
                     self.contract.is_credited = true;
@@ -138,16 +142,9 @@ impl Resolver {
         Ok(None)
     }
 
-    fn next_action(&self, hash: Option<&Hash>) -> Result<Action, StoreError> {
+    fn next_action(&self, hash: Option<&Hash>, preimage: Option<Preimage>) -> Result<Action, StoreError> {
         let (view, revealed) = self.kit.state.view(&self.contract.id, hash)?;
-        let preimage = hash.and_then(|hash| self.kit.preimages.get(hash));
         Ok(self.contract.next(&view, &HashFacts { revealed, preimage }))
-    }
-
-    /// Returns the hash whose preimage the resolver waits for, if any.
-    fn wanted(&self, hash: Option<Hash>) -> Vec<Hash> {
-        let is_unknown = |hash: &Hash| self.kit.preimages.get(hash).is_none();
-        hash.filter(is_unknown).into_iter().collect()
     }
 
     fn successor(&self, kind: ContractKind) -> Self {

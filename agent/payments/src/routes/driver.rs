@@ -66,7 +66,12 @@ impl Payments {
         while let Some(shown) = self.shown(next_event)? {
             hashes.extend(shown);
         }
-        hashes.iter().try_for_each(|hash| self.advance_route(hash))
+        // An unreadable record must not delay the other hashes, whose cached preimages the guards may need.
+        let mut result = Ok(());
+        for hash in &hashes {
+            result = result.and(self.advance_route(hash));
+        }
+        result
     }
 
     /// Returns the hashes revealed on the ordering channel starting at event number `next`, or `None` if there are no
@@ -90,7 +95,7 @@ impl Payments {
         if case.places.is_empty() && !case.is_paid {
             return Ok(());
         }
-        let preimage = self.0.preimages.get(hash);
+        let preimage = self.0.preimages.try_get(hash)?;
         let mut facts = self.0.replica.read(|state| Facts {
             now: clock::beat(state),
             delay: delay(state),
@@ -250,7 +255,7 @@ impl Payments {
     /// Settles an incoming lock. The guards get the preimage first, because the partner may refuse to pay once it knows
     /// the preimage.
     async fn settle(&self, hash: &Hash, id: &Id, channel_lock: &ChannelLock) -> Result<(), PaymentError> {
-        let Some(preimage) = self.0.preimages.get(hash) else {
+        let Some(preimage) = self.0.preimages.try_get(hash)? else {
             return Ok(());
         };
         let published = self.handle(id)?.guarded.preimage(preimage).await;

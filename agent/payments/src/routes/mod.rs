@@ -102,7 +102,7 @@ impl Payments {
     /// hop's settings. If the route is empty, the payee must be a partner. Returns the preimage, which together with
     /// the invoice proves the payment. Idempotent.
     pub async fn send_over(&self, route: &[String], invoice: &Invoice) -> Result<Preimage, PaymentError> {
-        if let Some(receipt) = self.0.preimages.get(&invoice.hash) {
+        if let Some(receipt) = self.0.preimages.try_get(&invoice.hash)? {
             return Ok(receipt);
         }
         if route.len() > ROUTE_MAX {

@@ -99,14 +99,19 @@ impl ChannelTask {
             tracing::warn!("payment channel {id}: refusing hash lock changes for now: {error}");
             PairContext::default()
         });
-        for (hash, about) in &mut context.hashes {
+        // Changes are refused for hashes that the context lacks.
+        context.hashes.retain(|hash, about| {
+            let preimage = payments.0.preimages.try_get(hash).inspect_err(|error| {
+                tracing::warn!("refusing changes of lock {} for now: {error}", hex::encode(hash));
+            });
             let known = HashFacts {
                 revealed: about.revealed,
-                is_known: payments.0.preimages.get(hash).is_some(),
+                is_known: matches!(preimage, Ok(Some(_))),
                 ..registry.about(hash, &self.id)
             };
             *about = known;
-        }
+            preimage.is_ok()
+        });
         let effects = self.take(commands, &context);
         let may_count = worst(effects.locks_before.clone(), &self.pair.locks());
         registry.set(&self.id, self.is_usable(), may_count);

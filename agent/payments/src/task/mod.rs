@@ -43,7 +43,7 @@ use state::fold::{Writes, key};
 use state::modules::settlement::states::Id;
 use state::operations::{Key, Outcome};
 use state::replica::gate::Current;
-use state::store::StoreError;
+use state::store::{StoreError, retry_read};
 use state::wire::settlement::Part;
 
 /// Maximum number of commands per batch.
@@ -182,10 +182,6 @@ async fn begin(
     pair: Box<Pair>,
     keys: PaymentKeys,
 ) -> ChannelTask {
-    let early: Option<EarlyPayments> = payments.0.store.read(&early_key(&id)).unwrap_or_else(|error| {
-        tracing::error!("payment channel {}: {error}", hex::encode(&id));
-        None
-    });
     let ledger = pair.record().complete.as_ref();
     if let Err(error) = handle.guarded.begin(ledger, &pair.shown_subs()).await {
         tracing::error!(
@@ -193,6 +189,13 @@ async fn begin(
             hex::encode(&id)
         );
     }
+    // Later steps overwrite this record, so the task waits for it, but only after guarding has started.
+    let (store, record) = (&payments.0.store, early_key(&id));
+    let early = retry_read(|| store.get(&record)).await.unwrap_or_default();
+    let early: EarlyPayments = store.decode(&record, &early).unwrap_or_else(|error| {
+        tracing::error!("payment channel {}: {error}", hex::encode(&id));
+        EarlyPayments::default()
+    });
     let mut task = ChannelTask {
         backoff_until: None,
         is_closing: false,
@@ -206,7 +209,7 @@ async fn begin(
         callers: Callers::default(),
         sub_callers: BTreeMap::new(),
         keys,
-        early: early.unwrap_or_default().payments,
+        early: early.payments,
         deferred: Vec::new(),
         has_dropped: false,
         is_removal_requested: false,

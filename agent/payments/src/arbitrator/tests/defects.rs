@@ -307,3 +307,45 @@ async fn corrupt_record_returns_error_without_panic() {
     log.wipe_history().await.unwrap();
     assert_eq!(log.current_state().unwrap(), ArbitratorState::Default);
 }
+
+/// Otherwise the resolver would sleep until the lock has expired.
+#[tokio::test]
+async fn lock_is_claimed_after_a_failed_lookup_of_its_preimage() {
+    let world = World::new().await;
+    let agent = Agent::start(&world, &Books::default()).await;
+    let (parts, mut ledger) = (&agent.parts, world.pair.state(3, 6, 10));
+    ledger.locks.push(lock(Part::Leader, 4, [7; 32], 500));
+    world.show(Some(Part::Leader), &ledger);
+    until(|| parts.replica.position().borrow().height == world.orderer.blocks().len() as u64).await;
+    // A receipt is read from the store, like a preimage that has left the cache.
+    parts
+        .preimages
+        .store_receipt([7; 32], Writes::new())
+        .await
+        .unwrap();
+    let has_failed = crash::reads::fail_one(&parts.store, b"receipt/", 0);
+    let log = Arc::new(agent.log(&world.pair));
+    let kit = ResolverKit {
+        submitter: parts.submitter.clone(),
+        state: StateReader::new(parts.replica.clone()),
+        preimages: parts.preimages.clone(),
+        clock: BeatStream::new(parts.preimages.clone()),
+        checkpoint: Checkpoint::new(Arc::clone(&log) as _),
+        log,
+        payments: Arc::new(Books::default()),
+    };
+    let contract = Contract {
+        id: world.pair.id(),
+        kind: ContractKind::IncomingContest.into(),
+        lock: ledger.locks.pop(),
+        ..Contract::default()
+    };
+    let next = timeout(TIMEOUT, Resolver::new(contract, kit).resolve(Ct::new())).await;
+    let next = next
+        .expect("the resolver should find the preimage")
+        .unwrap()
+        .unwrap();
+    let next = Contract::decode(&next.encode()[..]).unwrap();
+    assert_eq!(next.kind(), ContractKind::IncomingSuccess);
+    assert!(has_failed());
+}

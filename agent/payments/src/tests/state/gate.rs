@@ -312,7 +312,7 @@ async fn lock_can_be_forwarded_once_a_guard_has_confirmed_it() {
     bob.tasks.end().await;
 }
 
-async fn until_kept(guard: &local::Watcher, id: &Id, has_it: impl Fn(Watched) -> bool) {
+pub(super) async fn until_kept(guard: &local::Watcher, id: &Id, has_it: impl Fn(Watched) -> bool) {
     until(|| guard.kept(id).now_or_never().flatten().is_some_and(&has_it)).await;
 }
 

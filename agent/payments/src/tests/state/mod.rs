@@ -9,6 +9,7 @@ mod offers;
 mod outcomes;
 mod restored;
 mod swaps;
+mod unreadable;
 mod voided;
 
 use std::collections::BTreeMap;
