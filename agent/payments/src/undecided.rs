@@ -13,6 +13,7 @@ use crate::wire::payments::Pay;
 use crate::wire::payments::request::Change;
 use state::modules::settlement::states::Id;
 use state::operations::{Key, Pending};
+use state::store::StoreError;
 
 /// Maximum number of payments listed per payment channel, which keeps an API response small.
 const LISTED_MAX: usize = 2000;
@@ -155,13 +156,13 @@ impl Payments {
     /// receipts cannot be read.
     #[doc(hidden)]
     pub fn may_pay(&self, hash: &Hash) -> bool {
-        self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash)
+        self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash).unwrap_or(true)
     }
 
     /// Whether an outgoing lock with this hash is requested or exists, or its preimage is known.
-    pub(crate) fn is_locked_or_paid(&self, hash: &Hash) -> bool {
+    pub(crate) fn is_locked_or_paid(&self, hash: &Hash) -> Result<bool, StoreError> {
         let is_listed = |id: &Id| !self.find(id, |listed| listed.hash == Some(*hash)).is_empty();
-        self.ids().iter().any(is_listed) || !matches!(self.0.preimages.try_get(hash), Ok(None))
+        Ok(self.ids().iter().any(is_listed) || self.0.preimages.try_get(hash)?.is_some())
     }
 
     /// Like [`pay_until_decided`](Self::pay_until_decided) for one payment, unless `is_duplicate` accepts an undecided

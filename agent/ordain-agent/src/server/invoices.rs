@@ -64,7 +64,12 @@ fn read(channel: &Channel, text: &str) -> Result<Invoice, Status> {
 
 /// Returns the record of the invoice's payment, and refuses an invoice whose hash belongs to another payment.
 fn recorded_payment(payments: &Payments, invoice: &Invoice) -> Result<Option<Paid>, Status> {
-    match payments.paid_with(&invoice.hash).map_err(failed)? {
+    let recorded = payments.paid_with(&invoice.hash).map_err(|error| {
+        undecided(format!(
+            "cannot check whether the invoice is paid, so repeat the call later: {error}"
+        ))
+    })?;
+    match recorded {
         Some(other) if other != Paid::from(invoice) => {
             Err(outcomes::refused(Status::invalid_argument(format!(
                 "the invoice cannot be paid, because it has the same hash as an earlier invoice for {}; ask \

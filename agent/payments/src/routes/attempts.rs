@@ -35,7 +35,7 @@ impl Payments {
     /// has only forwarded, or that an agent up to 0.6.0 has made.
     #[doc(hidden)]
     pub fn paid_with(&self, hash: &Hash) -> Result<Option<Paid>, StoreError> {
-        if !self.is_locked_or_paid(hash) {
+        if !self.is_locked_or_paid(hash)? {
             return Ok(None);
         }
         self.0.store.read(&attempt_key(hash))
@@ -44,7 +44,7 @@ impl Payments {
     /// Call this before requesting the lock. It replaces the record of a failed attempt.
     pub(super) async fn record_attempt(&self, invoice: &Invoice) -> Result<(), PaymentError> {
         let (record_key, paid) = (attempt_key(&invoice.hash), Paid::from(invoice));
-        let is_taken = self.is_locked_or_paid(&invoice.hash);
+        let is_taken = self.is_locked_or_paid(&invoice.hash)?;
         match self.0.store.read::<Paid>(&record_key)? {
             Some(recorded) if recorded == paid => Ok(()),
             Some(_) if is_taken => Err(PaymentError::PassedOver(Verdict::Used)),

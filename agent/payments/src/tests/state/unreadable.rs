@@ -24,6 +24,7 @@ async fn repeated_payment_is_undecided_while_its_receipt_is_unreadable() {
     let paid = bob.payments.send_over(&[], &invoice).await;
     assert!(matches!(paid, Err(PaymentError::Store(_))), "{paid:?}");
     assert!(bob.payments.may_pay(&invoice.hash));
+    assert!(bob.payments.paid_with(&invoice.hash).is_err());
     bob.tasks.end().await;
 }
 
