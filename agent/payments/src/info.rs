@@ -61,10 +61,9 @@ impl Payments {
         let shown = match (&channel, dispute) {
             (_, None) if family.is_unchecked => "restored",
             (None, _) if is_over && is_readable => "closed",
-            (None, _) if is_over => "closing",
+            _ if is_over => "closing",
             (None, _) => "opening",
             (Some(_), Some(_)) => "closing",
-            (Some(_), None) if is_over => "closing",
             (Some(_), None) => "open",
         };
         let subs = state.subs.iter().map(|sub| SubInfo {

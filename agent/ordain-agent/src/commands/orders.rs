@@ -117,7 +117,7 @@ pub(super) async fn send(
             Ok(()) = signal::ctrl_c() => Err(cancel(&mut api.clone(), channel, &order, &key).await),
         }
     };
-    wait(api, channel, limit, sending, &keys::undecided_hint(&key)).await
+    Box::pin(wait(api, channel, limit, sending, &keys::undecided_hint(&key))).await
 }
 
 /// Makes a call that has no key and waits for a block. `command` shows its outcome.
@@ -130,7 +130,7 @@ pub(super) async fn send_without_key<T>(
 ) -> Result<T, Failure> {
     limit.check_before_call()?;
     let hint = outcome::check_with(command);
-    wait(api, channel, limit, outcome::call(call, command), &hint).await
+    Box::pin(wait(api, channel, limit, outcome::call(call, command), &hint)).await
 }
 
 /// Waits for a call until the timeout. The oldest pending order explains a delay, because the others wait for it.

@@ -185,7 +185,7 @@ impl Args {
                 terms,
                 valid_for,
                 limit,
-            } => offer(api, terms, valid_for, limit.get()).await,
+            } => Box::pin(offer(api, terms, valid_for, limit.get())).await,
             Action::Accept { terms, limit } => {
                 let (id, exchange) = limit.bound(terms.resolve(api)).await?;
                 let with = id.clone();

@@ -258,7 +258,7 @@ pub async fn retry_read<T>(read: impl Fn() -> Result<T, StoreError>) -> T {
         match read() {
             Ok(value) => return value,
             Err(error) if backoff.failures() == 0 => {
-                tracing::warn!("cannot read a record (retrying): {error}")
+                tracing::warn!("cannot read a record (retrying): {error}");
             }
             Err(_) => {}
         }

@@ -84,12 +84,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let fault_duration = rng.millis(8_000, 25_000);
     let mut channel = ChannelOptions::draw(rng, election_ticks);
     let has_tight_limits = channel.maybe_tighten(&mut rng.fork());
-    let links = LinkQuality {
-        delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
-        loss: rng.maybe_rate(500, 100),
-        duplicates: rng.maybe_rate(400, 80),
-        breaks: rng.maybe_rate(500, 60),
-    };
+    let links = draw_links(rng);
     let sync = (Micros(100), Micros::millis(rng.pick(&[1, 10, 150])));
     let slow_disks = rng.chance(300).then_some(Micros::secs(3));
     let clock_drift = rng.maybe_rate(500, 250);
@@ -180,6 +175,15 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         scenarios,
     };
     (common, triggers, raft)
+}
+
+fn draw_links(rng: &mut Rng) -> LinkQuality {
+    LinkQuality {
+        delay: (Micros(200), Micros::millis(rng.pick(&[2, 20, 200, 400]))),
+        loss: rng.maybe_rate(500, 100),
+        duplicates: rng.maybe_rate(400, 80),
+        breaks: rng.maybe_rate(500, 60),
+    }
 }
 
 fn draw_triggers(rng: &mut Rng, wipe: Fault<DataLoss>) -> Triggers<DataLoss> {

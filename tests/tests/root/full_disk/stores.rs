@@ -1,13 +1,21 @@
 //! Each store on a disk that fills at varied offsets, stays full while the store frees space, and is then freed.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use bytes::Bytes;
 use ledger::{AppendError, BlockStore, LedgerFactory, LedgerOptions, WriteError};
 use protos::{BlockNumber, ChannelId, SealedBlock, block};
+use tests::fixture::clients::until;
+use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::load::{Load, LoadSpec};
+use tests::fixture::cluster::member::Member;
+use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::console::Page;
+use tests::fixture::small_disk::{Filler, mount_small};
 
-use super::*;
+use super::{PAUSED, PROGRESS_ACKS, TIMEOUT, all_agree, votes_after_restart};
 
 const LOG_FULL: &str = "the raft log disk is full";
 
@@ -140,7 +148,6 @@ fn channel() -> ChannelId {
     ChannelId::parse("full").expect("a channel ID")
 }
 
-#[expect(clippy::unused_async, reason = "all cases are asynchronous")]
 pub(crate) async fn block_index_resumes_after_full_disk() {
     for before in (1..200).step_by(23) {
         let (folder, options) = with_small_index_disk();
@@ -164,7 +171,6 @@ pub(crate) async fn block_index_resumes_after_full_disk() {
 }
 
 /// An index that still lists the former blocks would report them as lost, or the shorter new chain as corrupt.
-#[expect(clippy::unused_async, reason = "all cases are asynchronous")]
 pub(crate) async fn channel_removed_on_full_disk_is_not_lost() {
     for (is_freed_first, is_joined_again) in [(false, false), (false, true), (true, false), (true, true)] {
         let folder = tempfile::tempdir().expect("a folder");

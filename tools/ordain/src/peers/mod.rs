@@ -128,7 +128,7 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
     }
     match loss(&Addresses::new(current), &Addresses::new(new)) {
         Some(loss @ (Loss::Endpoints(_) | Loss::GlobalAddresses(_))) => {
-            impact.lockouts.push(plain(&loss.to_string()))
+            impact.lockouts.push(plain(&loss.to_string()));
         }
         loss => impact.warnings.extend(loss.map(|loss| loss.to_string())),
     }

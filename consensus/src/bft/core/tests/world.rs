@@ -436,7 +436,7 @@ impl World {
                 node.events.push_back(Event::CaughtUp { tip, config });
             }
             Action::ArmBatchTimer { token, after } => {
-                (node.timer, node.timer_duration) = (Some(token), after)
+                (node.timer, node.timer_duration) = (Some(token), after);
             }
             Action::Resolve { tickets, outcome } => {
                 for ticket in tickets {

@@ -42,8 +42,8 @@ async fn dial_through(credentials: &str, status: &str) -> (Result<(), DialError<
     tokio::join!(through_proxy(&route, LIMIT, &handshake), serve)
 }
 
-async fn refused() -> Result<&'static str, DialError<()>> {
-    Err(DialError::Tcp(io::ErrorKind::ConnectionRefused.into()))
+fn refused() -> std::future::Ready<Result<&'static str, DialError<()>>> {
+    std::future::ready(Err(DialError::Tcp(io::ErrorKind::ConnectionRefused.into())))
 }
 
 #[test]
