@@ -257,8 +257,8 @@ fn startup_failures_are_detected_in_advance() {
         ),
         (
             "FABRIC_LOGGING_FORMAT",
-            "%{nope}".to_owned(),
-            "invalid logging format '%{nope}'",
+            "%{color:red}".to_owned(),
+            "invalid logging format '%{color:red}'",
         ),
         (
             "ORDERER_GENERAL_LOCALMSPDIR",
