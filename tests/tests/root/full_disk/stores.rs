@@ -80,7 +80,7 @@ async fn member_votes_after_each_store_was_full(spec: ClusterSpec) {
             .node
             .set_variable("ORDERER_GENERAL_BROADCAST_CUTWHENIDLE", "true");
         for store in Store::ALL {
-            mount_small(&store.folder(member), "64m");
+            mount_small(&store.folder(member), "128m");
         }
     }
     cluster.launch(&all);
@@ -107,6 +107,7 @@ async fn member_votes_after_each_store_was_full(spec: ClusterSpec) {
         }
         votes_after_restart(&mut cluster, node, &oracle).await;
     }
+    cluster.outgrow_bft_history(0, &oracle).await;
     for node in all {
         let retention = cluster.until_pruned(node, 2).await;
         assert_eq!(retention.missing, []);
@@ -190,7 +191,10 @@ pub(crate) async fn channel_removed_on_full_disk_is_not_lost() {
         );
         drop(store);
         let other = ChannelId::parse("other").expect("a channel ID");
-        let is_index_full = (0..1000).any(|_| factory.forget_index(&other).is_err());
+        let is_index_full = (0..1000).any(|_| {
+            drop(factory.open_channel(&other));
+            factory.forget_index(&other).is_err()
+        });
         assert!(is_index_full, "a write to the index should fail");
         filler.take_if(|_| is_freed_first);
         let removed = factory.remove(&channel());
