@@ -9,7 +9,7 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     let mut book = Runbook::open("migrate.md", 1);
     book.run(&format!("{TAKE_OVER} start_network; order"));
     book.run("systemctl stop orderer; orderer ledger hand-back --fabric-version 3; rm -r $DATA/_ordain");
-    book.run("mkdir $DATA/index; touch $DATA/index/{CURRENT,LOCK}");
+    book.run("mkdir $DATA/index; touch $DATA/index/CURRENT $DATA/index/LOCK");
     book.follow("Take over a node", 1);
     book.follow("Take over a node", 2);
     book.run(&format!("{TAKE_OVER} systemctl start orderer"));
