@@ -233,7 +233,7 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The leader of the current term, if known.
     pub leader: Option<ConsenterId>,
-    /// The members that take part: the leader hears them, and they can acknowledge the next entry. Includes the leader,
+    /// The members that participate: the leader hears them, and they can acknowledge the next entry. Includes the leader,
     /// and is empty while unknown.
     pub active: Vec<ConsenterId>,
     /// While there is no leader, the number of members that this member has recently heard from, including itself.

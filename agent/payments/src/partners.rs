@@ -169,7 +169,7 @@ impl Payments {
         })
     }
 
-    /// Returns whether `name` means another member than `account`, or has a new address that has not answered yet.
+    /// Returns whether `name` means a member other than `account`, or has a new address that has not answered yet.
     #[doc(hidden)]
     pub fn is_name_of_other(&self, name: &str, account: Account) -> bool {
         let has_moved = || {

@@ -66,7 +66,7 @@ fn random_procedures_leave_a_healthy_network() {
 }
 
 #[test]
-#[ignore = "needs OpenSSL 3, and the programs of Fabric 2.5 and 3"]
+#[ignore = "needs OpenSSL 3, and Fabric 2.5 and 3; `.ci/long fabric-operator` runs it"]
 fn fabric_network_stays_healthy_after_a_takeover() {
     run_seeds(Maker::Fabric);
 }

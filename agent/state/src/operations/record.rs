@@ -42,7 +42,7 @@ pub(super) struct Record {
     pub(super) paid: Option<Paid>,
 }
 
-/// What an operation pays, and to whom. A repeated call reports this even if the recipient's name has changed owners.
+/// An operation's amount and recipient. A repeated call reports this even if the recipient's name has changed owners.
 #[derive(Clone, PartialEq, prost::Message)]
 #[doc(hidden)]
 pub struct Paid {

@@ -1,7 +1,7 @@
-//! Decides which members take part: they hear this member, and keep up with the decided blocks (`docs/spec/bft.md` §3.9).
+//! Decides which members participate: they hear this member, and keep up with the decided blocks (`docs/spec/bft.md` §3.9).
 //!
 //! Only a state response proves that a member hears this one, and it also gives that member's sequence. A member
-//! that does not take part still votes whenever it can.
+//! that does not participate still votes whenever it can.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::membership::Membership;
 use super::step::Step;
 use super::votes::Votes;
 
-/// Ticks between two probes of a member that may not take part.
+/// Ticks between two probes of a member that may not participate.
 const PROBE_TICKS: u64 = 8;
 /// Consecutive failed probes after which a member no longer counts. A reconnection or a short catch-up ends sooner.
 const FAILED_PROBES_MAX: u32 = 4;
@@ -100,7 +100,7 @@ impl Participation {
         records.filter(|record| record.responded_at >= Some(tick)).count()
     }
 
-    /// Whether `id` sends messages, but does not respond to those of this member.
+    /// Whether `id` sends messages, but does not respond to this member's messages.
     pub(super) fn is_unheard_by(&self, id: ConsenterId) -> bool {
         self.members
             .get(&id)

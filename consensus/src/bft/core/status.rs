@@ -159,7 +159,7 @@ impl BftCore {
         behind.max(self.ledger.is_writing().into())
     }
 
-    /// Member ids in the order of the current config, and the members that take part. A member that has left the
+    /// Member ids in the order of the current config, and the members that participate. A member that has left the
     /// running view responds, but does not count towards its quorum.
     pub fn members(&self) -> Members {
         let mut members = self.members.summary(self.now);

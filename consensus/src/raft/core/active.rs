@@ -1,4 +1,4 @@
-//! Decides which members take part: the leader hears them, and they can acknowledge the next entry (ADR 016).
+//! Decides which members participate: the leader hears them, and they can acknowledge the next entry (ADR 016).
 //!
 //! The leader sends its list to the followers, together with the members seen so far (`seen_members`). Other leaders,
 //! such as Fabric's, list every member that they hear.
@@ -24,7 +24,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// The members that a leader hears.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Heard {
-    /// The members that take part.
+    /// The members that participate.
     active: Vec<ConsenterId>,
     /// The members that do not acknowledge entries.
     stalled: Vec<ConsenterId>,
@@ -42,7 +42,7 @@ impl Heard {
     }
 }
 
-/// Why a follower does not take part.
+/// Why a follower does not participate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Absence {
     /// The member has not reached the leader since it started.
@@ -85,7 +85,7 @@ pub(super) struct ActiveList {
     own: OwnStanding,
 }
 
-/// What a member knows about itself. It outlasts a leader, because a new leader has no list at first.
+/// A member's view of its own participation. It outlasts a leader, because a new leader has no list at first.
 #[derive(Clone, Copy, Debug, Default)]
 struct OwnStanding {
     /// A leader has heard this run. A list alone does not prove that, because it may describe the previous run.
@@ -264,7 +264,7 @@ impl ActiveList {
         !self.received.active.is_empty() && !self.received.contains(id)
     }
 
-    /// Returns why this member does not take part. A list may predate the member's return, so an omission counts only
+    /// Returns why this member does not participate. A list may predate the member's return, so an omission counts only
     /// once the leader has had time to replace that list.
     pub(super) fn absence(&self, view: View<'_>) -> Option<Absence> {
         if self.own.omitted_ticks > view.clock.election + u64::from(view.limits.stable_ticks) {
@@ -283,7 +283,7 @@ impl ActiveList {
         self.own.is_disconnected || (self.own.is_confirmed && self.omits(view.node.id()))
     }
 
-    /// The members that are known to take part. Members that the config has removed may still respond, or be in the
+    /// The members that are known to participate. Members that the config has removed may still respond, or be in the
     /// leader's last list; they are filtered out.
     pub(super) fn members(&self, view: View<'_>, tracker: &PeerTracker) -> Vec<ConsenterId> {
         let mut active = if view.node.leads() {

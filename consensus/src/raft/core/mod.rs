@@ -20,7 +20,7 @@
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
 //! | `member` | consenter ids |
 //! | `voting`, `seen_members` | whether this member may vote; members that have ever participated |
-//! | `peer_tracker`, `active`, `refusals` | the leader and the peers; the members that take part; rejected messages |
+//! | `peer_tracker`, `active`, `refusals` | the leader and the peers; the members that participate; rejected messages |
 //! | `failover` | the early election after the connections to the leader are lost |
 //! | `halt`, `eviction` | deadlines of a graceful shutdown, and of a removed member |
 //! | `lag`, `options` | how far this member is behind its leader; changes of the Raft options |

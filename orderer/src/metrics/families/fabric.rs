@@ -186,7 +186,7 @@ impl Consensus {
             ),
             active_nodes: registry.gauges(
                 "consensus.etcdraft.active_nodes",
-                "Number of consenters that take part in ordering, including the leader; 0 without a leader.",
+                "Number of consenters that participate in ordering, including the leader; 0 without a leader.",
                 CHANNEL,
             ),
             cluster_size: registry.gauges(

@@ -80,7 +80,7 @@ impl ChannelFamilies {
             ),
             quorum_have: registry.gauges(
                 "ordain.raft_quorum_have",
-                "Number of consenters that take part in ordering; 0 without a leader.",
+                "Number of consenters that participate in ordering; 0 without a leader.",
                 CHANNEL,
             ),
             quorum_need: registry.gauges(

@@ -70,7 +70,7 @@ const NODES: usize = 10;
 const CLIENT_INTERVAL: Micros = Micros::millis(700);
 /// How many envelopes are submitted after healing.
 const FRESH_ENVELOPES: usize = 5;
-/// Members learn that one of them does not take part within two heartbeat timeouts and this time
+/// Members learn that one of them does not participate within two heartbeat timeouts and this time
 /// (`docs/operating/cluster.md`).
 const DETECTION_PROBES: Micros = Micros::secs(15);
 

@@ -64,7 +64,7 @@ impl World<Raft> {
         Ok(())
     }
 
-    /// How long members may take to learn that one of them does not take part (`docs/operating/cluster.md`).
+    /// How long members may take to learn that one of them does not participate (`docs/operating/cluster.md`).
     fn detection_time(&self) -> Micros {
         let options = &self.protocol.options;
         let raft = &options.channel.raft;

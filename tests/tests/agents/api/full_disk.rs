@@ -1,4 +1,4 @@
-//! An agent whose disk fills at varied moments resumes by itself, and neither loses nor duplicates payments.
+//! An agent whose disk fills at varied moments resumes automatically, and neither loses nor duplicates payments.
 
 use std::process::Command;
 

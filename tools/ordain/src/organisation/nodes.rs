@@ -28,7 +28,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Fails if the nodes' files show that the connection file lists them in another order than the manifest, with which
+    /// Fails if the nodes' files show that the connection file lists them in a different order from the manifest, with which
     /// it is paired by position. A node need not fit its address, which may be a forwarded port, so only a better fit
     /// after a swap counts.
     pub(super) fn require_order(&self) -> Result<(), Failure> {

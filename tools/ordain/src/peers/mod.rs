@@ -11,7 +11,7 @@ use protos::wire::common::{Capabilities, ConfigGroup};
 
 use crate::connect::is_same_address;
 
-/// The addresses at which a config lets peers look for blocks, and those of its consenters.
+/// The addresses at which a config lets peers look for blocks, and its consenters' addresses.
 struct Addresses {
     published: Vec<String>,
     /// Whether `published` are the channel's global addresses.
@@ -56,7 +56,7 @@ pub(crate) fn addresses(config: &Bundle) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// What peers lose through an update.
+/// The access that peers lose through an update.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Loss {
     #[error(

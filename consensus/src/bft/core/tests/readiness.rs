@@ -56,7 +56,7 @@ fn false_report_does_not_make_a_member_unready() {
     }
 }
 
-/// The documented time within which all members know whether one of them takes part.
+/// The documented time within which all members know whether one of them participates.
 fn detection_ticks(world: &World) -> u64 {
     (2 * world.core(4).members.config().heartbeat_timeout.as_secs() + 15) * SECOND
 }

@@ -1,4 +1,4 @@
-//! Which members take part, and what a member does if it does not.
+//! Which members participate, and what a member does if it does not.
 
 use prost::Message as _;
 use protos::wire::etcdraft::ClusterMetadata;

@@ -69,7 +69,7 @@ const HEADER: usize = 69;
 #[test]
 fn log_with_leftover_file_opens_whole() {
     for queue in rotation::QUEUES {
-        // The last length is that of a recycled file, which still has its former batches.
+        // The last length matches a recycled file, which still has its former batches.
         for length in [0, HEADER / 2, HEADER, usize::MAX] {
             let stopped = Stopped::new(queue);
             let bytes = fs::read(&stopped.active).unwrap();

@@ -16,7 +16,7 @@ impl Converter<'_> {
         refuse(&self.problems())
     }
 
-    /// Like [`check_settings`](Self::check_settings), for a copy that may run in another container than the node.
+    /// Like [`check_settings`](Self::check_settings), for a copy that may run outside the node's container.
     pub(super) fn check_settings_except_addresses(&self) -> Result<(), Failure> {
         let is_address =
             |problem: &Finding| matches!(problem.code, Code::CannotListen | Code::AddressUnresolved);

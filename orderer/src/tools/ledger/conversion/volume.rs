@@ -98,7 +98,7 @@ impl Converter<'_> {
         [&self.config.consensus.wal_dir, &self.config.consensus.snap_dir]
     }
 
-    /// With another directory than at the takeover, a hand-back would leave Fabric its outdated logs. The folder of the
+    /// If the directory has changed since the takeover, a hand-back would leave Fabric its outdated logs. The folder of the
     /// checkpoints may be missing, because they are only copies.
     pub(super) fn check_own_logs_exist(&self) -> Result<(), Failure> {
         let folder = &self.config.consensus.wal_dir;
