@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::app::App;
 use crate::live::{IndexProgress, LiveState};
+use crate::refusal::Refusal;
 use crate::view::block::BlockLine;
 
 /// Minimum interval between events. Changes within one interval are merged.
@@ -22,6 +23,8 @@ struct Snapshot<'a> {
     newest: Option<&'a BlockLine>,
     index: &'a IndexProgress,
     resets: u64,
+    /// Set while no node serves the channel.
+    problem: Option<serde_json::Value>,
 }
 
 /// The page polls this, because a stream per tab would use up the six connections that browsers allow per host.
@@ -31,6 +34,7 @@ pub(crate) fn snapshot(app: &App) -> Response {
         newest: live.newest.as_deref(),
         index: &live.index,
         resets: live.resets,
+        problem: live.error.as_ref().map(Refusal::to_json),
     };
     Json(snapshot).into_response()
 }

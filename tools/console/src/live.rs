@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use transaction_index::{BlockSummary, FillError, IndexError, TransactionIndex, fill, open_for};
 
 use crate::app::App;
+use crate::refusal::Refusal;
 use crate::view::block::BlockLine;
 
 /// Time without a block after which the other nodes are asked.
@@ -36,7 +37,7 @@ pub(crate) struct LiveState {
     /// Whether no node is currently ordering the channel.
     pub(crate) is_stale: bool,
     /// The block source's error, while no blocks are available.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<Refusal>,
     pub(crate) index: IndexProgress,
     /// Number of times that the chain has been replaced since startup.
     pub(crate) resets: u64,
@@ -104,7 +105,7 @@ async fn follow(app: &App) {
         let newest = match app.source.choose(height == 0).await {
             Ok(newest) => newest,
             Err(error) => {
-                app.live.send_modify(|live| live.error = Some(error.to_string()));
+                app.live.send_modify(|live| live.error = Some(error.into()));
                 sleep(POLL_INTERVAL).await;
                 continue;
             }

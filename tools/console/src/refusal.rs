@@ -4,10 +4,10 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use logging::Excerpt;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The response to a rejected or failed request.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
     pub(crate) error: String,
@@ -40,11 +40,14 @@ impl Refusal {
             "compare the block with another node's copy; `ordain deliver` verifies the whole chain",
         )
     }
+
+    pub(crate) fn to_json(&self) -> Value {
+        json!({ "error": Excerpt::message(&self.error).to_string(), "next": self.next })
+    }
 }
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let body = json!({ "error": Excerpt::message(self.error).to_string(), "next": self.next });
-        (self.status, Json(body)).into_response()
+        (self.status, Json(self.to_json())).into_response()
     }
 }

@@ -364,7 +364,27 @@ async fn new_blocks_are_sent_as_events() {
     tokio::time::timeout(TIMEOUT, received)
         .await
         .expect("the newest block");
-    assert_eq!(browser.get("/api/live").await["newest"]["number"], 4);
+    let live = browser.get("/api/live").await;
+    assert_eq!(live["newest"]["number"], 4);
+    assert!(live["problem"].is_null(), "{live}");
+}
+
+#[tokio::test]
+async fn live_state_reports_that_no_node_serves_blocks() {
+    let faults = Faults {
+        deliver_status: Some(403),
+        ..Faults::default()
+    };
+    let browser = Browser::open("raft-three", recorded("raft-three", 1), faults).await;
+    // The overview waits for the first attempt to read the channel.
+    assert_eq!(
+        browser.json("/api/overview").await.0,
+        StatusCode::SERVICE_UNAVAILABLE
+    );
+    let live = browser.get("/api/live").await;
+    let text = |field: &str| live["problem"][field].as_str().unwrap();
+    assert!(text("error").contains("any node"), "{live}");
+    assert!(text("next").contains("ordain doctor"), "{live}");
 }
 
 #[tokio::test]

@@ -58,6 +58,8 @@ export interface LiveState {
   index: IndexProgress;
   /** How often the chain has been replaced since the console started. */
   resets: number;
+  /** Set while no node serves the channel. */
+  problem: { error: string; next: string } | null;
 }
 
 export interface EnvelopeSummary {

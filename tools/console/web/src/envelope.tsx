@@ -136,7 +136,7 @@ export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProp
               <Escaped text={excerpt ?? envelope.preview} />
             </code>
           </span>
-          <Outcome envelope={envelope} />
+          {envelope.verdict.kind !== 'ordered' && <Outcome envelope={envelope} />}
           <small>
             {envelope.txId && <code>{envelope.txId.slice(0, SHORT_ID_DIGITS)} · </code>}
             {[envelope.chaincode ?? envelope.type, size(envelope.bytes), senders(envelope)].filter(Boolean).join(' · ')}

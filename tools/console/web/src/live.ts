@@ -1,5 +1,5 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
-import { type BlockSummary, type LiveState, type Overview, type Problem, useResponse } from './api';
+import { type BlockSummary, type LiveState, type Overview, Problem, useResponse } from './api';
 import { apiUrl } from './urls';
 
 const OVERVIEW_SECONDS = 5;
@@ -9,6 +9,7 @@ export interface Live {
   overview?: Overview;
   newest?: BlockSummary;
   height: number;
+  /** Whether the page reaches the console, and the console reaches a node. */
   connected: boolean;
   problem?: Problem;
 }
@@ -23,8 +24,8 @@ export function useLive(): Live {
     overview: overview && { ...overview, index: live?.index ?? overview.index },
     newest,
     height: newest ? newest.number + 1 : (overview?.height ?? 0),
-    connected: live !== undefined && !failure,
-    problem,
+    connected: live !== undefined && !failure && !live.problem,
+    problem: problem ?? (live?.problem ? new Problem(live.problem.error, live.problem.next) : undefined),
   };
 }
 

@@ -61,7 +61,7 @@ function Status({ live: { overview, height, connected } }: { live: Live }) {
         {program && `, ${program}`}
       </span>
       <span class="source">as {identity}</span>
-      {(isBehind || index.problem) && (
+      {connected && (isBehind || index.problem) && (
         <span title="Lookups by hash, transaction ID or filter cover only indexed blocks.">
           <progress aria-label="Index" value={indexed} max={index.height} /> {count(indexed)} blocks indexed.{' '}
           {index.problem}

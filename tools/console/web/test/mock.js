@@ -70,7 +70,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     const block = Number(number);
     if (view === 'overview')
       return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
-    if (view === 'live') return { newest, index: index(), resets: 0 };
+    if (view === 'live') return { newest, index: index(), resets: 0, problem: null };
     if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
     if (view === 'messages') return messages(Number(query.get('block')));
     if (view === 'search') return search(query);

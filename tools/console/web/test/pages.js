@@ -248,8 +248,11 @@ test('names and values from the channel are escaped', () =>
 test('transactions are shown as valid only when read from a peer', async () => {
   await withPage({}, async ({ page }) => {
     await page.goto('/blocks/4710');
-    await page.getByText('ordered').first().waitFor();
+    const envelope = page.getByRole('list', { name: 'Envelopes' }).getByRole('link').first();
+    await envelope.locator('code').first().waitFor();
     assert.equal(await page.getByText(/valid|success/).count(), 0);
+    await envelope.click();
+    await page.getByText('ordered', { exact: true }).waitFor();
   });
   await withPage({ channel: { peer: true } }, async ({ page }) => {
     await page.goto('/blocks/4710');
@@ -287,6 +290,20 @@ test('a stopped console is reported, and the page reconnects after a restart', (
     } finally {
       next.close();
     }
+  }));
+
+test('a console without a node shows the cause until a node returns', () =>
+  withPage({}, async ({ page }) => {
+    const status = page.getByRole('status');
+    const problem = { error: 'cannot fetch blocks from any node', next: 'check that a node is running' };
+    await page.route('**/api/live*', async route =>
+      route.fulfill({ json: { ...(await (await route.fetch()).json()), problem } }),
+    );
+    await status.getByText('disconnected').waitFor();
+    await page.getByRole('alert').getByText(problem.next).waitFor();
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
+    await status.getByText('live').waitFor();
+    await page.getByRole('alert').waitFor({ state: 'detached' });
   }));
 
 test('block list loads rows that come into view during a request', () =>
