@@ -352,7 +352,8 @@ fn printed_commands_work_until_ctrl_c() {
     run.wait_for("Serving until Ctrl-C");
     let (_, next) = run.stdout.split_once("Try next").expect("commands to try");
     let is_command = |line: &&str| line.starts_with("  ") && !line.starts_with("  #");
-    let commands: Vec<_> = next.lines().filter(is_command).collect();
+    let mut commands: Vec<_> = next.lines().filter(is_command).collect();
+    let console = commands.pop().expect("the console's command");
     assert!(commands.len() >= 4, "{commands:?}");
     let mut outputs = String::new();
     for command in commands {
@@ -367,6 +368,11 @@ fn printed_commands_work_until_ctrl_c() {
         outputs.push_str(&text);
     }
     assert!(outputs.contains(HELLO_IN_BASE64), "{outputs}");
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", &format!("exec {console} --cache cache")])
+        .current_dir(folder.path());
+    Running::start(shell).wait_for("/?token=");
     run.signal(Signal::INT);
     assert_eq!(run.wait_for_end().code(), Some(0));
     wait_until_port_closes(&address);

@@ -142,6 +142,17 @@ impl Load {
         progress: &Arc<Progress>,
         verifier: Option<ChainVerifier>,
     ) -> Result<Self, LoadError> {
+        Self::prepare_with_payloads(spec, progress, verifier, |_, payload| rand::fill(payload)).await
+    }
+
+    /// Like [`prepare`](Self::prepare), but `fill` writes the payload of the envelope with each index.
+    #[doc(hidden)]
+    pub async fn prepare_with_payloads(
+        spec: &LoadSpec,
+        progress: &Arc<Progress>,
+        verifier: Option<ChainVerifier>,
+        fill: prepare::FillPayload,
+    ) -> Result<Self, LoadError> {
         spec.check()?;
         let connect = async {
             let starts = follow::starts(spec, verifier).await?;
@@ -154,7 +165,7 @@ impl Load {
             () = progress.stopped() => return Err(LoadError::Interrupted),
             connected = connect => connected?,
         };
-        let (envelopes, signing_time) = prepare::envelopes(spec, progress).await?;
+        let (envelopes, signing_time) = prepare::envelopes(spec, progress, fill).await?;
         let channels = spec.signer_channels();
         let tally = Arc::new(tally::Tally::new(envelopes, channels, progress.clone()));
         let followers = follow::Followers::start(starts, &tally);

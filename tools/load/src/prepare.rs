@@ -9,19 +9,23 @@ use tokio::task::JoinError;
 
 use crate::{LoadSpec, Progress};
 
+/// Fills the payload of the envelope with the given index.
+pub(crate) type FillPayload = fn(usize, &mut [u8]);
+
 /// Returns the signed envelopes and the signing time. The list is empty if the run was stopped.
 pub(crate) async fn envelopes(
     spec: &LoadSpec,
     progress: &Arc<Progress>,
+    fill: FillPayload,
 ) -> Result<(Vec<Bytes>, Duration), JoinError> {
     let started_at = Instant::now();
     let (spec, progress) = (spec.clone(), progress.clone());
     // Sign on a blocking thread so that the runtime can still handle signals.
-    let signed = tokio::task::spawn_blocking(move || sign(&spec, &progress)).await?;
+    let signed = tokio::task::spawn_blocking(move || sign(&spec, &progress, fill)).await?;
     Ok((signed, started_at.elapsed()))
 }
 
-fn sign(spec: &LoadSpec, progress: &Progress) -> Vec<Bytes> {
+fn sign(spec: &LoadSpec, progress: &Progress, fill: FillPayload) -> Vec<Bytes> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut envelopes = vec![Bytes::new(); spec.envelopes];
     let share = spec.envelopes.div_ceil(threads);
@@ -32,7 +36,7 @@ fn sign(spec: &LoadSpec, progress: &Progress) -> Vec<Bytes> {
                     if progress.is_stopped() {
                         return;
                     }
-                    *slot = envelope(spec, index);
+                    *slot = envelope(spec, index, fill);
                     progress.signed.fetch_add(1, Ordering::Relaxed);
                 }
             });
@@ -44,9 +48,9 @@ fn sign(spec: &LoadSpec, progress: &Progress) -> Vec<Bytes> {
     envelopes
 }
 
-fn envelope(spec: &LoadSpec, index: usize) -> Bytes {
+fn envelope(spec: &LoadSpec, index: usize, fill: FillPayload) -> Bytes {
     let mut data = vec![0; spec.payload_bytes];
-    rand::fill(&mut data[..]);
+    fill(index, &mut data);
     spec.signers[index % spec.signers.len()]
         .transaction(data.into())
         .bytes

@@ -27,6 +27,26 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which every in-flight envelope is in a block, because incomplete blocks have been cut by then.
 const SETTLE_TIME: Duration = Duration::from_millis(750);
 
+/// The events in the life of a sample order, as JSON fields.
+const ORDER_EVENTS: [&str; 5] = [
+    r#""event":"placed","goods":"pears","crates":48,"buyer":"Smith & Sons""#,
+    r#""event":"packed","kg":864"#,
+    r#""event":"shipped","from":"Bolzano","to":"Zurich""#,
+    r#""event":"delivered","crates":48,"celsius":3.8"#,
+    r#""event":"invoiced","amount":"1382.40","currency":"EUR""#,
+];
+
+/// Writes an event of a sample order as JSON, padded with spaces, so that the console has something readable to show.
+fn fill_payload(index: usize, payload: &mut [u8]) {
+    let order = index / ORDER_EVENTS.len() + 1;
+    let event = ORDER_EVENTS[index % ORDER_EVENTS.len()];
+    let json = format!(r#"{{"order":{order},{event}}}"#);
+    payload.fill(b' ');
+    for (slot, byte) in payload.iter_mut().zip(json.bytes()) {
+        *slot = byte;
+    }
+}
+
 pub(super) struct LoadResult {
     pub report: LoadReport,
     /// Envelopes found in the ledgers of a cluster.
@@ -53,7 +73,8 @@ impl LoadTest<'_> {
         verifier: ChainVerifier,
         progress: &Arc<Progress>,
     ) -> Result<LoadResult, QuickstartError> {
-        let mut load = Load::prepare(&self.spec(), progress, Some(verifier)).await?;
+        let mut load =
+            Load::prepare_with_payloads(&self.spec(), progress, Some(verifier), fill_payload).await?;
         // The load keeps its thread busy, so it runs separately from the task that watches the nodes.
         let sending = tokio::spawn(async move {
             load.send().await;
@@ -133,6 +154,22 @@ impl LoadTest<'_> {
             if common_height(self.channel, poller).await? == height {
                 return Ok(BlockNumber(height.saturating_sub(1)));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn payloads_are_json_events_of_numbered_orders() {
+        for index in 0..=ORDER_EVENTS.len() {
+            let mut payload = [0; PAYLOAD_BYTES];
+            fill_payload(index, &mut payload);
+            let event: serde_json::Value = serde_json::from_slice(&payload).unwrap();
+            assert_eq!(event["order"], if index < ORDER_EVENTS.len() { 1 } else { 2 });
+            assert!(event["event"].is_string(), "{event}");
         }
     }
 }

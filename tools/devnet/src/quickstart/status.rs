@@ -49,7 +49,7 @@ impl fmt::Display for Term {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Leader,
-    Follower,
+    Consenter,
     Leaderless,
 }
 
@@ -57,7 +57,7 @@ impl Role {
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Leader => "leader",
-            Self::Follower => "follower",
+            Self::Consenter => "consenter",
             Self::Leaderless => "no leader",
         }
     }
@@ -122,7 +122,7 @@ fn state(info: &ChannelInfo) -> State {
     let role = match consensus {
         None | Some(Consensus { leader: 0, .. }) => Role::Leaderless,
         Some(Consensus { id, leader, .. }) if leader == id => Role::Leader,
-        Some(_) => Role::Follower,
+        Some(_) => Role::Consenter,
     };
     let term = Term {
         number: consensus.map_or(0, |consensus| consensus.term),
@@ -244,17 +244,17 @@ mod tests {
 
     #[test]
     fn common_height_requires_all_nodes_up_and_equal() {
-        let follower = |height| up(height, 1, Role::Follower);
+        let consenter = |height| up(height, 1, Role::Consenter);
         assert_eq!(
-            members([follower(4), follower(4), follower(4)]).common_height(),
+            members([consenter(4), consenter(4), consenter(4)]).common_height(),
             Some(4)
         );
         assert_eq!(
-            members([follower(4), follower(3), follower(4)]).common_height(),
+            members([consenter(4), consenter(3), consenter(4)]).common_height(),
             None
         );
         assert_eq!(
-            members([follower(4), State::Down, follower(4)]).common_height(),
+            members([consenter(4), State::Down, consenter(4)]).common_height(),
             None
         );
     }
@@ -267,7 +267,7 @@ mod tests {
             );
             state(&serde_json::from_str(&text).unwrap())
         };
-        for (leader, role) in [(2, Role::Leader), (1, Role::Follower), (0, Role::Leaderless)] {
+        for (leader, role) in [(2, Role::Leader), (1, Role::Consenter), (0, Role::Leaderless)] {
             let consensus = format!(
                 r#","consensus":{{"type":"etcdraft","id":2,"leader":{leader},"term":3,"members":[1,2],"active":[]}}"#
             );

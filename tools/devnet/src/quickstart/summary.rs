@@ -184,17 +184,35 @@ impl Summary {
   {ordain} status -c {file}
 
   # run a benchmark
-  {ordain} bench -c {file} -n 20000"
+  {ordain} bench -c {file} -n 20000
+
+  # browse the channel in a web page, until Ctrl-C
+  {ordain} console -c {file}"
         )
     }
 }
 
 fn verified(load: &LoadReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let (envelopes, blocks) = (HumanCount(load.acknowledged), blocks(load.blocks));
+    if load.acknowledged == load.sent {
+        writeln!(
+            f,
+            "\nAll {envelopes} acknowledged envelopes came back exactly once, in {blocks}."
+        )?;
+    } else {
+        let (sent, pending) = (
+            HumanCount(load.sent),
+            HumanCount(load.sent.saturating_sub(load.acknowledged)),
+        );
+        writeln!(
+            f,
+            "\nOf {sent} envelopes, {pending} got no response, because their node died.\n\
+             The other {envelopes} were acknowledged, and came back exactly once, in {blocks}."
+        )?;
+    }
     writeln!(
         f,
-        "\nAll {envelopes} acknowledged envelopes came back exactly once, in {blocks}. Each block's hashes, its\nlink \
-         to the previous block, and its signature were verified.\n"
+        "Each block's hashes, its link to the previous block, and its signature were verified.\n"
     )
 }
 
@@ -344,6 +362,8 @@ mod tests {
             ..load_result(report)
         }));
         for part in [
+            "Of 5,000 envelopes, 50 got no response",
+            "The other 4,950 were acknowledged, and came back exactly once",
             "All 5,000 envelopes appear exactly once in the ledger of each",
             "data of all 1,011 blocks are identical",
             "orderer2 was killed while it was the leader in view 4. orderer3 became leader in view 5 after 1.31 s",
@@ -365,6 +385,7 @@ mod tests {
             "127.0.0.1:1 (gRPC over TLS)",
             "127.0.0.1:2 (REST over mutual TLS)",
             "echo hello | ordain broadcast -c 'my network/connection.json' --acknowledge committed\n",
+            "ordain console -c 'my network/connection.json'",
         ] {
             assert!(text.contains(part), "{part} is not in:\n{text}");
         }

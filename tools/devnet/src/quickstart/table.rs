@@ -76,7 +76,7 @@ mod tests {
             },
             role,
         };
-        let states = [up(1041, Role::Leader), up(1038, Role::Follower), State::Down];
+        let states = [up(1041, Role::Leader), up(1038, Role::Consenter), State::Down];
         let member = |(number, state)| NodeStatus {
             name: format!("orderer{number}"),
             state,
@@ -91,7 +91,7 @@ mod tests {
             [
                 "node       role         term     height      lag",
                 "orderer1   leader          2      1,041        0",
-                "orderer2   follower        2      1,038        3",
+                "orderer2   consenter       2      1,038        3",
                 "orderer3   down            -          -        -",
             ]
         );
