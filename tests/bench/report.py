@@ -82,11 +82,10 @@ def published_medians(page: Path, table: Table, row: Row, figure: str) -> dict[s
 
 def summary(page: Path) -> Iterator[list[str]]:
     """Copy the headlines from the published tables, so that the two cannot disagree."""
-    systems = (ORDAIN, FABRIC)
     places = {row.name: (table, row) for table in TABLES for row in table.rows}
-    yield ["Load and settings", "Measure", *systems]
-    yield ["---", "---", *("--:" for _ in systems)]
-    for name, (title, figure) in HEADLINES.items():
+    yield ["Load and settings", "Measure", ORDAIN, FABRIC]
+    yield ["---", "---", "--:", "--:"]
+    for name, title, figure, systems in HEADLINES:
         table, row = places[name]
         medians = published_medians(page, table, row, figure)
         yield [title, table.columns[figure], *(medians.get(system, "") for system in systems)]

@@ -92,8 +92,11 @@ class Table(NamedTuple):
 
 
 class Headline(NamedTuple):
+    row: str
     title: str
     figure: str
+    # The systems of the row that fill the columns for Ordain and for Fabric.
+    systems: tuple[str, ...] = (ORDAIN, FABRIC)
 
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
@@ -270,17 +273,14 @@ PACKAGES = [
     Row("packages-bft", "BFT, 4 nodes", replace(PACKAGE, consensus="BFT", nodes=4)),
 ]
 # The rows of the README's table.
-HEADLINES = {
-    "app-10": Headline("Application, 10 per second, tuned", "p50"),
-    "app-busy": Headline("Application, 250 per second, tuned", "p50"),
-    "app-raft-kill-leader": Headline("A Raft leader crashes, tuned", "stall"),
-    "app-bft-kill-leader": Headline("A BFT leader crashes, tuned", "stall"),
-    "app-raft-freeze-leader": Headline("A Raft leader freezes, tuned", "stall"),
-    "app-raft-dead-source": Headline("The machine that the peer reads from dies, tuned", "stall"),
-    "app-raft-freeze-source": Headline("The Raft node that the peer reads from freezes, tuned", "stall"),
-    "raft-0": Headline("Raft without peers, blocks of 500", "rate"),
-    "bft-leader-0": Headline("BFT without peers, blocks of 500", "rate"),
-}
+HEADLINES = [
+    Headline("app-raft-kill-leader", "Application, 10 per second, tuned; the leader crashes", "stall"),
+    Headline("app-busy", "Application, 250 per second, tuned", "p50"),
+    Headline("app-10", "Application, 10 per second, tuned", "p50"),
+    Headline("app-10", "Application, 10 per second, defaults", "p50", DEFAULTS),
+    Headline("raft-0", "3 Raft nodes, full load of 3.5 KB sent to the leader", "rate"),
+    Headline("bft-leader-0", "4 BFT nodes, full load of 3.5 KB sent to the leader", "rate"),
+]
 
 RATE = {"rate": "Per second"}
 MEDIAN = {"p50": "Median, ms"}
