@@ -79,10 +79,10 @@ fn restart(book: &mut Runbook, nodes: &[u32]) {
     }
 }
 
-/// Returns the commands that the changelog gives for the node settings of 0.4.0.
-fn conversion_in_changelog() -> String {
-    let changelog = read_page("../../CHANGELOG.md");
-    let (_, section) = changelog
+/// Returns the manual's commands for nodes that admit every certificate of the TLS CA.
+fn documented_conversion() -> String {
+    let page = read_page("security.md");
+    let (_, section) = page
         .split_once("# Admit only administrators\n")
         .expect("the heading");
     let (_, block) = section.split_once("```sh\n").expect("a block");
@@ -106,7 +106,7 @@ fn sole_operator_converts_nodes_and_replaces_administrators() {
     book.run("MSP_ID=OrdererMSP; keep_copy_of Admin example.com; ordain network add-user carol --admin --org $MSP_ID");
     book.run("ordain config revoke $MSP_ID --user Admin --yes 2> ../warnings; grep admit-only-administrators ../warnings");
     book.run("[ $(admits $ROOT/leaver) = 2 ]");
-    book.run(&conversion_in_changelog());
+    book.run(&documented_conversion());
     restart(&mut book, &[1]);
     book.run("check_succession 1; remote_successor_revokes");
 }

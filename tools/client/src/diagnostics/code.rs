@@ -198,7 +198,7 @@ codes! {
     ThroughputLimited,
     /// The administrator that commands sign as is revoked, invalid or without a key.
     AdministratorUnusable => "restore the identity, or use another administrator: pass its connection file with -c, or its \
-        MSP directory with --sign-as. To appoint a successor, see docs/operating/routine.md#replace-an-administrator",
+        MSP directory with --sign-as. To appoint a successor, see docs/operating/users.md#replace-an-administrator",
     /// A channel has Fabric's default timeouts, or longer ones.
     SlowDefaults => TUNING,
     /// The node returns SUCCESS before the commit, so a crash can lose acknowledged transactions.

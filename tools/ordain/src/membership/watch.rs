@@ -161,7 +161,7 @@ impl Watch {
         ))
         .hint(
             "run only one node, on the original data directory; for another disk, replace the node instead \
-               (docs/operating/routine.md#remove-or-replace-a-node)",
+               (docs/operating/nodes.md#remove-or-replace-a-node)",
         ))
     }
 

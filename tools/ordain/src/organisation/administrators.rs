@@ -214,7 +214,7 @@ impl Directory {
                 return Ok(Some(format!(
                     "{name} can administer each node that trusts the TLS CA. Set ClientRootCAs under Admin and \
                      Operations to [tls/{ADMINISTRATORS}], copy that file to the node, and restart it; see \
-                     docs/operating/routine.md#admit-only-administrators"
+                     docs/operating/security.md#admit-only-administrators"
                 )));
             }
             if ca_chain::read(&tls.join(ADMINISTRATORS)).is_ok_and(|listed| listed.contains(&certificate)) {

@@ -100,7 +100,7 @@ impl Ca {
                 "the CA in {} has the key of an old CA, or is signed by the old issuing CA",
                 directory.display()
             ))
-            .hint("use a CA with a new key; a renewed CA that keeps its key and its start date needs no replacement, see docs/operating/crypto.md#renewal"));
+            .hint("use a CA with a new key; a renewed CA that keeps its key and its start date needs no replacement, see docs/operating/certificates.md#renewal"));
         }
         let folder = directory.join("issued");
         fs::create_dir_all(&folder).map_err(|error| Failure::file(&folder, &error))?;
