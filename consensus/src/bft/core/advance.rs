@@ -28,8 +28,7 @@ impl BftCore {
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
             self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
-        let can_hand_over = || self.handover.can_succeed(&self.members);
-        if !has_requests && !is_busy && self.shutdown.advance(state, can_hand_over, ctx) {
+        if !has_requests && !is_busy && self.shutdown.advance(state, ctx) {
             self.handover.begin(ctx);
             self.advance(ctx);
         }
@@ -56,6 +55,7 @@ impl BftCore {
             Some(HandoverStep::RequestNextView) if state.is_leader() => {
                 self.shutdown.restart_handover_timeout(ctx);
                 self.views.request_next_view(&self.members, ctx);
+                self.handover.prompt_complaints(state.running, &self.members, ctx);
             }
             Some(HandoverStep::RequestNextView) => self.views.accept_resignation(&self.members, ctx),
         }

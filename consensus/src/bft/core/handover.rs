@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use protos::ConsenterId;
+use protos::wire::smartbftprotos::Prepare;
 use protos::wire::smartbftprotos::message::Content;
 
 use super::membership::Membership;
@@ -71,14 +72,28 @@ impl Handover {
         self.peers.retain(|id, _| members.contains(*id));
     }
 
-    /// Whether enough members may run Ordain to start a view change. Fabric members only join the requests of others.
-    pub(super) fn can_succeed(&self, members: &Membership) -> bool {
+    /// Makes Fabric members complain, if too few members run Ordain for Fabric to join their requests. Otherwise Fabric would
+    /// end the view at a timeout, when this leader may be back and proposing.
+    ///
+    /// A Fabric member complains if its leader sends a vote for another view, and handles that vote between two decisions.
+    /// The vote cannot count anywhere, because no proposal has sequence 0. A later view also makes the member sync, so
+    /// it is used only in view 0, and the successor comes first: the next view cannot start without it.
+    pub(super) fn prompt_complaints(&self, view: u64, members: &Membership, ctx: &mut Step<'_>) {
         let config = members.config();
-        let followers = members
-            .others()
-            .filter(|id| self.peer(*id).runs_ordain != Some(false));
-        let requests = followers.count() + 1;
-        requests + 1 >= config.quorum() || config.speeds_up_view_change && requests > config.faulty_max()
+        let successors =
+            (1..=members.others().count() as u64).map(|step| config.leader(view.saturating_add(step)));
+        let (fabric, ordain): (Vec<_>, Vec<_>) =
+            successors.partition(|id| self.peer(*id).runs_ordain == Some(false));
+        let requests = ordain.len() + 1;
+        let missing = config.quorum().saturating_sub(requests + 1);
+        for id in fabric.into_iter().take(missing) {
+            let vote = Prepare {
+                view: view.checked_sub(1).unwrap_or(1),
+                assist: true,
+                ..Prepare::default()
+            };
+            ctx.send(id, Content::Prepare(vote));
+        }
     }
 
     pub(super) fn begin(&mut self, ctx: &Step<'_>) {

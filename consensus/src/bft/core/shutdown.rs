@@ -69,16 +69,9 @@ impl Shutdown {
 
     /// Advances the shutdown of an idle member. Returns true if the member must resign. A leader resigns so that the others
     /// need not wait for the heartbeat timeout.
-    pub(super) fn advance(
-        &mut self,
-        state: Snapshot,
-        can_hand_over: impl Fn() -> bool,
-        ctx: &mut Step<'_>,
-    ) -> bool {
+    pub(super) fn advance(&mut self, state: Snapshot, ctx: &mut Step<'_>) -> bool {
         match self.state {
-            RunState::Draining
-                if state.leads() && !state.is_silent && self.has_deadline() && can_hand_over() =>
-            {
+            RunState::Draining if state.leads() && !state.is_silent && self.has_deadline() => {
                 self.state = RunState::HandingOver;
                 self.restart_handover_timeout(ctx);
                 return true;

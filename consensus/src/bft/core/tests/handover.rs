@@ -138,15 +138,69 @@ fn stopping_leader_omits_an_unconfirmed_handover() {
     assert_eq!(mixed.requesters(), []);
 }
 
-#[test]
-fn sole_ordain_member_stops_without_waiting() {
-    let mut world = World::running(1..=4);
-    for id in 2..=4 {
-        world.forge(id, 1, Content::Commit(fabric_commit(&world, id)));
+/// The views of the votes with which member `id` has made Fabric members complain.
+fn prompts(world: &World, id: u64) -> Vec<u64> {
+    let view = |sent: &Content| match sent {
+        Content::Prepare(vote) if vote.seq == 0 => Some(vote.view),
+        _ => None,
+    };
+    world.nodes[&id].sent.iter().filter_map(view).collect()
+}
+
+/// Makes member `leader` believe that the members `fabric` run Fabric. They confirm with their states.
+fn mark_as_fabric(world: &mut World, leader: u64, fabric: impl IntoIterator<Item = u64>) {
+    for id in fabric {
+        world.forge(id, leader, Content::Commit(fabric_commit(world, id)));
     }
+    world.run();
+}
+
+#[test]
+fn sole_ordain_member_prompts_only_its_successor() {
+    let mut world = World::running(1..=4);
+    mark_as_fabric(&mut world, 1, 2..=4);
+    world.loses = |_, to, content| {
+        let is_prompt = matches!(content, Content::Prepare(vote) if vote.seq == 0);
+        assert!(!is_prompt || to == 2, "member {to} was prompted");
+        false
+    };
     halt(&mut world, 1);
-    assert_eq!(world.node(1).ended, Some(Ended::Halted));
-    assert_eq!(requesters(&world), []);
+    assert_eq!(prompts(&world, 1), [1]);
+}
+
+#[test]
+fn prompts_supply_only_the_missing_requests() {
+    for (members, first_fabric, count) in [(4, 3, 0), (7, 5, 0), (7, 4, 1), (7, 2, 3)] {
+        let mut world = World::running(1..=members);
+        mark_as_fabric(&mut world, 1, first_fabric..=members);
+        halt(&mut world, 1);
+        assert_eq!(
+            prompts(&world, 1).len(),
+            count,
+            "Fabric from {first_fabric} of {members}"
+        );
+    }
+}
+
+#[test]
+fn prompt_names_an_earlier_view_if_there_is_one() {
+    let mut world = World::running(1..=4);
+    world.step(1, Event::TransferLeadership);
+    world.run();
+    mark_as_fabric(&mut world, 2, [1, 3, 4]);
+    halt(&mut world, 2);
+    assert_eq!(prompts(&world, 2), [0]);
+}
+
+#[test]
+fn prompt_waits_for_the_confirmations() {
+    let mut mixed = Mixed::new();
+    mark_as_fabric(&mut mixed.world, 1, 2..=3);
+    mixed.world.cut_off(1);
+    halt(&mut mixed.world, 1);
+    mixed.world.ticks(Limits::default().handover_ticks);
+    assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
+    assert_eq!(prompts(&mixed.world, 1), []);
 }
 
 #[test]
