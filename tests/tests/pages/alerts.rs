@@ -40,11 +40,11 @@ fn lose_one_node_and_then_the_quorum(book: &mut Runbook) {
     book.follow("NoLeader", 1);
 
     book.follow_on(&[2, 3], "NodeDown", 2);
-    book.verify("NodeDown", 3);
+    book.verify_all_well("NodeDown", 3, 1);
     book.run("on_node 1");
     book.verify("NoLeader", 2);
     book.verify("NoQuorum", 3);
-    book.verify("OneMoreLossStopsOrdering", 3);
+    book.verify_all_well("OneMoreLossStopsOrdering", 3, 1);
 }
 
 fn correct_msp_id(book: &mut Runbook) {
@@ -52,7 +52,7 @@ fn correct_msp_id(book: &mut Runbook) {
     book.run("unset ORDERER_GENERAL_LOCALMSPID; await_doctor 'does not accept the identity'");
     book.follow_failing("IdentityRefused", 1, PROBLEM);
     book.follow("IdentityRefused", 2);
-    book.verify("IdentityRefused", 3);
+    book.verify_all_well("IdentityRefused", 3, 1);
 }
 
 /// A threshold above the disk's size stands for a full disk, which only root can create.
@@ -94,7 +94,7 @@ fn rejoin_quarantined_channel(book: &mut Runbook) {
     book.follow("Rejoin the channel", 1);
     book.follow("Rejoin the channel", 2);
     replace_raft_log(book);
-    book.verify("ChannelQuarantined", 2);
+    book.verify_all_well("ChannelQuarantined", 2, 1);
     book.run("order --orderer $NODE; unset ORDERER_FILELEDGER_ARCHIVE");
 }
 

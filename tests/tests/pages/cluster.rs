@@ -19,7 +19,7 @@ fn cluster_runbooks_survive_a_crash_and_change_members() {
     book.run("kill -9 $(cat orderer1.pid); on_node 2");
     book.run("echo 'without node 1' | ordain broadcast --acknowledge committed --orderer $NODE");
     book.run("start_node 1");
-    book.verify("When a node fails", 2);
+    book.verify_all_well("When a node fails", 2, 3);
 
     book.run(&format!("NEW_NODE={}", free_address()));
     book.run("ordain network add-node --address $NEW_NODE --only-files; start_node 4");

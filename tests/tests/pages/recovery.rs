@@ -171,7 +171,7 @@ fn recover_bft_members(book: &mut Runbook) {
     book.run("lose_disk");
     book.follow("BFT members", 1);
     book.follow("BFT members", 2);
-    book.verify("BFT members", 3);
+    book.verify_all_well("BFT members", 3, 1);
     book.run("order; order; on_all await_ready; on_node 3; lose_log; on_node 4; lose_log");
     book.run("for org in 3 4; do on_node $org; systemctl start orderer; done");
     book.run("for org in 3 4; do on_node $org; await_info 'votes may have been lost'; done");

@@ -108,6 +108,16 @@ impl Runbook {
         })
     }
 
+    /// Like `verify`, for a step that ends with the status of `nodes` nodes, which must have no warning.
+    pub(crate) fn verify_all_well(&mut self, heading: &str, number: u32, nodes: usize) {
+        let output = self.verify(heading, number);
+        let summary = output.lines().last().unwrap_or_default();
+        assert!(
+            summary.starts_with(&format!("all well: {nodes} of {nodes} node")),
+            "{output}"
+        );
+    }
+
     /// Asserts that the test has run every command on the page.
     pub(crate) fn finish(self) {
         assert!(self.not_run.is_empty(), "steps not run: {:?}", self.not_run);

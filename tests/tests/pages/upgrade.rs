@@ -64,7 +64,7 @@ fn rolling_upgrade_and_rollback_lose_no_acknowledged_envelope() {
     for node in nodes.lines() {
         book.run(&format!("on_node {node}"));
         book.follow("Roll back", 1);
-        book.verify("Roll back", 2);
+        book.verify_all_well("Roll back", 2, 3);
         book.run("await_progress");
     }
     book.run(CHECK_ACKNOWLEDGED);
