@@ -65,7 +65,12 @@ jobs:
               "https://github.com/hyperledger/fabric/releases/download/v$version/hyperledger-fabric-linux-amd64-$version.tar.gz" |
               tar --extract --gzip --directory "$RUNNER_TEMP/$version"
           done
+          mkdir "$RUNNER_TEMP/ca"
+          curl --fail --silent --show-error --location \
+            https://github.com/hyperledger/fabric-ca/releases/download/v1.5.21/hyperledger-fabric-ca-linux-amd64-1.5.21.tar.gz |
+            tar --extract --gzip --directory "$RUNNER_TEMP/ca"
           {
+            echo "ORDAIN_FABRIC_CA_BIN=$RUNNER_TEMP/ca/bin"
             echo "ORDAIN_FABRIC_ORDERER=$RUNNER_TEMP/3.1.5/bin/orderer"
             echo "ORDAIN_PEER=$RUNNER_TEMP/3.1.5/bin/peer"
             echo "ORDAIN_FABRIC_2_ORDERER=$RUNNER_TEMP/2.5.16/bin/orderer"

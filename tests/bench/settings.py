@@ -30,7 +30,7 @@ BFT_OPTIONS = {
     "IncomingMessageBufferSize": 200,
     "RequestPoolSize": 100_000,
 }
-# Everything that depends on `short_timeouts` or `recommended` is from "After the migration" in `docs/operating/migrate.md`.
+# Everything that depends on `short_timeouts` or `recommended` is from `docs/operating/migrate-tune.md`.
 SHORT_RAFT_OPTIONS = {"TickInterval": "100ms"}
 SHORT_BFT_OPTIONS = {
     "RequestComplainTimeout": "10s",

@@ -214,11 +214,7 @@ async fn fabric_defaults_are_noted_until_they_are_tuned() {
             (local, "General.Broadcast.Acknowledge is accepted"),
         ] {
             assert_eq!(shown.contains(note), is_noted, "{shown}");
-            assert_eq!(
-                shown.contains("migrate.md#after-the-migration"),
-                is_noted,
-                "{shown}"
-            );
+            assert_eq!(shown.contains("migrate-tune.md"), is_noted, "{shown}");
         }
     }
 }

@@ -15,6 +15,7 @@ mod ledger;
 mod lockouts;
 mod members;
 mod migrate;
+mod migrate_fabric;
 mod monitor;
 mod nodes;
 mod operations;

@@ -1,12 +1,17 @@
-//! Runs the commands of `docs/operating/migrate.md`. A hand-back creates the volume, so Fabric itself is not needed.
+//! Runs the commands of `docs/operating/migrate*.md` that need no Fabric; a hand-back creates the volume. `migrate_fabric.rs`
+//! runs the others.
 
-use crate::runbook::Runbook;
+use configtx::validator::consenters::{address, entries};
+
+use crate::consenters::{AS_ADMIN, Network};
+use crate::peers::use_global_addresses;
+use crate::runbook::{Runbook, free_address};
 
 const TAKE_OVER: &str = "ORDERER_FILELEDGER_FABRICDATA=take-over";
 
 #[test]
 fn page_commands_take_over_tune_and_hand_back_a_node() {
-    let mut book = Runbook::open("migrate.md", 1);
+    let mut book = Runbook::open_all(&["migrate.md", "migrate-tune.md", "migrate-back.md"], 1);
     book.run(&format!("{TAKE_OVER} start_network; order"));
     book.run("systemctl stop orderer; orderer ledger hand-back --fabric-version 3; rm -r $DATA/_ordain");
     book.run("mkdir $DATA/index; touch $DATA/index/CURRENT $DATA/index/LOCK");
@@ -14,23 +19,27 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     book.follow("Take over a node", 2);
     book.run(&format!("{TAKE_OVER} systemctl start orderer"));
     book.verify("Take over a node", 4);
-    book.follow("After the migration", 3);
+    book.follow("Shorten the timeouts", 0);
     book.run("systemctl stop orderer; rm -r $DATA/chains/?Ordain*");
     book.follow("If files were deleted", 0);
-    let settings = [1, 2, 4]
-        .map(|step| book.follow("After the migration", step))
-        .concat();
+    let settings = [
+        ("Set the node variables", 1),
+        ("Set the node variables", 2),
+        ("Tune the peers", 1),
+    ]
+    .map(|(heading, step)| book.follow(heading, step))
+    .concat();
     assert!(!settings.contains("do not match any key"), "{settings}");
     book.run("systemctl start orderer; order; ordain deliver > before");
-    book.follow("Go back to Fabric", 1);
+    book.follow("Hand back a node", 1);
     book.follow("Free the disk space", 0);
-    book.follow("Go back to Fabric", 2);
+    book.follow("Hand back a node", 2);
     book.run(&format!(
         "rm -r $DATA/_ordain; {TAKE_OVER} systemctl start orderer"
     ));
     book.verify("Take over a node", 4);
     book.run("ordain deliver | cmp before");
-    book.finish();
+    book.finish_unless(|heading, _| ["Before you start", "Try it as a follower"].contains(&heading));
 }
 
 #[test]
@@ -52,5 +61,85 @@ fn system_channel_creates_channels_after_a_round_trip() {
             // The ledger identifies the system channel, also without Fabric 2.5's default for this setting.
             book.run("export ORDERER_GENERAL_BOOTSTRAPMETHOD=none");
         }
+    }
+}
+
+/// Leaves what cryptogen writes, and a connection file.
+const DROP_MANIFEST: &str = "rm crypto/organisations.json";
+
+#[test]
+fn one_plan_replaces_a_node_without_an_ordain_directory() {
+    let mut network = Network::ordering(3, "--capability V2_0");
+    use_global_addresses(&mut network);
+    network.run("ordain channel create second --plan second.plan; ordain config submit second.plan --yes");
+    let (new, nodes) = (free_address(), network.nodes.clone());
+    network.run(&format!(
+        "ordain network add-node --address {new} --only-files; {DROP_MANIFEST}"
+    ));
+    let update = format!("ordain config update-member {AS_ADMIN} --remove {}", nodes[0]);
+    network.assert_fails(
+        &format!("{update} --yes"),
+        &format!("cannot get the certificates of {new}"),
+    );
+
+    // A founder that the connection file omits must stay a consenter.
+    let path = network.folder.path().join("connection.json");
+    let mut file = client::ConnectionFile::read(&path).expect("the connection file");
+    file.orderers.retain(|node| node.address != nodes[1]);
+    std::fs::write(&path, file.to_json(&path).expect("JSON")).expect("a file");
+    let admin = file
+        .orderers
+        .last()
+        .and_then(|node| node.admin.clone())
+        .expect("an admin address");
+    network.run(&format!(
+        "start_node 4; until ordain channel list --admin {admin} > list.log 2>&1; do sleep 0.2; done"
+    ));
+    network.run(&format!("{update} --output nodes.plan"));
+    let submitted = network.run("ordain config submit nodes.plan --yes");
+    for channel in ["mychannel", "second"] {
+        assert!(
+            submitted.contains(&format!("{new} votes in {channel}")),
+            "{submitted}"
+        );
+    }
+    let config = network.config();
+    let expected = [nodes[1].as_str(), &nodes[2], &new];
+    assert_eq!(Vec::from_iter(entries(&config).iter().map(address)), expected);
+    assert_eq!(config.channel().orderer_addresses, expected);
+    network.assert_prints(&format!("{update} --yes"), "nothing to change");
+}
+
+#[test]
+fn user_in_cryptogens_folders_is_revoked_by_its_file() {
+    let mut network = Network::ordering(1, "");
+    let users = "crypto/peerOrganizations/org1.example.com/users";
+    network.run(&format!(
+        "{DROP_MANIFEST}; ordain config revoke Org1MSP {AS_ADMIN} --user {users}/User1*/msp/signcerts/* \
+         --sign-as {users}/Admin*/msp --yes"
+    ));
+    network.assert_fails("echo hello | ordain broadcast", "FORBIDDEN");
+}
+
+#[test]
+fn commands_that_need_a_directory_link_to_the_alternative() {
+    let mut book = Runbook::open("migrate.md", 1);
+    book.run(&format!("ordain network init . --nodes $NODES; {DROP_MANIFEST}"));
+    for command in [
+        "network add-node --only-files",
+        "network add-node --address 127.0.0.1:1 --move $NODES",
+        "network add-user alice",
+        "network export",
+        "network assemble OrdererMSP.json",
+        "network join genesis.block --hash $(printf %064d 0)",
+        "crypto renew --csr",
+        "config revoke Org1MSP --user User1 --yes",
+    ] {
+        let error = book.run(&format!("if ordain {command}; then false; fi"));
+        let link = "migrate-routine.md#commands-that-need-another-directory";
+        assert!(
+            error.contains("needs a directory from ordain network") && error.contains(link),
+            "{command}: {error}"
+        );
     }
 }

@@ -20,7 +20,7 @@ fn submit(network: &mut Network, config: &Config) {
 }
 
 /// Gives the channel the shape that configtxgen writes without `OrdererEndpoints`, and a name that is no MSP ID.
-fn use_global_addresses(network: &mut Network) {
+pub(super) fn use_global_addresses(network: &mut Network) {
     let mut config = network.config().config().clone();
     let root = config.channel_group.as_mut().expect("a root group");
     let addresses = network.nodes.clone();

@@ -40,6 +40,16 @@ impl Runbook {
         runbook
     }
 
+    /// Like `open`, for pages with distinct headings. `finish` requires the steps of all.
+    pub(crate) fn open_all(names: &[&str], nodes: usize) -> Self {
+        let first = Self::open(names[0], nodes);
+        let mut runbook = names[1..]
+            .iter()
+            .fold(first, |runbook, name| runbook.with_page(name));
+        runbook.not_run = runbook.steps.keys().cloned().collect();
+        runbook
+    }
+
     /// Adds the steps of another page, whose headings must differ from the present ones. `finish` does not require them.
     pub(crate) fn with_page(mut self, name: &str) -> Self {
         for (id, blocks) in numbered_steps(&read_page(name)) {
@@ -93,6 +103,11 @@ impl Runbook {
         }
     }
 
+    /// Passes a step's command to the shell function `function`.
+    pub(crate) fn follow_within(&mut self, heading: &str, number: u32, function: &str) {
+        self.run_step(heading, number, |command| format!("{function} '{command}'"));
+    }
+
     /// Runs a step that must exit with `status`.
     pub(crate) fn follow_failing(&mut self, heading: &str, number: u32, status: u8) {
         self.run_step(heading, number, |command| {
@@ -124,8 +139,14 @@ impl Runbook {
     }
 
     /// Like `finish`, for a page with a section that another test runs.
-    pub(crate) fn finish_except(mut self, heading: &str) {
-        self.not_run.retain(|(section, _)| section != heading);
+    pub(crate) fn finish_except(self, heading: &str) {
+        self.finish_unless(|section, _| section == heading);
+    }
+
+    /// Like `finish`, but accepts the steps whose heading and number `is_run_elsewhere`.
+    pub(crate) fn finish_unless(mut self, is_run_elsewhere: impl Fn(&str, u32) -> bool) {
+        self.not_run
+            .retain(|(heading, number)| !is_run_elsewhere(heading, *number));
         self.finish();
     }
 

@@ -73,11 +73,13 @@ impl Role {
             Self::Enrollment => {
                 "run ordain crypto renew FILE on the machine that has the CA key, and restart any node or agent that \
                  signs with the certificate. If its CA expires too, run ordain crypto renew --ca instead. With \
-                 your own CA, run ordain crypto renew --csr"
+                 your own CA, run ordain crypto renew --csr. With Fabric CA or cryptogen, see \
+                 docs/operating/migrate-routine.md#renew-certificates"
             }
             Self::Server(_) | Self::Client | Self::Caller => {
                 "run ordain crypto renew FILE on the machine that has the CA key. If its CA expires too, run ordain crypto \
-                 renew --ca instead. With your own CA, run ordain crypto renew --csr"
+                 renew --ca instead. With your own CA, run ordain crypto renew --csr. With Fabric CA or cryptogen, see \
+                 docs/operating/migrate-routine.md#renew-certificates"
             }
         }
     }

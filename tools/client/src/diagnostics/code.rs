@@ -9,9 +9,10 @@ pub(super) const CERTIFICATE_RENEWAL: &str = "run ordain crypto renew FILE on th
      key. The node reloads a TLS certificate automatically, but needs a restart for its enrolment certificate. \
      A certificate with a new key must be added to the channels before \
      the node restarts: run ordain config rotate. If the CA expires too, run ordain crypto renew --ca instead. \
-     With your own CA, run ordain crypto renew --csr";
+     With your own CA, run ordain crypto renew --csr. With Fabric CA or cryptogen, see \
+    docs/operating/migrate-routine.md#renew-certificates";
 
-const TUNING: &str = "if Fabric peers use this network, see docs/operating/migrate.md#after-the-migration";
+const TUNING: &str = "if Fabric peers use this network, see docs/operating/migrate-tune.md";
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident $(=> $advice:expr)?,)*) => {

@@ -20,7 +20,9 @@ use crate::config::{AddOptions, NewNode, SignAs};
 use crate::lookup::administrators::associated;
 use crate::lookup::channels::SystemChannel;
 use crate::organisation::slots::{signing_steps, write};
-use crate::organisation::{CRYPTO, Directory, PUBLIC_MODE, orderers, without_certificates};
+use crate::organisation::{
+    CRYPTO, Directory, PUBLIC_MODE, orderers, require_directory, without_certificates,
+};
 use crate::{Failure, files, organisation, output};
 
 const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-a-node";
@@ -82,6 +84,7 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
+        require_directory(&self.folder)?;
         let crypto = self.folder.join(CRYPTO);
         let file = ConnectionFile::read(&connection_file(&self.folder)).map_err(|error| {
             Failure::new(error).hint("specify a directory created by ordain network init")

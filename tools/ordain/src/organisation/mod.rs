@@ -32,7 +32,8 @@ pub(crate) const CRYPTO: &str = "crypto";
 
 pub(crate) const PUBLIC_MODE: u32 = 0o644;
 
-const WRONG_DIRECTORY: &str = "run the command in the directory that ordain network init-member created";
+const WRONG_DIRECTORY: &str = "run the command in the directory that ordain network init-member created. With \
+    files from Fabric CA or cryptogen, see docs/operating/migrate-routine.md#commands-that-need-another-directory";
 
 /// The private directory of the operator's organisation.
 pub(crate) struct Directory {
@@ -93,6 +94,7 @@ impl Directory {
     }
 
     fn read(root: &Path) -> Result<Self, Failure> {
+        require_directory(root)?;
         let crypto = root.join(CRYPTO);
         let org = orderers(&crypto)?;
         Ok(Self {
@@ -203,6 +205,22 @@ impl Directory {
         files::replace(&self.member_file(), text.as_bytes(), PUBLIC_MODE)?;
         Ok(fingerprint)
     }
+}
+
+/// Whether `ordain network` has created `root`.
+pub(crate) fn is_directory(root: &Path) -> bool {
+    Manifest::exists(&root.join(CRYPTO))
+}
+
+pub(crate) fn require_directory(root: &Path) -> Result<(), Failure> {
+    if is_directory(root) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "this command needs a directory from ordain network, but {} does not exist",
+        root.join(CRYPTO).join("organisations.json").display()
+    ))
+    .hint(WRONG_DIRECTORY))
 }
 
 /// [Refreshes](Directory::refresh) all organisations in `root`, if it is the directory of a member or network. Only warns

@@ -19,6 +19,8 @@ const NAME_BYTES: usize = 8;
 /// Holds the old enrolment certificates from `replace-ca --apply` until `--finish`.
 const REPLACED: &str = "new-ca/ca/replaced";
 
+pub(crate) const ASK_OWN_CA: &str = "have your CA revoke the certificate, and pass its list with --crl";
+
 pub(crate) fn read_lists(path: &Path) -> Result<Vec<RevocationList>, Failure> {
     let blocks = ca_chain::der_blocks(path, &["X509 CRL", "CRL"])?;
     let lists: Option<Vec<_>> = blocks.into_iter().map(RevocationList::parse).collect();
@@ -26,6 +28,13 @@ pub(crate) fn read_lists(path: &Path) -> Result<Vec<RevocationList>, Failure> {
         Failure::new(format!("{} is not a certificate revocation list", path.display()))
             .hint("specify the CA's list in PEM or DER format")
     })
+}
+
+/// Returns the folder of the CA that cryptogen's layout has for the certificate `ORG/users/NAME/msp/signcerts/FILE`, or for
+/// that of a node.
+pub(crate) fn cryptogen_ca(certificate: &Path) -> Option<PathBuf> {
+    let file = certificate.canonicalize().ok().filter(|path| path.is_file())?;
+    Some(file.ancestors().nth(5)?.join("ca")).filter(|ca| ca.is_dir())
 }
 
 impl Directory {
@@ -51,9 +60,8 @@ impl Directory {
     }
 
     pub(crate) fn revoke(&self, certificate: &Certificate) -> Result<RevocationList, Failure> {
-        self.require_generated_cas().map_err(|failure| {
-            failure.hint("have your CA revoke the certificate, and pass its list with --crl")
-        })?;
+        self.require_generated_cas()
+            .map_err(|failure| failure.hint(ASK_OWN_CA))?;
         let ca = self.paths.root().join("ca");
         Ok(RevocationList::issue(&ca, certificate, SystemTime::now())?)
     }

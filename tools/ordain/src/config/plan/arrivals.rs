@@ -80,7 +80,8 @@ impl Arrivals {
             departed: only_in(&start, &end),
             is_replacement: sequence.updates.len() == 2
                 && new_address(&start, &end).is_some()
-                && endpoints(&start).eq(endpoints(&end)),
+                && endpoints(&start).eq(endpoints(&end))
+                && start.channel().orderer_addresses == end.channel().orderer_addresses,
         })
     }
 

@@ -24,6 +24,7 @@ mod checks;
 mod connections;
 mod describe;
 mod format;
+mod listed_nodes;
 pub(super) mod members;
 pub(super) mod new_channel;
 mod nodes;

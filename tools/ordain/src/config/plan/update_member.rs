@@ -1,6 +1,6 @@
 //! `ordain config update-member`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use serde_json::json;
 
 use super::connections::{self, Effect};
 use super::nodes::{may_own, orderer_org};
-use super::planner::{self, Context};
+use super::planner::{self, Context, Source};
 use super::sequence::Draft;
-use super::updates;
+use super::{listed_nodes, updates};
 use crate::config::replacement::may_vote;
 use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
@@ -26,7 +26,7 @@ use crate::lookup::history::recent_configs;
 use crate::lookup::member_channels::{MemberChannels, other_configs};
 use crate::lookup::session::{Login, open};
 use crate::membership::{Transition, Watch};
-use crate::organisation::{Directory, read_member};
+use crate::organisation::{Directory, is_directory, read_member};
 use crate::shares::owners;
 use crate::warnings::warn;
 use crate::{Failure, output};
@@ -36,6 +36,9 @@ use crate::{Failure, output};
 /// Compares the organisation's nodes with the consenters and endpoints of its channels, and writes one plan that adds,
 /// removes, replaces and moves nodes. The organisation keeps its CAs. Create or move a node with ordain network add-node
 /// --only-files, and start it first. A node moves only after add-node --move, or with --add.
+///
+/// With files from Fabric CA or cryptogen, start a new node, and list it in the connection file with its admin address. The
+/// listed nodes report their certificates, and only --remove removes a consenter.
 ///
 /// The organisation submits the plan itself, which joins its new nodes and refreshes its connection files. If a command
 /// is interrupted, run it again.
@@ -49,7 +52,7 @@ use crate::{Failure, output};
   ordain config sign nodes.plan                   in the other organisations
   ordain config submit nodes.plan")]
 pub(in crate::config) struct Args {
-    /// The organisation's member file [default: the nodes of the working directory, as ordain network export describes them].
+    /// The organisation's member file [default: the nodes of the working directory, or else those of the connection file].
     file: Option<PathBuf>,
     /// Remove this node, even if the file lists it. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
@@ -77,9 +80,10 @@ struct Channel {
 impl Args {
     pub(in crate::config) async fn run(mut self) -> Result<(), Failure> {
         let removed: Vec<_> = self.remove.iter().map(ToString::to_string).collect();
-        let member = match &self.file {
-            Some(path) => read_member(path)?,
-            None => own_member(&removed)?,
+        let (source, member) = match &self.file {
+            Some(path) => (Source::MemberFile, Some(read_member(path)?)),
+            None if is_directory(Path::new("")) => (Source::Directory, Some(own_member(&removed)?)),
+            None => (Source::Listeners, None),
         };
         self.how.require_confirmation()?;
         let (path, is_selected) = (self.connection.path().ok(), self.connection.names_channel());
@@ -87,10 +91,20 @@ impl Args {
         if is_selected {
             self.channels.push(login.file.channel_id()?);
         }
-        if member.msp_id != login.file.identity.msp_id {
+        if member
+            .as_ref()
+            .is_none_or(|member| member.msp_id != login.file.identity.msp_id)
+        {
             login = login.into_orderer();
         }
-        let configs = Box::pin(select(&login, &member.msp_id, &self.channels)).await?;
+        let msp_id = member
+            .as_ref()
+            .map_or(&login.file.identity.msp_id, |member| &member.msp_id);
+        let configs = Box::pin(select(&login, msp_id, &self.channels)).await?;
+        let member = match member {
+            Some(member) => member,
+            None => Box::pin(listed_nodes::member(&login.file, &configs, &removed)).await?,
+        };
         let mut channels = Vec::new();
         for config in configs.iter().cloned() {
             channels.push(Box::pin(Channel::survey(config, &member, &login, &removed)).await?);
@@ -108,7 +122,7 @@ impl Args {
         let request = Context {
             elsewhere: &elsewhere,
             is_selection: !self.channels.is_empty(),
-            is_directory: self.file.is_none(),
+            source,
             removed: &self.remove,
             added: &self.add,
             moves: &moves.unwrap_or_default(),
@@ -304,7 +318,7 @@ fn check_names(
     }
     missing = missing.or(unknown(removed, &known));
     missing.map_or(Ok(()), |name| {
-        Err(Failure::new(format!("{} has no node at {name}", member.msp_id)).hint("check the address"))
+        Err(Failure::new(format!("{} has no node at {name}", member.msp_id)).hint("check the address; without a member file, the connection file must list a new node with its admin address"))
     })
 }
 

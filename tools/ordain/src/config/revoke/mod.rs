@@ -6,10 +6,12 @@ mod scope;
 mod succession;
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use client::config_change::printable;
 use client::crypto::revocation::{RevocationList, omissions};
 use configtx::Bundle;
+use configtx::identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
@@ -18,8 +20,8 @@ use crate::connect::ConnectionArgs;
 use crate::lookup::session::Login;
 use crate::lookup::{administrators, channels};
 use crate::organisation::Directory;
-use crate::organisation::revoked::{encode, read_lists};
-use crate::{Failure, organisation, output, warnings};
+use crate::organisation::revoked::{ASK_OWN_CA, cryptogen_ca, encode, read_lists};
+use crate::{Failure, ca_chain, organisation, output, warnings};
 use effect::Revocation;
 use run::Run;
 use scope::{Flags, Scope};
@@ -44,7 +46,7 @@ use succession::Succession;
 pub(super) struct Args {
     /// The organisation's MSP id, or its name in the config.
     name: String,
-    /// Name or certificate file of a user that a generated CA has issued.
+    /// Name or certificate file of a user that a generated CA has issued. With cryptogen's folders, the file in the user's msp/signcerts.
     #[arg(
         long,
         value_name = "NAME",
@@ -105,10 +107,22 @@ impl Args {
             }
             return Ok(Revocation { lists, user: None });
         }
-        let directory = Directory::for_organisation(Some(&self.name))?;
-        let certificate = directory.user_certificate(self.user.as_deref().unwrap_or_default())?;
+        let user = self.user.as_deref().unwrap_or_default();
+        let ca = cryptogen_ca(Path::new(user)).filter(|_| !organisation::is_directory(Path::new("")));
+        let (list, certificate) = if let Some(ca) = ca {
+            let certificate = Certificate::from_der(ca_chain::read(Path::new(user))?[0].der())?;
+            let list = RevocationList::issue(&ca, &certificate, SystemTime::now());
+            (
+                list.map_err(|error| Failure::new(error).hint(ASK_OWN_CA))?,
+                certificate,
+            )
+        } else {
+            let directory = Directory::for_organisation(Some(&self.name))?;
+            let certificate = directory.user_certificate(user)?;
+            (directory.revoke(&certificate)?, certificate)
+        };
         Ok(Revocation {
-            lists: vec![directory.revoke(&certificate)?],
+            lists: vec![list],
             user: Some(certificate.into()),
         })
     }

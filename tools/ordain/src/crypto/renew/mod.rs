@@ -260,7 +260,7 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     match error {
         RenewalError::NoAuthority { .. } | RenewalError::Crypto(CryptoError::NoFile { .. }) => failure.hint(
             "use --crypto to specify the directory with that CA and its key; with your own CA, write requests \
-             with ordain crypto renew --csr",
+             with ordain crypto renew --csr; with Fabric CA, see docs/operating/migrate-routine.md#renew-certificates",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
             "renew the CAs together with their certificates: run ordain crypto renew --ca DIR with the \

@@ -13,15 +13,12 @@ use configtx::identity::Msp;
 use configtx::validator::consenters::{address, entries, has_same_key};
 use protos::wire::common::Consenter;
 
-use super::Context;
+use super::{Context, Source};
 use crate::Failure;
 use crate::config::plan::nodes::{endpoints, may_own};
 use crate::connect::{includes, is_same_address};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node};
 use crate::shares::owners;
-
-pub(super) const OUTDATED: &str =
-    "the member file may be outdated; ordain network export writes the current one";
 
 /// The nodes of the file have the form of BFT entries, also for a Raft channel.
 #[derive(Default)]
@@ -39,7 +36,9 @@ pub(super) fn compare(
     member: &Member,
     context: &Context<'_>,
 ) -> Result<Difference, Failure> {
-    check_ca(config, member)?;
+    if context.source != Source::Listeners {
+        check_ca(config, member)?;
+    }
     let msp_id = &member.msp_id;
     let (mut own, foreign): (Vec<_>, Vec<_>) = entries(config)
         .into_iter()
@@ -105,7 +104,7 @@ impl Difference {
             Some(entry) if !is_reversal && !is_requested(config, &entry, &node, context)? => {
                 let cause = format!("consenter {} is listed as {at}, but no move was requested", address(&entry));
                 let advice = format!("if the other nodes are to reach it there, run ordain config update-member --add {at}");
-                if !context.is_directory {
+                if context.source == Source::MemberFile {
                     return Err(Failure::new(cause).hint(advice));
                 }
                 self.warnings.push(format!("{cause}, so it stays; {advice}"));
@@ -115,7 +114,7 @@ impl Difference {
                     "the file would move consenter {} back to its former address {at}",
                     address(&entry)
                 ))
-                .hint(format!("{OUTDATED}. To move the node back, pass --add {at}")));
+                .hint(format!("{}. To move the node back, pass --add {at}", context.source.advice())));
             }
             Some(entry) => self.moving.push((entry, node)),
             None if is_reversal => self.warnings.push(format!(
@@ -133,7 +132,7 @@ impl Difference {
 fn is_removed(config: &Bundle, entry: Option<&Consenter>, node: &Consenter, context: &Context<'_>) -> bool {
     let is_named =
         |entry: &Consenter| names(context.removed, entry) && is_other_route(config, entry, node, context);
-    names(context.removed, node) || (context.is_directory && entry.is_some_and(is_named))
+    names(context.removed, node) || (context.source != Source::MemberFile && entry.is_some_and(is_named))
 }
 
 /// Whether `node` is the consenter `entry` at another address, although no move was requested.
@@ -219,7 +218,7 @@ fn is_leaving(
     member: &Member,
     context: &Context<'_>,
 ) -> Result<bool, Failure> {
-    let at = address(entry);
+    let (at, advice) = (address(entry), context.source.advice());
     if names(context.removed, entry) {
         return Ok(true);
     }
@@ -231,10 +230,16 @@ fn is_leaving(
         if names(context.added, entry) {
             return Ok(true);
         }
-        return Err(Failure::new(format!("consenter {at} has a different key from its node in the file")).hint(format!(
-                "{OUTDATED}. For new keys of the same node, run ordain config rotate; for another machine at this \
+        return Err(Failure::new(format!(
+            "consenter {at} has a different key from its node in the file"
+        ))
+        .hint(format!(
+            "{advice}. For new keys of the same node, run ordain config rotate; for another machine at this \
                  address, pass --add {at}"
-            )));
+        )));
+    }
+    if context.source == Source::Listeners {
+        return Ok(false);
     }
     // A member can list another member's TLS CA as its own.
     let is_exclusive = owners(config, entry).iter().eq([&member.msp_id]);
@@ -242,7 +247,7 @@ fn is_leaving(
         return Err(Failure::new(format!(
             "the file lacks consenter {at}, which may have been added later"
         ))
-        .hint(format!("{OUTDATED}. To remove the consenter, pass --remove {at}")));
+        .hint(format!("{advice}. To remove the consenter, pass --remove {at}")));
     }
     Ok(is_exclusive)
 }
@@ -269,7 +274,8 @@ fn check_ca(config: &Bundle, member: &Member) -> Result<(), Failure> {
         member.msp_id
     ))
     .hint(format!(
-        "{OUTDATED}. To change the CAs, use ordain config replace-ca"
+        "{}. To change the CAs, use ordain config replace-ca",
+        Source::MemberFile.advice()
     )))
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{
-    ReplacementStep, TlsCertificates, TlsChange, add_node, remove_consenter, replace_consenter,
+    ReplacementStep, TlsCertificates, TlsChange, add_consenter, remove_consenter, replace_consenter,
     replacement_steps,
 };
 use client::config_edit::organisation::{Part, add_organisation, remove_organisation, set_endpoints};
@@ -30,7 +30,7 @@ use configtx::{Bundle, keys};
 use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup, Consenter, OrdererAddresses};
 
-use super::nodes::{application_name, is_read_only, orderer_org};
+use super::nodes::{application_name, endpoints, is_read_only, orderer_org};
 use super::sequence::Draft;
 use crate::Failure;
 use crate::config_block::msp_value;
@@ -38,9 +38,30 @@ use crate::connect::includes;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::organisation::moves::Move;
 use crate::shares::owners;
-use compare::{Difference, OUTDATED, compare};
+use compare::{Difference, compare};
 
 const ORDERER_ADMINS: &str = "/Channel/Orderer/Admins";
+
+/// Where the member's nodes come from.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Source {
+    #[default]
+    MemberFile,
+    /// The addresses come from the connection file, and so may be only the operator's way to the nodes.
+    Directory,
+    /// Likewise, but the nodes have reported their certificates. The member has no CAs, and may have further consenters.
+    Listeners,
+}
+
+impl Source {
+    /// Returns the advice for a node that contradicts the channel.
+    fn advice(self) -> &'static str {
+        match self {
+            Self::Listeners => "check the node's certificates, and its addresses in the connection file",
+            _ => "the member file may be outdated; ordain network export writes the current one",
+        }
+    }
+}
 
 /// The planner's inputs besides the config and the file.
 #[derive(Default)]
@@ -55,8 +76,7 @@ pub(super) struct Context<'a> {
     pub(super) added: &'a [Address],
     /// The moves that `add-node --move` has requested.
     pub(super) moves: &'a [Move],
-    /// Whether the nodes' addresses come from the connection file, and so may be only the operator's way to them.
-    pub(super) is_directory: bool,
+    pub(super) source: Source,
     /// The consenters that do not vote now.
     pub(super) silent: &'a [Consenter],
     /// The channel's configs as far as they are known, newest first.
@@ -188,10 +208,12 @@ impl Planner<'_> {
         self.exchange(difference.leaving.clone(), difference.arriving.clone())?;
         let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
         let is_own = |entry: &Consenter| owners(config, entry).contains(msp_id);
+        // Fabric's tools do not publish every consenter.
+        let is_partial = self.context.source == Source::Listeners;
         if entries(config).iter().any(is_own) {
-            return self.publish(&difference.staying);
+            return self.publish(if is_partial { &[] } else { &difference.staying });
         }
-        if difference.leaving.is_empty() && !self.member.nodes.is_empty() {
+        if difference.leaving.is_empty() && (is_partial || !self.member.nodes.is_empty()) {
             return Ok(());
         }
         self.remove_orderer_group()
@@ -230,11 +252,16 @@ impl Planner<'_> {
         let node = address(new).parse()?;
         let org = orderer_org(self.draft.latest(), &self.member.msp_id).map(|org| org.name.clone());
         let completed = org.filter(|_| self.last_newcomer.as_ref() == Some(new));
+        let is_bft = self.draft.latest().orderer().is_bft();
         self.step(None, &[address(new)], |mut config| {
             if let Some(name) = completed {
                 hand_over_endpoints(&mut config, &name);
             }
-            add_node(config, &node, &tls, &enrolment(new))
+            if is_bft {
+                bft_consenter::add(config, &node, &tls, &enrolment(new))
+            } else {
+                add_consenter(config, &node, &tls)
+            }
         })
     }
 
@@ -271,10 +298,7 @@ impl Planner<'_> {
         }
         let (from, to) = (address(old).parse()?, address(new).parse()?);
         // Another endpoint, such as a proxy, does not depend on the consenter's address.
-        let org = orderer_org(self.draft.latest(), &self.member.msp_id);
-        let published = org
-            .filter(|org| includes(&org.endpoints, &address(old)))
-            .map(|_| address(new));
+        let published = includes(&self.published(), &address(old)).then(|| address(new));
         self.step(Some(old), published.as_slice(), |config| {
             replace_consenter(config, &from, &to, &tls)
         })
@@ -283,7 +307,8 @@ impl Planner<'_> {
     /// Raft nodes accept a TLS certificate from any member's CA, and the consenter would then count for that member.
     fn check_node(&self, node: &Consenter) -> Result<(), Failure> {
         let (config, msp_id) = (self.draft.latest(), &self.member.msp_id);
-        let refusal = |cause: String| Failure::new(format!("node {}: {cause}", address(node))).hint(OUTDATED);
+        let advice = self.context.source.advice();
+        let refusal = |cause: String| Failure::new(format!("node {}: {cause}", address(node))).hint(advice);
         let certificate = Certificate::from_pem(&node.server_tls_cert)?;
         let msp = config.msps().msp(msp_id);
         if msp.and_then(|msp| tls_issuer(msp, &certificate)).is_none() {
@@ -317,6 +342,23 @@ impl Planner<'_> {
         self.step(None, &new, Ok)
     }
 
+    /// Whether peers find the member's nodes through the channel's global addresses, which an endpoint would hide.
+    fn uses_global_addresses(&self) -> bool {
+        let config = self.draft.latest();
+        self.last_newcomer.is_none()
+            && endpoints(config).next().is_none()
+            && !config.channel().orderer_addresses.is_empty()
+    }
+
+    /// Returns the list in which the member publishes its nodes.
+    fn published(&self) -> Vec<String> {
+        let config = self.draft.latest();
+        if self.uses_global_addresses() {
+            return config.channel().orderer_addresses.clone();
+        }
+        orderer_org(config, &self.member.msp_id).map_or_else(Vec::new, |org| org.endpoints.clone())
+    }
+
     /// Appends a step that also withdraws the endpoint of `left`, and publishes `published`.
     fn step(
         &mut self,
@@ -329,18 +371,19 @@ impl Planner<'_> {
         let Some(org) = orderer_org(self.draft.latest(), &self.member.msp_id).cloned() else {
             return self.draft.step(edit);
         };
-        let mut endpoints = org.endpoints.clone();
-        endpoints.retain(|old| !includes(&self.withdrawn, old));
-        endpoints.extend(
-            published
-                .iter()
-                .filter(|new| !includes(&org.endpoints, new))
-                .cloned(),
-        );
-        if endpoints.is_empty() || endpoints == org.endpoints {
+        let before = self.published();
+        let mut addresses = before.clone();
+        addresses.retain(|old| !includes(&self.withdrawn, old));
+        addresses.extend(published.iter().filter(|new| !includes(&before, new)).cloned());
+        if addresses.is_empty() || addresses == before {
             return self.draft.step(edit);
         }
-        let endpoints = endpoints.iter().map(|one| one.parse());
+        if self.uses_global_addresses() {
+            return self
+                .draft
+                .step(|config| edit(config).map(|config| set_global_addresses(config, addresses)));
+        }
+        let endpoints = addresses.iter().map(|one| one.parse());
         let endpoints = endpoints.collect::<Result<Vec<Address>, _>>()?;
         self.draft
             .step(|config| set_endpoints(edit(config)?, &org.name, &endpoints))
@@ -387,6 +430,14 @@ impl Planner<'_> {
         self.draft
             .step(|config| remove_organisation(config, Part::Orderer, &name))
     }
+}
+
+fn set_global_addresses(mut config: Config, addresses: Vec<String>) -> Config {
+    let root = config.channel_group.as_mut();
+    if let Some(list) = root.and_then(|root| root.values.get_mut(keys::ORDERER_ADDRESSES)) {
+        list.value = OrdererAddresses { addresses }.encode_to_vec().into();
+    }
+    config
 }
 
 fn enrolment(node: &Consenter) -> Enrolment {

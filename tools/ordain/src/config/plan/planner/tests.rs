@@ -109,7 +109,11 @@ impl Channel {
         });
         let context = Context {
             moves: &moves.collect::<Vec<_>>(),
-            is_directory: !flags.starts_with("file"),
+            source: if flags.starts_with("file") {
+                Source::MemberFile
+            } else {
+                Source::Directory
+            },
             read_only: flags == "read-only",
             is_selection: flags == "selection",
             removed: &named('-'),
@@ -487,7 +491,7 @@ fn old_entry_with_the_same_port_is_a_move_only_with_a_new_certificate() {
             .tls_certificate
             .clone_from(&MEMBERS[certified].nodes[0].tls_certificate);
         let context = Context {
-            is_directory: true,
+            source: Source::Directory,
             moves: &[Move {
                 from: vec!["a:10".to_owned()],
                 to,

@@ -1,0 +1,158 @@
+//! Runs the pages for operators from Fabric on networks that only Fabric's programs have made, with a real peer.
+
+use std::fs;
+
+use crate::runbook::{Runbook, read_page};
+
+const TAKE_OVER: &str = "export ORDERER_FILELEDGER_FABRICDATA=take-over";
+const ADD_OR_REPLACE: &str = "Add or replace a node";
+const NEW_KEYS: &str = "New keys with Fabric CA";
+
+#[test]
+#[ignore = "needs Fabric 3 and Fabric CA; `.ci/long fabric-pages` runs it"]
+fn fabric_pages_work_with_fabric_ca() {
+    let mut book = open("ca");
+    book.follow("Before you start", 2);
+    try_and_tune(&mut book);
+
+    book.run("on_node 2; cp $NODE_DIR/tls/server.crt old.crt");
+    book.follow("Renew with Fabric CA", 1);
+    book.follow("Renew with Fabric CA", 2);
+    book.follow("Renew with Fabric CA", 3);
+    book.run("if cmp old.crt $NODE_DIR/tls/server.crt; then false; fi; check_commits; on_node 3");
+    book.follow(NEW_KEYS, 1);
+    book.follow_within(NEW_KEYS, 2, "rotate_with_restart");
+    book.run("check_commits; on_node 5");
+    book.follow(ADD_OR_REPLACE, 1);
+    book.run("cp $OWN/orderers/orderer1.example.com/msp/config.yaml $NODE_DIR/msp");
+    replace_and_revoke(&mut book, "Revoke with Fabric CA");
+
+    admit_and_go_back(&mut book);
+    book.finish_unless(|heading, _| heading.ends_with("with cryptogen") || needs_no_fabric(heading));
+}
+
+#[test]
+#[ignore = "needs Fabric 3 and Fabric CA; `.ci/long fabric-pages` runs it"]
+fn fabric_pages_work_with_cryptogen() {
+    let mut book = open("cryptogen");
+    try_and_tune(&mut book);
+
+    book.follow("Renew with cryptogen", 1);
+    book.run("for node in 1 2 3; do on_node $node; systemctl restart orderer; check_commits; done");
+    for channel in ["another", "mychannel"] {
+        book.run(&format!("CHANNEL={channel}"));
+        book.follow("Renew with cryptogen", 3);
+    }
+    book.follow("New keys with cryptogen", 0);
+    book.run("check_commits; on_node 5; sed -i 's/Count: 4/Count: 5/' crypto-config.yaml");
+    book.run("cryptogen extend --config crypto-config.yaml --input $CRYPTO");
+    replace_and_revoke(&mut book, "Revoke with cryptogen");
+
+    admit_and_go_back(&mut book);
+    book.finish_unless(|heading, number| {
+        let needs_fabric_ca = [("Before you start", 2), (ADD_OR_REPLACE, 1)].contains(&(heading, number));
+        heading.ends_with("with Fabric CA") || needs_fabric_ca || needs_no_fabric(heading)
+    });
+}
+
+/// The tests in `migrate.rs` run these sections.
+fn needs_no_fabric(heading: &str) -> bool {
+    ["If files were deleted", "Free the disk space"].contains(&heading)
+}
+
+fn open(issuer: &str) -> Runbook {
+    let pages = [
+        "migrate.md",
+        "migrate-tune.md",
+        "migrate-routine.md",
+        "migrate-back.md",
+    ];
+    let mut book = Runbook::open_all(&pages, 19);
+    book.run(&format!("ISSUER={issuer}"));
+    book.run(include_str!("peer.sh"));
+    book.run(include_str!("migrate_fabric.sh"));
+    book
+}
+
+/// Writes the page's connection file, with the addresses of the test.
+fn write_connection_file(book: &mut Runbook) {
+    let page = read_page("migrate.md");
+    let (_, rest) = page.split_once("```json\n").expect("a connection file");
+    let mut file = rest.split("```").next().expect("a block").to_owned();
+    for node in 1..=3 {
+        let addresses = book.run(&format!("on_node {node}; echo $NODE $ADMIN $OPERATIONS"));
+        for (port, address) in std::iter::zip([7050, 7053, 9443], addresses.split_whitespace()) {
+            file = file.replace(&format!("orderer{node}.example.com:{port}"), address);
+        }
+    }
+    fs::write(book.folder().join("connection.json"), file).expect("a file");
+}
+
+fn try_and_tune(book: &mut Runbook) {
+    book.run("start_fabric_network");
+    write_connection_file(book);
+    book.verify("Before you start", 4);
+    book.run("check_commits");
+
+    book.run("on_node 4; write_settings; systemctl start orderer");
+    book.run(
+        "until ordain channel list -c connection.json --admin $ADMIN > list.log 2>&1; do sleep 0.2; done",
+    );
+    book.follow("Try it as a follower", 2);
+    book.run("until ordain channel info $CHANNEL -c connection.json --admin $ADMIN | grep -q 'height 2'; do sleep 0.2; done");
+    book.run("orderer ledger verify; systemctl stop orderer");
+
+    for node in 1..=3 {
+        book.run(&format!("on_node {node}"));
+        book.follow("Take over a node", 1);
+        book.follow("Take over a node", 2);
+        // Fabric ends with a status other than 0.
+        book.run(&format!(
+            "systemctl stop orderer || true; {TAKE_OVER}; systemctl start orderer"
+        ));
+        book.verify("Take over a node", 4);
+        book.run("check_commits");
+    }
+
+    book.follow("Set the node variables", 1);
+    book.follow("Shorten the timeouts", 0);
+    book.follow("Set the node variables", 2);
+    book.follow("Tune the peers", 1);
+    book.run("for node in 1 2 3; do on_node $node; systemctl restart orderer; check_commits; done");
+    book.follow("Status and backups", 0);
+}
+
+/// Replaces node 1 with the selected node.
+fn replace_and_revoke(book: &mut Runbook, revocation: &str) {
+    book.run("write_settings; systemctl start orderer; list_node; NEW_NODE=$NODE");
+    book.run("until ordain channel list --admin $ADMIN > list.log 2>&1; do sleep 0.2; done; on_node 1");
+    book.follow(ADD_OR_REPLACE, 3);
+    let submitted = book.follow(ADD_OR_REPLACE, 4);
+    for channel in ["mychannel", "another"] {
+        assert!(submitted.contains(&format!("votes in {channel}")), "{submitted}");
+    }
+    book.run("systemctl stop orderer; if grep $NODE connection.json; then false; fi; check_commits");
+    let write = "echo hello | ordain broadcast --msp-id $MSP_ID --msp $NODE_DIR/msp --channel $channel";
+    book.run(&format!("for channel in mychannel another; do {write}; done"));
+    book.follow(revocation, 0);
+    book.run("check_commits");
+    for channel in ["mychannel", "another"] {
+        let refusal = book.run(&format!("channel={channel}; if {write}; then false; fi"));
+        assert!(refusal.contains("FORBIDDEN"), "{refusal}");
+    }
+}
+
+fn admit_and_go_back(book: &mut Runbook) {
+    book.follow("Admit an organisation", 0);
+    book.run(
+        "echo hello | ordain broadcast --msp-id Org2MSP --msp $ORG_MSP/../users/Admin*/msp; check_commits",
+    );
+    for node in [2, 3] {
+        book.run(&format!("on_node {node}"));
+        book.follow("Hand back a node", 1);
+        book.follow("Hand back a node", 2);
+        book.run(
+            "start_fabric; until ordain status --once > status.log 2>&1; do sleep 0.5; done; check_commits",
+        );
+    }
+}
