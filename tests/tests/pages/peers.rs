@@ -50,7 +50,10 @@ fn admission_keeps_the_addresses_of_peers() {
     network.assert_prints(&format!("{admit} --allow-lockout"), "peers would keep none");
     network.assert_fails("ordain config sign admit.plan", "peers would keep none");
     let remove = format!("ordain config remove-consenter {} --dry-run", nodes[2]);
-    network.assert_prints(&remove, "is still a global orderer address");
+    let global = format!("{} is still a global orderer address", nodes[2]);
+    network.assert_prints(&remove, &global);
+    network.run(&remove.replace("--dry-run", "--output remove.pb"));
+    network.assert_prints("ordain config explain remove.pb", &global);
 
     let publish = format!(
         "ordain config set-endpoints OrdererMSP {} {} --yes",
@@ -79,6 +82,30 @@ fn author_and_signers_are_warned_of_a_raised_capability() {
     network.assert_prints(&format!("ordain config sign bft.plan {BOTH}"), warning);
     network.run("ordain config set-capability channel V3_0 --output v3.pb; stop_node 1");
     network.assert_prints("ordain config sign v3.pb --sign-as OrdererMSP=$ORDERERS", warning);
+}
+
+#[test]
+fn capability_that_no_peer_knows_gets_a_warning() {
+    let mut network = Network::ordering(1, "");
+    for name in ["V2_1", "v2_5", "V3_0"] {
+        network.assert_prints(
+            &format!("ordain config set-capability application V2_5 {name} --dry-run"),
+            &format!("Fabric 2.5 and 3.1 do not know the application capability {name}"),
+        );
+    }
+}
+
+#[test]
+fn plan_that_replaces_the_sole_consenter_gets_a_warning() {
+    let mut network = Network::ordering(1, "");
+    let (old, new) = (network.nodes[0].clone(), format!("127.0.0.1:{}", ports::free()));
+    network.run(&format!("ordain network add-node --address {new} --only-files"));
+    let warning = format!("peers know the sole consenter only at {old}");
+    network.assert_prints(
+        &format!("ordain config update-member --remove {old} --output replace.plan"),
+        &warning,
+    );
+    network.assert_prints("ordain config explain replace.plan", &warning);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use client::config_update::UpdateEnvelope;
 use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
 use client::lockout::{Impact, ineffective_revocation};
 use configtx::bundle::BundleError;
-use configtx::validator::consenters::{entries, quorum};
+use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, StructureError};
 use prost::Message as _;
 use protos::ChannelId;
@@ -16,7 +16,7 @@ use protos::wire::common::{Config, ConfigUpdate};
 
 use super::verdict::{self, Usage};
 use crate::connect::tls_for;
-use crate::consenters::{refusal, survey};
+use crate::consenters::{is_at_same_address, refusal, survey};
 use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
 use crate::membership::Transition;
@@ -66,6 +66,7 @@ impl Preflight {
         }
         warnings.extend(shares::key_warnings(Some(current), &new));
         warnings.extend(second_consenter_warning(current, &new));
+        warnings.extend(kept_id_warning(current, &new));
         warn_once(update.channel(), &warnings);
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
         peers::check(current, &new, &mut impact);
@@ -196,6 +197,23 @@ fn second_consenter_warning(current: &Bundle, new: &Bundle) -> Option<String> {
              at that address, and no update can undo that. Test the route from that consenter's machine first. Three \
              Raft or four BFT nodes tolerate one failure"
         )
+    })
+}
+
+/// Fabric's orderer keeps its connection for a BFT consenter's ID.
+fn kept_id_warning(current: &Bundle, new: &Bundle) -> Option<String> {
+    if !current.orderer().is_bft() || !new.orderer().is_bft() {
+        return None;
+    }
+    let after = entries(new);
+    entries(current).iter().find_map(|old| {
+        let moved = after.iter().find(|entry| entry.id == old.id && !is_at_same_address(entry, old))?;
+        Some(format!(
+            "{} gets the ID of consenter {}. Once they have the block, restart the members that run Fabric, if any, one at \
+             a time; until then they send to the old address, and the node may not vote",
+            address(moved),
+            address(old)
+        ))
     })
 }
 

@@ -3,6 +3,8 @@
 
 use client::config_change::facts::plain;
 use client::lockout::Impact;
+use client::removal::tls_issuer;
+use configtx::identity::Certificate;
 use configtx::organization::OrdererOrg;
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, keys};
@@ -10,6 +12,18 @@ use prost::Message as _;
 use protos::wire::common::{Capabilities, ConfigGroup};
 
 use crate::connect::is_same_address;
+
+/// Orderers accept any name in the application group, but peers of Fabric 2.5 and 3.1 crash at all others.
+const APPLICATION_CAPABILITIES: [&str; 8] = [
+    "V1_1",
+    "V1_1_PVTDATA_EXPERIMENTAL",
+    "V1_1_RESOURCETREE_EXPERIMENTAL",
+    "V1_2",
+    "V1_3",
+    "V1_4_2",
+    "V2_0",
+    "V2_5",
+];
 
 /// The addresses at which a config lets peers look for blocks, and its consenters' addresses.
 struct Addresses {
@@ -36,9 +50,51 @@ impl Addresses {
         }
     }
 
+    /// Like [`new`](Self::new), but without the endpoints at which peers reject the node's certificate.
+    fn usable(config: &Bundle) -> Self {
+        let mut addresses = Self::new(config);
+        // Another organisation may list the same address.
+        for (_, endpoint) in foreign_endpoints(config) {
+            let index = addresses.published.iter().position(|one| one == endpoint);
+            if let Some(index) = index {
+                addresses.published.remove(index);
+            }
+        }
+        addresses
+    }
+
     fn publishes_a_consenter(&self) -> bool {
         self.consenters.iter().any(|one| has(&self.published, one))
     }
+}
+
+/// Returns the endpoints that an organisation lists for another organisation's consenter, each after that organisation's
+/// name. Peers verify an endpoint only with the TLS CAs of the organisation that lists it.
+fn foreign_endpoints(config: &Bundle) -> Vec<(&String, &String)> {
+    let mut found = Vec::new();
+    for entry in entries(config) {
+        let Ok(certificate) = Certificate::from_pem(&entry.server_tls_cert) else {
+            continue;
+        };
+        let is_issuer = |org: &&OrdererOrg| {
+            let msp = config.msps().msp(&org.msp_id);
+            msp.is_some_and(|msp| tls_issuer(msp, &certificate).is_some())
+        };
+        let (issuers, others): (Vec<_>, Vec<_>) =
+            config.orderer().organizations.values().partition(is_issuer);
+        // A BFT node can run with a newer certificate than its entry has.
+        for org in others
+            .iter()
+            .filter(|org| !issuers.is_empty() && org.msp_id != entry.msp_id)
+        {
+            let listed = org
+                .endpoints
+                .iter()
+                .filter(|one| is_same_address(one, &address(&entry)));
+            found.extend(listed.map(|endpoint| (&org.name, endpoint)));
+        }
+    }
+    found
 }
 
 /// Unlike `connect::includes`, also matches an address that only peers can resolve, through their overrides.
@@ -85,11 +141,18 @@ enum Loss {
     )]
     SoleConsenter(Vec<String>),
     #[error(
-        "peers will know only {}, where no consenter remains, and will then get no blocks. First publish the address of \
-         a consenter with ordain config set-endpoints, or give the peers an entry in peer.deliveryclient.addressOverrides",
+        "peers will know only {}, where no consenter remains. Unless such an address is a proxy or a consenter's listener \
+         for clients, they will get no blocks. First publish the address of a consenter with ordain config set-endpoints, \
+         or give the peers an entry in peer.deliveryclient.addressOverrides",
         .0.join(", ")
     )]
     Consenters(Vec<String>),
+    #[error(
+        "after the last step, peers keep none of their present orderer addresses ({}). A peer that is offline until then \
+         needs an entry for one of them in peer.deliveryclient.addressOverrides",
+        .0.join(", ")
+    )]
+    Stepwise(Vec<String>),
 }
 
 fn loss(before: &Addresses, after: &Addresses) -> Option<Loss> {
@@ -98,24 +161,24 @@ fn loss(before: &Addresses, after: &Addresses) -> Option<Loss> {
     let hides_global = before.is_global && !after.is_global;
     if !lost.is_empty() && lost.len() == before.published.len() {
         return Some(match lost {
-            lost if follows_sole_consenter(before, after) => Loss::SoleConsenter(lost),
+            lost if !after.published.is_empty() && follows_sole_consenter(before, after) => {
+                Loss::SoleConsenter(lost)
+            }
             lost if hides_global => Loss::GlobalAddresses(lost),
             lost => Loss::Endpoints(lost),
         });
     }
-    // Any other address may be a proxy, or a consenter's listener for clients.
-    let has_left = |one: &String| has(&before.consenters, one) && !has(&after.consenters, one);
-    if !after.published.is_empty() && after.published.iter().all(has_left) {
+    if before.publishes_a_consenter() && !after.publishes_a_consenter() {
         return Some(Loss::Consenters(after.published.clone()));
     }
     (hides_global && !lost.is_empty()).then_some(Loss::SomeGlobalAddresses(lost))
 }
 
 /// Whether the published address moves with the only node, in the same update or after it. A solo config does not list
-/// its node, so any change of an endpoint may be a move.
+/// its node, so any change of an address may be a move, unless it hides the global addresses.
 fn follows_sole_consenter(before: &Addresses, after: &Addresses) -> bool {
     match (&before.consenters[..], &after.consenters[..]) {
-        ([], []) => !before.is_global,
+        ([], []) => !before.is_global || after.is_global,
         ([old], [new]) => old != new || (after.publishes_a_consenter() && !before.publishes_a_consenter()),
         _ => false,
     }
@@ -126,11 +189,32 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
     if current.application().is_none() {
         return;
     }
-    match loss(&Addresses::new(current), &Addresses::new(new)) {
+    let (before, after) = (Addresses::usable(current), Addresses::usable(new));
+    match loss(&before, &after) {
         Some(loss @ (Loss::Endpoints(_) | Loss::GlobalAddresses(_))) => {
             impact.lockouts.push(plain(&loss.to_string()));
         }
         loss => impact.warnings.extend(loss.map(|loss| loss.to_string())),
+    }
+    let known = foreign_endpoints(current);
+    for (name, endpoint) in foreign_endpoints(new).iter().filter(|one| !known.contains(one)) {
+        impact.warnings.push(format!(
+            "peers cannot use endpoint {endpoint} of {name}, because they verify it only with the TLS CAs of {name}. Each \
+             organisation lists only its own nodes with ordain config set-endpoints"
+        ));
+    }
+    for old in before
+        .consenters
+        .iter()
+        .filter(|old| !has(&after.consenters, old))
+    {
+        if after.is_global && has(&after.published, old) {
+            impact.warnings.push(format!(
+                "{old} is still a global orderer address, at which peers' gateways will fail. Replace the global addresses: \
+                 each orderer organisation runs ordain config set-endpoints MSP_ID ADDRESS... --channel {}",
+                new.channel_id()
+            ));
+        }
     }
     let before = current.config().channel_group.as_ref();
     impact
@@ -138,45 +222,57 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
         .extend(capability_warnings(before, new.config().channel_group.as_ref()));
 }
 
+/// Warns if the steps of a plan together take all addresses from the peers, although each step leaves them one.
+pub(crate) fn plan_warning(first: &Bundle, last: &Bundle) -> Option<String> {
+    first.application()?;
+    let found = match loss(&Addresses::usable(first), &Addresses::usable(last))? {
+        Loss::Endpoints(lost) | Loss::GlobalAddresses(lost) => Loss::Stepwise(lost),
+        sole @ Loss::SoleConsenter(_) => sole,
+        _ => return None,
+    };
+    Some(found.to_string())
+}
+
 /// Warns about the capabilities for peers that the root group `after` raises. It may be the write set of an update.
 pub(crate) fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (level, child) in [("channel", None), ("application", Some(keys::APPLICATION))] {
-        let Some(name) = newest_capability(after, child) else {
-            continue;
-        };
-        if newest_capability(before, child).is_none_or(|old| old < name) {
+        let (old, mut added) = (capabilities(before, child), capabilities(after, child));
+        added.retain(|name| !old.contains(name));
+        let is_unknown = |name: &str| child.is_some() && !APPLICATION_CAPABILITIES.contains(&name);
+        for name in added.extract_if(.., |name| is_unknown(name)) {
+            warnings.push(format!(
+                "peers of Fabric 2.5 and 3.1 do not know the {level} capability {name}, so they crash at this block and at \
+                 every restart, which stops their other channels too. Their newest {level} capability is V2_5"
+            ));
+        }
+        // A capability such as `V2_5` is named after the first version that has it, so the names sort by age.
+        if let Some(name) = added
+            .iter()
+            .max()
+            .filter(|name| old.iter().all(|old| old < *name))
+        {
             warnings.push(format!(
                 "Fabric peers that do not know the {level} capability {name}, such as those older than v{}, crash at this \
                  block and at every restart, which stops their other channels too. Have all organisations upgrade their \
                  peers first",
-                name[1..].replace('_', ".")
+                name.trim_start_matches('V').replace('_', ".")
             ));
         }
     }
     warnings
 }
 
-/// A capability such as `V2_5` is named after the first version that has it, so the names sort by age.
-fn newest_capability(root: Option<&ConfigGroup>, child: Option<&str>) -> Option<String> {
-    let group = child.map_or(root, |name| root?.groups.get(name))?;
-    let value = Capabilities::decode(group.values.get(keys::CAPABILITIES)?.value.clone()).ok()?;
-    let is_version = |name: &String| {
-        let digits = name.strip_prefix('V');
-        digits.is_some_and(|digits| digits.starts_with(|first: char| first.is_ascii_digit()))
-    };
-    value.capabilities.into_keys().filter(is_version).max()
+fn capabilities(root: Option<&ConfigGroup>, child: Option<&str>) -> Vec<String> {
+    let group = child.map_or(root, |name| root?.groups.get(name));
+    let value = group.and_then(|group| group.values.get(keys::CAPABILITIES));
+    let decoded = value.and_then(|value| Capabilities::decode(value.value.clone()).ok());
+    decoded.unwrap_or_default().capabilities.into_keys().collect()
 }
 
-/// Returns advice if peers keep using `old`, which is no longer a consenter's address. `new` takes its place.
+/// Returns advice if `old`, which is no longer a consenter's address, stays an endpoint. `new` takes its place.
 pub(crate) fn endpoint_advice(config: &Bundle, old: &str, new: Option<&str>) -> Vec<String> {
-    let (channel, now) = (config.channel_id(), Addresses::new(config));
-    if now.is_global && has(&now.published, old) {
-        return vec![format!(
-            "{old} is still a global orderer address, at which peers' gateways will fail. Replace the global addresses: each \
-             orderer organisation runs ordain config set-endpoints MSP_ID ADDRESS... --channel {channel}"
-        )];
-    }
+    let channel = config.channel_id();
     let advice = |org: &OrdererOrg| {
         let mut endpoints = org.endpoints.clone();
         endpoints.retain(|endpoint| !is_same_address(endpoint, old));

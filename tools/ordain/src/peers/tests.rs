@@ -46,7 +46,19 @@ fn peers_must_keep_one_address() {
             "1/23",
             Some(Consenters(at("1"))),
         ),
-        ("a proxy stays", "19/123", "19/23", None),
+        (
+            "the last published node leaves",
+            "12/23",
+            "12/3",
+            Some(Consenters(at("12"))),
+        ),
+        (
+            "only a former node stays",
+            "12/23",
+            "1/23",
+            Some(Consenters(at("1"))),
+        ),
+        ("peers use a proxy", "9/123", "9/23", None),
         ("peers had no address", "g/123", "1/123", None),
         (
             "a sole consenter moves",
@@ -64,6 +76,19 @@ fn peers_must_keep_one_address() {
         ("its endpoint is mistyped", "1/1", "9/1", Some(Endpoints(at("1")))),
         ("it gets a second", "g1/1", "2/12", Some(GlobalAddresses(at("1")))),
         ("a solo node moves", "1/", "2/", Some(SoleConsenter(at("1")))),
+        (
+            "its global address moves",
+            "g1/",
+            "g2/",
+            Some(SoleConsenter(at("1"))),
+        ),
+        (
+            "its global address is hidden",
+            "g1/",
+            "2/",
+            Some(GlobalAddresses(at("1"))),
+        ),
+        ("it loses its address", "1/", "g/", Some(Endpoints(at("1")))),
     ] {
         assert_eq!(loss(&config(before), &config(after)), expected, "{case}");
     }

@@ -21,7 +21,7 @@ use crate::failure::within;
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
 use crate::warnings::{warn, warn_once};
-use crate::{Failure, output, shares};
+use crate::{Failure, output, peers, shares};
 
 /// The reader of a review.
 pub(super) enum Reader {
@@ -83,6 +83,10 @@ impl Checks<'_> {
         }
         output::step(overview.join("\n"))?;
         warn_about_result(steps);
+        if let [first, .., last] = steps {
+            let warning = peers::plan_warning(&first.before, &last.after);
+            warn_once(&sequence.channel, warning.as_slice());
+        }
         Ok(reports)
     }
 

@@ -31,7 +31,7 @@ use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup, Consenter, OrdererAddresses};
 
 use super::nodes::{application_name, endpoints, is_read_only, orderer_org};
-use super::sequence::Draft;
+use super::sequence::{Draft, root};
 use crate::Failure;
 use crate::config_block::msp_value;
 use crate::connect::includes;
@@ -104,7 +104,8 @@ pub(super) fn plan(
     let is_own = |entry: &Consenter| owners(draft.latest(), entry).contains(msp_id);
     let is_newcomer = !entries(draft.latest()).iter().any(is_own);
     let mut planner = Planner {
-        last_newcomer: difference.arriving.last().filter(|_| is_newcomer).cloned(),
+        is_admission: is_newcomer || is_admission_unfinished(context.history, msp_id),
+        last_arriving: difference.arriving.last().cloned(),
         draft,
         member,
         context,
@@ -156,16 +157,34 @@ fn orderer_group(member: &Member, config: &Bundle) -> Result<ConfigGroup, Failur
     Ok(group)
 }
 
+/// Whether the other organisations have administered the member's endpoints ever since it got its orderer group, as after
+/// an interrupted admission. A later choice of that policy is deliberate.
+fn is_admission_unfinished(history: &[Arc<Bundle>], msp_id: &str) -> bool {
+    let is_held = |config: &Bundle| {
+        let (root, name) = (root(config), &orderer_org(config, msp_id)?.name);
+        let endpoints = root
+            .groups
+            .get(keys::ORDERER)?
+            .groups
+            .get(name)?
+            .values
+            .get(keys::ENDPOINTS)?;
+        Some(endpoints.mod_policy == ORDERER_ADMINS)
+    };
+    let earlier = history.iter().find(|config| is_held(config) != Some(true));
+    earlier.is_some_and(|config| orderer_org(config, msp_id).is_none())
+}
+
 /// Lets the orderer organisation `name` administer its endpoints, which [`orderer_group`] has left to the others.
-fn hand_over_endpoints(config: &mut Config, name: &str) -> Option<()> {
-    let organisations = &mut config
-        .channel_group
-        .as_mut()?
-        .groups
-        .get_mut(keys::ORDERER)?
-        .groups;
-    let endpoints = organisations.get_mut(name)?.values.get_mut(keys::ENDPOINTS)?;
-    (endpoints.mod_policy == ORDERER_ADMINS).then(|| keys::ADMINS.clone_into(&mut endpoints.mod_policy))
+fn hand_over_endpoints(mut config: Config, name: Option<String>) -> Config {
+    let endpoints = config.channel_group.as_mut().zip(name).and_then(|(root, name)| {
+        let org = root.groups.get_mut(keys::ORDERER)?.groups.get_mut(&name)?;
+        org.values.get_mut(keys::ENDPOINTS)
+    });
+    if let Some(endpoints) = endpoints.filter(|value| value.mod_policy == ORDERER_ADMINS) {
+        keys::ADMINS.clone_into(&mut endpoints.mod_policy);
+    }
+    config
 }
 
 fn expel(draft: &mut Draft, msp_id: &str, context: &Context<'_>) -> Result<(), Failure> {
@@ -189,8 +208,9 @@ struct Planner<'a> {
     context: &'a Context<'a>,
     /// The endpoints to delete. The last endpoint stays until there is another one, because `V3_0` requires one.
     withdrawn: Vec<String>,
-    /// The last node to add, if the member has no consenter yet.
-    last_newcomer: Option<Consenter>,
+    /// Whether the other organisations may administer the member's endpoints until this plan has added its nodes.
+    is_admission: bool,
+    last_arriving: Option<Consenter>,
 }
 
 impl Planner<'_> {
@@ -250,19 +270,22 @@ impl Planner<'_> {
             server: new.server_tls_cert.clone(),
         };
         let node = address(new).parse()?;
-        let org = orderer_org(self.draft.latest(), &self.member.msp_id).map(|org| org.name.clone());
-        let completed = org.filter(|_| self.last_newcomer.as_ref() == Some(new));
+        let is_last = self.last_arriving.as_ref() == Some(new);
+        let completed = self.admitted_org().filter(|_| is_last);
         let is_bft = self.draft.latest().orderer().is_bft();
-        self.step(None, &[address(new)], |mut config| {
-            if let Some(name) = completed {
-                hand_over_endpoints(&mut config, &name);
-            }
+        self.step(None, &[address(new)], |config| {
+            let config = hand_over_endpoints(config, completed);
             if is_bft {
                 bft_consenter::add(config, &node, &tls, &enrolment(new))
             } else {
                 add_consenter(config, &node, &tls)
             }
         })
+    }
+
+    fn admitted_org(&self) -> Option<String> {
+        let org = orderer_org(self.draft.latest(), &self.member.msp_id)?;
+        self.is_admission.then(|| org.name.clone())
     }
 
     fn remove(&mut self, old: &Consenter) -> Result<(), Failure> {
@@ -339,13 +362,14 @@ impl Planner<'_> {
         new.retain(|node| !known.is_empty() && !includes(&known, node));
         let removed = self.context.removed.iter().map(ToString::to_string);
         self.withdrawn.extend(removed);
-        self.step(None, &new, Ok)
+        let completed = self.admitted_org();
+        self.step(None, &new, |config| Ok(hand_over_endpoints(config, completed)))
     }
 
     /// Whether peers find the member's nodes through the channel's global addresses, which an endpoint would hide.
     fn uses_global_addresses(&self) -> bool {
         let config = self.draft.latest();
-        self.last_newcomer.is_none()
+        (!self.is_admission || self.last_arriving.is_none())
             && endpoints(config).next().is_none()
             && !config.channel().orderer_addresses.is_empty()
     }

@@ -530,3 +530,44 @@ fn newcomer_gets_each_endpoint_with_its_consenter() {
         assert_eq!(endpoints.mod_policy, keys::ADMINS);
     }
 }
+
+#[test]
+fn interrupted_admission_still_hands_over_the_endpoints() {
+    for (nodes, expected) in [("10 11", "a:10 a:11"), ("10", "a:10")] {
+        let mut channel = Channel::new(RAFT, &[]);
+        channel.update(&file("10 11"), "");
+        channel.0.remove(0);
+        let policy = |channel: &Channel| {
+            let root = root(&channel.0[0]);
+            let endpoints = &root.groups[keys::ORDERER].groups["A"].values[keys::ENDPOINTS];
+            endpoints.mod_policy.clone()
+        };
+        assert_eq!(policy(&channel), ORDERER_ADMINS);
+        channel.update(&file(nodes), "");
+        assert_eq!(channel.endpoints(), expected);
+        assert_eq!(policy(&channel), keys::ADMINS);
+    }
+}
+
+#[test]
+fn endpoint_of_another_organisations_node_does_not_count_for_peers() {
+    for (of_a, of_b, expected) in [
+        ("a:10", "b:11", (0, 0)),
+        ("a:10", "a:10 b:10", (1, 0)),
+        ("b:10", "a:10", (1, 1)),
+    ] {
+        let mut channel = Channel::new(RAFT, &[file("10")]);
+        let publish = |config, name, endpoints: &str| {
+            let endpoints: Vec<_> = endpoints.split(' ').map(|one| one.parse().unwrap()).collect();
+            set_endpoints(config, name, &endpoints)
+        };
+        channel.edit(|config| publish(publish(config, "A", of_a)?, "B", of_b));
+        let mut impact = client::lockout::Impact::default();
+        crate::peers::check(&channel.0[1], &channel.0[0], &mut impact);
+        let foreign = impact
+            .warnings
+            .iter()
+            .filter(|text| text.contains("TLS CAs of B"));
+        assert_eq!((foreign.count(), impact.lockouts.len()), expected, "{impact:?}");
+    }
+}
