@@ -1,7 +1,8 @@
 //! Adds and replaces consenters of running networks, as "Change one channel" in `docs/operating/nodes.md` describes.
 
-use std::fs;
+use std::net::{TcpListener, TcpStream};
 use std::time::SystemTime;
+use std::{fs, io, thread};
 
 use client::config_edit::consenter::{TlsChange, replace_consenter};
 use client::config_update::UpdateEnvelope;
@@ -199,6 +200,9 @@ fn bft_replacement_votes_after_one_update() {
         "to catch up",
     );
     spare.join(&mut network);
+    let restart = "restart the members that run Fabric";
+    network.assert_prints(&replace.replace("--yes", "--output replace.pb"), restart);
+    network.assert_prints("ordain config explain replace.pb", restart);
     network.assert_prints(&replace, "votes in mychannel");
     network.assert_prints(&replace, "nothing to change");
     assert_eq!(network.config().sequence().0, 1);
@@ -207,7 +211,11 @@ fn bft_replacement_votes_after_one_update() {
 
 /// Starts a spare node that the other consenters cannot reach, because its cluster service is on a port that no config has.
 fn start_unreachable(network: &mut Network) -> Spare {
-    let port = ports::free().to_string();
+    start_with_cluster_listener(network, ports::free())
+}
+
+fn start_with_cluster_listener(network: &mut Network, port: u16) -> Spare {
+    let port = port.to_string();
     let settings = [
         ("LISTENADDRESS", "127.0.0.1"),
         ("LISTENPORT", &port),
@@ -270,6 +278,82 @@ fn channel_update_waits_for_a_joined_consenter() {
         spare.address
     ));
     network.assert_prints("ordain channel update --envelope add.pb", "is an active member");
+}
+
+#[test]
+fn channel_update_waits_for_a_consenter_with_a_cluster_listener() {
+    let mut network = Network::ordering(1, "");
+    let port = ports::free();
+    start_with_cluster_listener(&mut network, port);
+    network.run(&format!(
+        "ordain config add-consenter 127.0.0.1:{port} --tls-cert orderer2/tls/server.crt --output add.pb"
+    ));
+    network.assert_prints("ordain channel update --envelope add.pb", "is an active member");
+}
+
+/// Returns the address of a proxy for `target`, which calls `interrupt` before it forwards the first connection.
+fn proxy(target: String, interrupt: impl FnOnce() + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a listener");
+    let address = listener.local_addr().expect("an address").to_string();
+    let mut interrupt = Some(interrupt);
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            if let Some(interrupt) = interrupt.take() {
+                interrupt();
+            }
+            let server = TcpStream::connect(&target).expect("a connection");
+            for pair in [[&client, &server], [&server, &client]] {
+                let [mut from, mut to] = pair.map(|stream| stream.try_clone().expect("a stream"));
+                thread::spawn(move || io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn consenter_that_stops_during_its_addition_fails_the_command() {
+    let mut network = Network::ordering(1, "");
+    let spare = Spare::start(&mut network);
+    spare.join(&mut network);
+    let pid = network.run("cat orderer2.pid");
+    let (_, port) = network.nodes[0].split_once(':').expect("an address");
+    let port = port.parse::<u16>().expect("a port") + ADMIN_PORT_OFFSET;
+    let admin = proxy(format!("127.0.0.1:{port}"), move || {
+        let mut shell = std::process::Command::new("sh");
+        let killed = shell.args(["-c", &format!("kill -9 {pid}")]).status();
+        assert!(killed.expect("a shell").success());
+    });
+    let add = format!(
+        "ordain config add-consenter {} --tls-cert orderer2/tls/server.crt --admin={admin} --yes --timeout 10s",
+        spare.address
+    );
+    network.assert_fails(&add, "the update is committed");
+}
+
+#[test]
+fn responding_node_without_blocks_does_not_count_for_a_move() {
+    let mut network = Network::ordering(3, "");
+    let folder = network.folder.path();
+    let mut file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
+    for node in &mut file.orderers {
+        (node.admin, node.operations) = (None, None);
+    }
+    file.write(&folder.join("client.json")).expect("a file");
+    let [second, third] = [1, 2].map(|index| network.nodes[index].clone());
+    let (_, port) = third.split_once(':').expect("an address");
+    let admin = port.parse::<u16>().expect("a port") + ADMIN_PORT_OFFSET;
+    network.run(&format!(
+        "stop_node 3; order; rm -r orderer3/data; start_node 3
+         until ordain channel list --admin 127.0.0.1:{admin} > list.log 2>&1; do sleep 0.2; done"
+    ));
+    let moved = proxy(second.clone(), || {});
+    network.assert_fails(
+        &format!(
+            "ordain config replace-consenter {second} {moved} -c client.json --yes --no-wait --timeout 10s"
+        ),
+        &format!("{third} is not active"),
+    );
 }
 
 #[test]

@@ -8,12 +8,16 @@ use client::deliver::{DeliverError, Position};
 use client::envelope::EnvelopeSigner;
 use client::participation::{AdminClient, AdminError};
 use client::status::NodeAccess;
+use configtx::validator::consenters::address;
 use futures::future::join_all;
 use protos::ChannelId;
+use protos::wire::common::Consenter;
 use tokio::time::timeout;
 
 use crate::Failure;
+use crate::connect::is_same_address;
 use crate::connect::silence::is_silent;
+use crate::consenters::is_same_node;
 use crate::lookup::channels::listeners;
 use crate::lookup::history::fetch;
 use crate::nodes::Nodes;
@@ -58,6 +62,26 @@ impl Survey {
         }
     }
 
+    /// Gives the node with the keys of `entry` that entry's address. With a separate cluster listener, the connection file
+    /// has another address, and a follower's report has none.
+    pub(crate) async fn identify(&mut self, entry: &Consenter) {
+        let wanted = address(entry);
+        if self.nodes.iter().any(|node| is_same_address(&node.name, &wanted)) {
+            return;
+        }
+        let rename = async |node: &mut NodeAccess| {
+            let admin = node.admin.as_ref().filter(|admin| !is_silent(admin.url()))?;
+            let keys = timeout(RESPONSE_TIMEOUT, admin.keys()).await.ok()?.ok()?;
+            let own = Consenter {
+                identity: keys.enrolment.into(),
+                server_tls_cert: keys.tls?.server.into(),
+                ..Consenter::default()
+            };
+            is_same_node(&own, entry).then(|| node.name.clone_from(&wanted))
+        };
+        join_all(self.nodes.iter_mut().map(rename)).await;
+    }
+
     /// Returns the reports of the nodes that respond.
     pub(crate) async fn reports(&self) -> Reports {
         let queries = self
@@ -94,6 +118,18 @@ pub(crate) async fn role_by_deliver(target: &Target, signer: &EnvelopeSigner) ->
         Ok(role) => role.unwrap_or_else(|failure| Role::Unreachable(failure.to_string())),
         Err(_) => Role::Unreachable(format!("no response within {RESPONSE_TIMEOUT:?}")),
     }
+}
+
+/// Returns the number of blocks that a node serves to a reader, which is 0 if it refuses the request.
+pub(crate) async fn height_by_deliver(target: &Target, signer: &EnvelopeSigner) -> Option<u64> {
+    let query = async {
+        match fetch(&target.connect().await.ok()?, signer, Position::Newest, true).await {
+            Ok(block) => Some(block.number().0.saturating_add(1)),
+            Err(DeliverError::Refused { .. }) => Some(0),
+            Err(_) => None,
+        }
+    };
+    timeout(RESPONSE_TIMEOUT, query).await.ok()?
 }
 
 /// A follower responds like a node that has not joined. A consenter that cannot order serves only best-effort requests.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::participation::{AdminClient, AdminError};
+use configtx::Bundle;
 use configtx::validator::consenters::entries;
 use prost::Message as _;
 use protos::ChannelId;
@@ -21,7 +22,6 @@ use crate::consenters;
 use crate::failure::update_cause;
 use crate::lookup::channels::config_on_node;
 use crate::membership::{Transition, Watch};
-use crate::quorum::reports::Role;
 
 /// How long to wait for the block of an update that adds a consenter, and then for that consenter's vote.
 const ADDITION_TIMEOUT: Duration = Duration::from_mins(1);
@@ -84,6 +84,13 @@ pub(super) async fn submit(
         Ok(current) => preflight.check_as_operator(current, &update, file).await?,
         Err(cause) => preflight.check_without_config(&update, cause)?,
     }
+    let mut added = Vec::new();
+    if let (Ok(before), Some(after), Some(file)) = (&current, &next, file) {
+        for address in (Transition { before, after }).added() {
+            let node = Watch::without_deliver(file, after, address).await;
+            added.push(Box::pin(node.before_addition(after, false)).await);
+        }
+    }
     let mut response = client.update(envelope.clone()).await;
     for other in others {
         let is_not_taken = matches!(&response, Err(AdminError::Refused { reason, .. })
@@ -99,23 +106,15 @@ pub(super) async fn submit(
         );
     }
     print_info(&response?, json)?;
-    if let (Ok(before), Some(after), Some(file)) = (&current, &next, file) {
-        Box::pin(confirm_additions(client, file, Transition { before, after })).await?;
+    if let Some(after) = &next {
+        Box::pin(confirm_additions(client, &added, after)).await?;
     }
     Ok(())
 }
 
-/// Waits for the votes of the added nodes that `file` shows to have the channel. Scripts written for osnadmin may join
-/// a node only after the update.
-async fn confirm_additions(
-    client: &AdminClient,
-    file: &ConnectionFile,
-    transition: Transition<'_>,
-) -> Result<(), Failure> {
-    let config = transition.after;
-    for added in transition.added() {
-        let node = Watch::without_deliver(file, config, added).await;
-        if matches!(node.role().await, Role::NotJoined | Role::Unreachable(_)) {
+async fn confirm_additions(client: &AdminClient, added: &[Watch], config: &Bundle) -> Result<(), Failure> {
+    for node in added {
+        if !node.has_run().await {
             continue;
         }
         let is_committed = async || match config_on_node(client, config.channel_id()).await {

@@ -55,6 +55,8 @@ impl NewNode {
         })
         .await?;
         let (certificates, enrolment) = self.certificates(&session).await?;
+        let mut send = SendArgs::waiting(UPDATE_TIMEOUT).waiting_for_quorum();
+        send.adds_running_node = true;
         let change = ChangeArgs {
             sign_as: how.sign_as,
             output: how.output,
@@ -62,7 +64,7 @@ impl NewNode {
             yes: true,
             preflight: Preflight::default(),
             show: ShowArgs::inherited(),
-            send: SendArgs::waiting(UPDATE_TIMEOUT).waiting_for_quorum(),
+            send,
         };
         change
             .change(&session, |config| {

@@ -150,24 +150,33 @@ impl Submission<'_> {
             terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
         let next = consenters::applied(current, update);
-        let replacement = match &next {
-            Some(next) => Box::pin(replacement::prepare(session, current, next, self.send)).await?,
-            None => None,
-        };
+        let transition = next.as_ref().map(|after| Transition {
+            before: current,
+            after,
+        });
+        let (mut replacement, mut added) = (None, Vec::new());
+        if let Some(transition) = transition {
+            replacement = Box::pin(replacement::prepare(
+                session,
+                current,
+                transition.after,
+                self.send,
+            ))
+            .await?;
+            if replacement.is_none() {
+                added = Box::pin(transition.watch(session, self.send)).await?;
+            }
+        }
         report.submitted = true;
         report.ordered = self.send.send(session, current.sequence(), update).await?;
         self.show.finish(&report)?;
-        let (Some(after), Some(ordered)) = (&next, report.ordered) else {
+        let (Some(transition), Some(ordered)) = (transition, report.ordered) else {
             return Ok(());
         };
         if let Some(Replacement { node, former }) = replacement {
-            return Box::pin(node.confirm(former.as_deref(), after, self.send.wait_max)).await;
+            return Box::pin(node.confirm(former.as_deref(), transition.after, self.send.wait_max)).await;
         }
-        let transition = Transition {
-            before: current,
-            after,
-        };
-        Box::pin(transition.wait(session, ordered.number, self.send.wait_max)).await
+        Box::pin(transition.wait(&added, &session.file, ordered.number, self.send.wait_max)).await
     }
 }
 

@@ -3,19 +3,21 @@
 use std::time::Duration;
 
 use client::ConnectionFile;
-use client::connection::Address;
-use configtx::Bundle;
+use client::connection::{Address, Target};
+use client::tls::ClientTls;
 use configtx::validator::consenters::{address, entries, quorum};
+use configtx::{Bundle, bft};
+use futures::future::join_all;
 use protos::wire::common::Consenter;
 
-use crate::connect::{is_same_address, wait_for};
+use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
 use crate::failure::within;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
 use crate::quorum::NoQuorum;
-use crate::quorum::change::Change;
-use crate::survey::Survey;
+use crate::quorum::change::{Absent, Change, lacks_blocks, proven_height};
+use crate::survey::{Survey, height_by_deliver};
 use crate::warnings::warn_once;
 use crate::{Failure, output};
 
@@ -179,17 +181,48 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
 /// Dials the consenters if the reports neither confirm nor deny the quorum.
 async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), String> {
     let channel = current.channel_id();
-    match change.check(&Survey::new(file, channel).await.reports().await) {
-        Err(NoQuorum::Unconfirmed { .. }) => {}
+    let mut inactive = match change.check(&Survey::new(file, channel).await.reports().await) {
+        Err(NoQuorum::Unconfirmed { inactive, .. }) => inactive,
         verdict => return verdict.map_err(|refusal| refusal.to_string()),
-    }
-    let running = running(file, current).await;
-    match change.check_running(&running.map_err(|failure| failure.to_string())?) {
-        Err(cause) if !cause.risks_a_vote => {
+    };
+    let running = running(file, current)
+        .await
+        .map_err(|failure| failure.to_string())?;
+    inactive.extend(
+        Box::pin(lagging(file, current, &running))
+            .await
+            .unwrap_or_default(),
+    );
+    match change.check_running(&running, &inactive) {
+        Err(
+            cause @ Absent::Unreachable {
+                risks_a_vote: false, ..
+            },
+        ) => {
             let warning = format!("cannot check that the unchanged consenters form a quorum: {cause}");
             warn_once(channel, &[warning]);
             Ok(())
         }
         verdict => verdict.map_err(|refusal| refusal.to_string()),
     }
+}
+
+/// Returns the `running` consenters that lack blocks, or `None` if `file` has no usable identity or TLS settings.
+async fn lagging(file: &ConnectionFile, config: &Bundle, running: &[String]) -> Option<Vec<String>> {
+    let signer = file.for_channel(config.channel_id().as_str()).signer().ok()?;
+    let tls = tls_for(file, config).ok()?.map(ClientTls::without_server_name);
+    let height = async |node: &String| {
+        let target = Target {
+            address: node.parse().ok()?,
+            tls: tls.clone(),
+        };
+        height_by_deliver(&target, &signer).await
+    };
+    let heights = || join_all(running.iter().map(&height));
+    let faulty = bft::faulty_max(config.orderer().consenters.len());
+    let proven = proven_height(heights().await.into_iter().flatten().collect(), faulty);
+    // A busy channel grows between the responses of one query.
+    let later = std::iter::zip(running, heights().await);
+    let behind = later.filter(|(_, height)| height.is_some_and(|height| lacks_blocks(height, proven)));
+    Some(behind.map(|(node, _)| node.clone()).collect())
 }

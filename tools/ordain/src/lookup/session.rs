@@ -28,7 +28,7 @@ const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which the config is read over a new connection. The node or the connection may have failed during a prompt.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node that lags by fewer blocks than this counts as caught up.
-const LAG_TOLERANCE: u64 = 10;
+pub(crate) const LAG_TOLERANCE: u64 = 10;
 
 /// A node's progress in replicating a channel.
 pub(crate) enum Progress {

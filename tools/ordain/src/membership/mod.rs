@@ -16,6 +16,7 @@ use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
 use crate::quorum::reports::{Report, Role};
 use crate::quorum::vote::{NoVote, orders_with, votes};
+use crate::send::SendArgs;
 use crate::survey::Survey;
 use crate::{Failure, output};
 
@@ -45,19 +46,29 @@ impl Transition<'_> {
         self.before.orderer().consensus_type.kind != self.after.orderer().consensus_type.kind
     }
 
-    /// Waits until the update, which is in `block`, has taken effect. Fails if a running node that it adds does not vote.
+    /// Looks for the nodes that the update is about to add.
+    pub(crate) async fn watch(self, session: &Session, send: &SendArgs) -> Result<Vec<Watch>, Failure> {
+        let mut nodes = Vec::new();
+        for added in self.added().iter().filter(|_| !send.no_wait) {
+            let node = Watch::new(session, self.after, added.parse()?).await?;
+            nodes.push(node.before_addition(self.after, send.adds_running_node).await);
+        }
+        Ok(nodes)
+    }
+
+    /// Waits until the update, which is in `block`, has taken effect. Fails if an `added` node has run, but does not vote.
     pub(crate) async fn wait(
         self,
-        session: &Session,
+        added: &[Watch],
+        file: &ConnectionFile,
         block: BlockNumber,
         time_limit: Duration,
     ) -> Result<(), Failure> {
-        for added in self.added() {
-            let node = Watch::new(session, self.after, added.parse()?).await?;
+        for node in added {
             node.confirm_addition(self.after, time_limit).await?;
         }
         if !self.is_migration() && entries(self.after).len() < entries(self.before).len() {
-            wait_for_removal(&session.file, self.after, block, time_limit).await;
+            wait_for_removal(file, self.after, block, time_limit).await;
         }
         Ok(())
     }

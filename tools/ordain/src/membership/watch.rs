@@ -1,5 +1,6 @@
 //! Waits for one node that a change of the consenters adds, moves or replaces.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::ConnectionFile;
@@ -7,7 +8,7 @@ use client::connection::{Address, Target};
 use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
 use configtx::identity::Certificate;
-use configtx::validator::consenters::{entries, quorum};
+use configtx::validator::consenters::{address, entries, quorum};
 use protos::wire::common::Consenter;
 use tokio::time::timeout;
 
@@ -26,6 +27,7 @@ pub(crate) struct Watch {
     survey: Survey,
     /// The way to the node's Deliver service. `None` for a command that uses only admin listeners.
     reader: Option<(Target, EnvelopeSigner)>,
+    has_run: AtomicBool,
 }
 
 impl Watch {
@@ -41,7 +43,31 @@ impl Watch {
             address,
             survey: Survey::new(file, config.channel_id()).await,
             reader: None,
+            has_run: AtomicBool::new(false),
         }
+    }
+
+    /// Looks for the node before the update to `config` adds it. `is_running` tells that the command has already seen it.
+    pub(crate) async fn before_addition(mut self, config: &Bundle, is_running: bool) -> Self {
+        let mut consenters = entries(config).into_iter();
+        if let Some(entry) = consenters.find(|entry| address(entry) == self.address) {
+            self.survey.identify(&entry).await;
+        }
+        self.has_run = AtomicBool::new(is_running || self.has_run().await);
+        self
+    }
+
+    /// Whether the node responds now, or has responded to an earlier call. Without Deliver, it must also have the channel,
+    /// because scripts written for osnadmin may join a node only after the update.
+    pub(crate) async fn has_run(&self) -> bool {
+        let has_run = self.has_run.load(Ordering::Relaxed)
+            || match self.role().await {
+                Role::Unreachable(_) => false,
+                Role::NotJoined => self.reader.is_some(),
+                _ => true,
+            };
+        self.has_run.store(has_run, Ordering::Relaxed);
+        has_run
     }
 
     /// Adds the node's role from Deliver if no listener reports it. Fabric's admin listener shows a consenter without a
@@ -179,7 +205,7 @@ impl Watch {
         config: &Bundle,
         time_limit: Duration,
     ) -> Result<(), Failure> {
-        if !matches!(self.role().await, Role::Unreachable(_)) {
+        if self.has_run().await {
             self.wait_for_vote(config, time_limit).await?;
             eprintln!("{} is an active member of {}", self.address, self.survey.channel);
         }

@@ -1,20 +1,36 @@
 //! Decides whether a channel keeps ordering if a change of its consenters fails.
 
-use super::reports::{Activity, Report, Reports, activity_in};
+use super::reports::{Activity, Report, Reports, listed, listed_and_connected};
 use super::{NoQuorum, remains};
 use crate::connect::includes;
+use crate::lookup::session::LAG_TOLERANCE;
 
-/// The kept consenters that do not respond to this host, if the others are too few for a quorum.
+/// The kept consenters that do not count, if the others are too few for a quorum.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this host cannot reach {}, and no admin listener in the connection file confirms a quorum",
-    absent.join(", ")
-)]
-pub(crate) struct Unreachable {
-    absent: Vec<String>,
-    /// Whether a running node could commit the update and then lose its vote. Otherwise the update does no harm, and the
-    /// consenters may only be unreachable from this host.
-    pub(crate) risks_a_vote: bool,
+pub(crate) enum Absent {
+    #[error("{} is not active", .0.join(", "))]
+    Inactive(Vec<String>),
+    #[error(
+        "this host cannot reach {}, and no admin listener in the connection file confirms a quorum",
+        nodes.join(", ")
+    )]
+    Unreachable {
+        nodes: Vec<String>,
+        /// Whether a running node could commit the update and then lose its vote. Otherwise the update does no harm, and
+        /// the consenters may only be unreachable from this host.
+        risks_a_vote: bool,
+    },
+}
+
+/// Returns the height that more than `faulty` nodes have reached.
+pub(crate) fn proven_height(mut heights: Vec<u64>, faulty: usize) -> u64 {
+    heights.sort_unstable();
+    heights.into_iter().nth_back(faulty).unwrap_or(0)
+}
+
+/// Whether a node that serves `height` blocks cannot vote in a channel that has `proven` blocks.
+pub(crate) fn lacks_blocks(height: u64, proven: u64) -> bool {
+    proven > 0 && (height == 0 || height.saturating_add(LAG_TOLERANCE) < proven)
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,18 +63,8 @@ impl Change {
     pub(crate) fn check(&self, reports: &Reports) -> Result<(), NoQuorum> {
         let informed = reports.nodes.iter().filter(|report| !self.is_cut_off(report));
         let reports: Reports = informed.cloned().collect();
-        let mut kept: Vec<_> = self.kept.iter().map(|address| reports.id_at(address)).collect();
-        remains(&reports, &kept, self.needed())?;
-        // A stopped BFT member stays active for a heartbeat timeout, which Fabric sets to a minute. It therefore counts
-        // only while it is connected.
-        for (report, cluster) in reports.witnesses().filter(|(_, cluster)| cluster.is_bft()) {
-            if let Some(connected) = report.reached_by() {
-                for member in &mut kept {
-                    member.take_if(|id| *id != cluster.id && !connected.contains(id));
-                }
-            }
-        }
-        remains(&reports, &kept, self.needed())
+        let kept: Vec<_> = self.kept.iter().map(|address| reports.id_at(address)).collect();
+        remains(&reports, listed_and_connected, &kept, self.needed())
     }
 
     /// Whether the node has left its address in the config, and therefore misses members that are active.
@@ -70,15 +76,22 @@ impl Change {
         })
     }
 
-    /// Decides without reports, from the consenters that respond at their addresses.
-    pub(crate) fn check_running(&self, running: &[String]) -> Result<(), Unreachable> {
-        let mut absent = self.kept.clone();
-        absent.retain(|node| !includes(running, node));
-        if self.kept.len() >= self.needed() + absent.len() {
+    /// Decides from the consenters that respond at their addresses, except those that are known to be `inactive`.
+    pub(crate) fn check_running(&self, running: &[String], inactive: &[String]) -> Result<(), Absent> {
+        let (inactive, mut nodes): (Vec<_>, Vec<_>) = self
+            .kept
+            .iter()
+            .cloned()
+            .partition(|node| includes(inactive, node));
+        let Some(spare) = nodes.len().checked_sub(self.needed()) else {
+            return Err(Absent::Inactive(inactive));
+        };
+        nodes.retain(|node| !includes(running, node));
+        if nodes.len() <= spare {
             return Ok(());
         }
         let risks_a_vote = self.vacated.iter().any(|node| includes(running, node));
-        Err(Unreachable { absent, risks_a_vote })
+        Err(Absent::Unreachable { nodes, risks_a_vote })
     }
 
     /// Returns how many of the kept consenters must be active. Beside a sole consenter, they cannot form a quorum.
@@ -95,9 +108,7 @@ impl Change {
         let (node, mut others): (Vec<u64>, Vec<u64>) = std::iter::zip(&report.members, &report.addresses)
             .filter_map(|(id, address)| includes(&self.kept, address).then_some(*id))
             .partition(|id| *id == report.id);
-        let active = others
-            .iter()
-            .filter(|id| activity_in(report, **id) != Activity::Inactive);
+        let active = others.iter().filter(|id| listed(own, **id) != Activity::Inactive);
         let connected = others.iter().filter(|id| reached_by.contains(id));
         if node.is_empty() || active.count() >= self.quorum || 1 + connected.count() >= self.quorum {
             return Ok(());
@@ -182,6 +193,28 @@ mod tests {
     }
 
     #[test]
+    fn bft_member_that_misses_others_discounts_only_itself() {
+        let (four, seven) = ("1234", "1234567");
+        // Each list is the view of one member, in the order of the IDs. The last member leaves.
+        for (case, members, lists, is_safe) in [
+            ("a cut between two of six", seven, &["134567", "234567"][..], true),
+            ("one misses the others", seven, &[seven, "127"], true),
+            ("two miss the others", seven, &[seven, "127", "137"], false),
+            ("two are down", seven, &["12347", "12347"], false),
+            ("the leaver misses one", four, &[four, four, four, "124"], true),
+            ("a cut between two of three", four, &[four, "124", "134"], false),
+            ("a needed member misses one", four, &[four, "124"], false),
+        ] {
+            let change = change(members, &members[..members.len() - 1], members.len() * 2 / 3 + 1);
+            let views = std::iter::zip(1.., lists);
+            let reports: Reports = views
+                .map(|(id, list)| member(id, "BFT", members, 3, list))
+                .collect();
+            assert_eq!(change.check(&reports).is_ok(), is_safe, "{case}");
+        }
+    }
+
+    #[test]
     fn kept_consenter_that_reports_a_failure_does_not_count() {
         let nodes = [
             member(1, RAFT, "123", 1, "123"),
@@ -202,14 +235,48 @@ mod tests {
             ("this host reaches none", "123", 3, "", Err(false)),
             ("addition beside a dead node", "1234", 4, "123", Err(false)),
         ] {
-            let checked = change("1234", kept, quorum).check_running(&addresses(running));
+            let checked = change("1234", kept, quorum).check_running(&addresses(running), &[]);
             assert_eq!(
-                checked.map_err(|refusal| refusal.risks_a_vote),
+                checked.map_err(|refusal| matches!(
+                    refusal,
+                    Absent::Unreachable {
+                        risks_a_vote: true,
+                        ..
+                    }
+                )),
                 expected,
                 "{case}"
             );
         }
-        assert_eq!(change("1", "", 1).check_running(&addresses("1")), Ok(()));
+        assert_eq!(change("1", "", 1).check_running(&addresses("1"), &[]), Ok(()));
+    }
+
+    #[test]
+    fn inactive_consenter_does_not_count_although_it_responds() {
+        let check = |running, inactive| {
+            change("12345", "1234", 3).check_running(&addresses(running), &addresses(inactive))
+        };
+        assert_eq!(check("12345", "45"), Ok(()));
+        assert_eq!(check("12345", "34"), Err(Absent::Inactive(addresses("34"))));
+        let (nodes, risks_a_vote) = (addresses("3"), true);
+        assert_eq!(
+            check("1245", "4"),
+            Err(Absent::Unreachable { nodes, risks_a_vote })
+        );
+    }
+
+    #[test]
+    fn node_lacks_blocks_only_behind_a_proven_height() {
+        for (case, heights, faulty, expected) in [
+            ("a short lag", [50, 49, 40], 0, false),
+            ("it is fetching", [50, 49, 5], 0, true),
+            ("it refuses readers", [2, 2, 0], 0, true),
+            ("all refuse this reader", [0, 0, 0], 0, false),
+            ("a faulty node exaggerates", [u64::MAX, 50, 50], 1, false),
+        ] {
+            let proven = proven_height(heights.into(), faulty);
+            assert_eq!(lacks_blocks(heights[2], proven), expected, "{case}");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub(crate) mod stop;
 pub(crate) mod testing;
 pub(crate) mod vote;
 
-use reports::{Activity, Reports};
+use reports::{Activity, Report, Reports, View};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoQuorum {
@@ -23,20 +23,47 @@ pub(crate) enum NoQuorum {
     Inactive { available: usize, inactive: Vec<String> },
     /// The reports neither confirm nor deny the quorum.
     #[error("only {available} members are known to be active")]
-    Unconfirmed { available: usize },
+    Unconfirmed { available: usize, inactive: Vec<String> },
 }
 
 impl NoQuorum {
     fn available(&self) -> usize {
-        let (Self::Inactive { available, .. } | Self::Unconfirmed { available }) = self;
+        let (Self::Inactive { available, .. } | Self::Unconfirmed { available, .. }) = self;
         *available
     }
 }
 
 /// Fails unless `needed` of the `kept` members are active. `None` is a member whose ID no report has.
-fn remains(reports: &Reports, kept: &[Option<u64>], needed: usize) -> Result<(), NoQuorum> {
+///
+/// A BFT member lists only its own contacts, so a member that it misses may still vote with the others. One view with a
+/// quorum is therefore enough, if it does not rely on a member whose own view lacks one.
+fn remains(reports: &Reports, view: View, kept: &[Option<u64>], needed: usize) -> Result<(), NoQuorum> {
+    let has_quorum = |witness: &Report, isolated: &[u64]| {
+        let activity = |id| {
+            if reports.has_failed(id) || isolated.contains(&id) {
+                return Activity::Inactive;
+            }
+            view(witness, id)
+        };
+        count(reports, activity, kept, needed).is_ok()
+    };
+    let bft = || reports.witnesses().filter(|(_, cluster)| cluster.is_bft());
+    let isolated = bft().filter(|(witness, _)| !has_quorum(witness, &[]));
+    let isolated: Vec<_> = isolated.map(|(_, cluster)| cluster.id).collect();
+    if bft().any(|(witness, _)| has_quorum(witness, &isolated)) {
+        return Ok(());
+    }
+    count(reports, |id| reports.activity(view, id), kept, needed)
+}
+
+fn count(
+    reports: &Reports,
+    activity: impl Fn(u64) -> Activity + Copy,
+    kept: &[Option<u64>],
+    needed: usize,
+) -> Result<(), NoQuorum> {
     let ids = || kept.iter().flatten().copied();
-    let with = |activity| ids().filter(move |id| reports.activity(*id) == activity);
+    let with = |wanted| ids().filter(move |id| activity(*id) == wanted);
     let is_reporting = |id: &u64| reports.of_member(*id).is_some();
     let (reporting, others): (Vec<_>, Vec<_>) = with(Activity::Active).partition(is_reporting);
     let others_max = ids().filter(|id| !is_reporting(id)).count();
@@ -48,7 +75,7 @@ fn remains(reports: &Reports, kept: &[Option<u64>], needed: usize) -> Result<(),
         .map(|id| reports.address_of(id))
         .collect();
     if kept.len() >= needed + inactive.len() {
-        return Err(NoQuorum::Unconfirmed { available });
+        return Err(NoQuorum::Unconfirmed { available, inactive });
     }
     Err(NoQuorum::Inactive { available, inactive })
 }

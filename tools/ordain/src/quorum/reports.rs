@@ -108,7 +108,13 @@ pub(super) enum Activity {
     Unknown,
 }
 
-pub(super) fn activity_in(cluster: &Consensus, member: u64) -> Activity {
+/// Finds a member's activity in one node's report.
+pub(super) type View = fn(&Report, u64) -> Activity;
+
+pub(super) fn listed(report: &Report, member: u64) -> Activity {
+    let Some(cluster) = report.cluster() else {
+        return Activity::Unknown;
+    };
     let is_reporting_leader = member == cluster.id && member == cluster.leader;
     if cluster.missing().contains(&member) {
         Activity::Inactive
@@ -116,6 +122,18 @@ pub(super) fn activity_in(cluster: &Consensus, member: u64) -> Activity {
         Activity::Active
     } else {
         Activity::Unknown
+    }
+}
+
+/// A stopped BFT member stays listed for a heartbeat timeout, which Fabric sets to a minute, but loses its connection.
+pub(super) fn listed_and_connected(report: &Report, member: u64) -> Activity {
+    let is_other = report
+        .cluster()
+        .is_some_and(|cluster| cluster.is_bft() && cluster.id != member);
+    let is_disconnected = is_other && report.reached_by().is_some_and(|ids| !ids.contains(&member));
+    match listed(report, member) {
+        Activity::Active if is_disconnected => Activity::Unknown,
+        activity => activity,
     }
 }
 
@@ -188,8 +206,12 @@ impl Reports {
         })
     }
 
+    pub(super) fn has_failed(&self, member: u64) -> bool {
+        self.of_member(member).is_some_and(|own| own.role != Role::Voter)
+    }
+
     /// A member is active if all witnesses list it as active, and it does not report a failure itself.
-    pub(super) fn activity(&self, member: u64) -> Activity {
+    pub(super) fn activity(&self, view: View, member: u64) -> Activity {
         let knowing = self
             .witnesses()
             .filter(|(_, cluster)| cluster.members.contains(&member));
@@ -198,9 +220,8 @@ impl Reports {
         };
         // A node that lacks the member only because it lags has no say.
         let current = self.witnesses().filter(|(report, _)| report.height() >= height);
-        let listed: Vec<_> = current.map(|(_, cluster)| activity_in(cluster, member)).collect();
-        let has_failed = self.of_member(member).is_some_and(|own| own.role != Role::Voter);
-        if has_failed || listed.contains(&Activity::Inactive) {
+        let listed: Vec<_> = current.map(|(report, _)| view(report, member)).collect();
+        if self.has_failed(member) || listed.contains(&Activity::Inactive) {
             Activity::Inactive
         } else if listed.contains(&Activity::Unknown) {
             Activity::Unknown
@@ -227,7 +248,7 @@ mod tests {
             (0, "12", [Unknown; 4]),
         ] {
             let reports = Reports::from_iter([member(1, RAFT, "123", leader, active)]);
-            let found = [1, 2, 3, 4].map(|member| reports.activity(member));
+            let found = [1, 2, 3, 4].map(|member| reports.activity(listed, member));
             assert_eq!(found, expected, "{reports:?}");
         }
     }
@@ -238,7 +259,7 @@ mod tests {
             let mut other = member(2, RAFT, "12", 1, "12");
             other.info.as_mut().unwrap().height = height;
             let reports = Reports::from_iter([member(1, RAFT, "123", 1, "123"), other]);
-            assert_eq!(reports.activity(3), expected, "{height}");
+            assert_eq!(reports.activity(listed, 3), expected, "{height}");
         }
     }
 

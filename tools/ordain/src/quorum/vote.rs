@@ -1,6 +1,6 @@
 //! Decides whether a node votes, and whether the other members reach it.
 
-use super::reports::{Activity, Report, Reports, Role, activity_in};
+use super::reports::{Activity, Report, Reports, Role, listed};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoVote {
@@ -31,7 +31,7 @@ pub(crate) fn votes(reports: &Reports, address: &str) -> Result<(), NoVote> {
     let id = own.cluster().map(|cluster| cluster.id);
     match id
         .or_else(|| reports.id_at(address))
-        .map(|id| reports.activity(id))
+        .map(|id| reports.activity(listed, id))
     {
         Some(Activity::Active) => Ok(()),
         Some(Activity::Inactive) => Err(NoVote::Inactive),
@@ -86,14 +86,13 @@ pub(crate) fn is_reached(reports: &Reports, address: &str, callers: Callers) -> 
             (Callers::AllActive, None) => Err(NoVote::NoReport),
         };
     };
-    if !own.is_some_and(|own| own.is_listed_at(address)) {
+    let Some(own) = own.filter(|own| own.is_listed_at(address)) else {
         return Err(NoVote::OldConfig);
-    }
+    };
     let mut absent = cluster.members.clone();
     absent.retain(|id| *id != cluster.id && !reached_by.contains(id));
     let is_required = |id: &u64| {
-        *id == cluster.leader
-            || (callers == Callers::AllActive && activity_in(cluster, *id) != Activity::Inactive)
+        *id == cluster.leader || (callers == Callers::AllActive && listed(own, *id) != Activity::Inactive)
     };
     let needs_only_leader =
         callers == Callers::Needed && !cluster.is_bft() && ![0, cluster.id].contains(&cluster.leader);

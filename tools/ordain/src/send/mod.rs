@@ -36,6 +36,9 @@ pub(crate) struct SendArgs {
     pub(crate) wait_max: Duration,
     #[arg(skip)]
     waits_for_quorum: bool,
+    /// Whether the command has seen the new consenter running, so that it must vote even if it no longer responds.
+    #[arg(skip)]
+    pub(crate) adds_running_node: bool,
 }
 
 impl SendArgs {
@@ -46,6 +49,7 @@ impl SendArgs {
             no_wait: false,
             wait_max,
             waits_for_quorum: false,
+            adds_running_node: false,
         }
     }
 

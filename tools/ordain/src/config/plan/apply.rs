@@ -80,17 +80,18 @@ pub(super) async fn apply(
     }
     let observer = observer(login, &step.after).filter(|_| !send.no_wait);
     send.no_wait |= observer.is_some();
+    let transition = Transition {
+        before: &current,
+        after: &step.after,
+    };
+    let added = Box::pin(transition.watch(&session, &send)).await?;
     let ordered = send.send(&session, current.sequence(), update).await?;
     if let Some(observer) = observer {
         let is_applied = async || open_after(sequence, step.index + 1, &observer).await;
         wait_for("the step", timeout, is_applied).await?;
     }
     if let Some(ordered) = ordered {
-        let transition = Transition {
-            before: &current,
-            after: &step.after,
-        };
-        Box::pin(transition.wait(&session, ordered.number, timeout)).await?;
+        Box::pin(transition.wait(&added, &session.file, ordered.number, timeout)).await?;
     }
     Ok(Outcome::Applied(ordered))
 }

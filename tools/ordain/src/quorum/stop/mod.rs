@@ -5,7 +5,7 @@ use client::participation::Consensus;
 use client::status::{EXTERNAL, NodeStatus};
 
 use super::remains;
-use super::reports::{Report, Reports, Role};
+use super::reports::{Report, Reports, Role, listed};
 
 /// The treatment of channels that have too few members to tolerate any failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -99,7 +99,8 @@ fn check_stop(
     }
     let is_interrupted = small == SmallChannels::Interrupt && cluster.members.len() == cluster.quorum();
     let kept = members_without(reports, cluster, if is_interrupted { &[] } else { stopping });
-    remains(reports, &kept, cluster.quorum()).map_err(|refusal| Shortfall::new(cluster, refusal.available()))
+    remains(reports, listed, &kept, cluster.quorum())
+        .map_err(|refusal| Shortfall::new(cluster, refusal.available()))
 }
 
 /// Fails unless the members other than `node` form a quorum of `channel` or, if they are too few, are all active. The
@@ -111,7 +112,7 @@ pub(crate) fn check_rotation(nodes: &[NodeStatus], node: &str, channel: &str) ->
         return Ok(());
     };
     let kept = members_without(&reports, cluster, &[node]);
-    remains(&reports, &kept, cluster.quorum().min(kept.len()))
+    remains(&reports, listed, &kept, cluster.quorum().min(kept.len()))
         .map_err(|refusal| Shortfall::new(cluster, refusal.available()))
 }
 

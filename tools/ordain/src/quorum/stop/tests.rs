@@ -136,6 +136,17 @@ fn stop_needs_a_ready_node_whose_list_shows_a_quorum() {
 }
 
 #[test]
+fn bft_views_are_counted_separately() {
+    let mut nodes = healthy("BFT", 7);
+    for (node, missing) in [(0, 2), (1, 1)] {
+        let cluster = nodes[node].channels[0].said.info.consensus.as_mut().unwrap();
+        cluster.active.retain(|id| *id != missing);
+    }
+    assert!(can_stop(&nodes, &["o-6"]));
+    assert!(!can_stop(&nodes, &["o-5", "o-6"]));
+}
+
+#[test]
 fn dead_node_counts_as_failed_only_once() {
     let mut nodes = healthy("etcdraft", 5);
     nodes.truncate(1);
