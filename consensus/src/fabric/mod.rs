@@ -103,6 +103,14 @@ pub fn export_log(
     }
 }
 
+/// Performs the checks of [`export_log`] that need no log.
+pub fn check_ledger_end(kind: &str, end: &LedgerEnd<'_>) -> Result<(), Refusal> {
+    if kind == ETCDRAFT && end.own.is_some() {
+        raft::check_consenter_ids(end)?;
+    }
+    Ok(())
+}
+
 /// Like [`export_log`], for a channel in which the node does not vote. Fabric resumes the log if the node returns to
 /// the channel. `tip` is the ledger's newest block. A lost log yields no files.
 pub fn export_inactive_log(log: &LogState, tip: Option<BlockNumber>) -> Option<Files> {

@@ -136,7 +136,7 @@ pub(super) fn export(log: &LogState, end: &LedgerEnd<'_>, snapshot_bytes: usize)
 }
 
 /// Fabric reads the consenters' IDs only from its newest block, and numbers them from 1 if that block has none.
-fn check_consenter_ids(end: &LedgerEnd<'_>) -> Result<(), Refusal> {
+pub(super) fn check_consenter_ids(end: &LedgerEnd<'_>) -> Result<(), Refusal> {
     let current = BlockMetadata {
         raft_index: 0,
         ..ledger_metadata(end)?

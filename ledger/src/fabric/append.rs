@@ -26,6 +26,12 @@ pub struct FabricPosition {
     end: u64,
 }
 
+impl FabricPosition {
+    pub fn block(self) -> BlockNumber {
+        BlockNumber(self.block)
+    }
+}
+
 /// The last block to keep in a Fabric channel folder, and the position after it.
 #[derive(Debug)]
 pub struct FabricTip {
@@ -44,11 +50,15 @@ impl FabricTip {
     /// Like [`read`](Self::read), but ignores the bytes after `position`. Returns `None` if the block no longer ends
     /// there, or if the folder has a later file.
     pub fn at(folder: Arc<dyn Directory>, position: FabricPosition) -> Result<Option<Self>, FabricError> {
-        let tip = Self::at_or_before(folder, BlockNumber(position.block))?;
+        let tip = Self::at_or_before(folder, position.block())?;
         Ok(tip.filter(|tip| tip.position() == Some(position)))
     }
 
-    fn at_or_before(folder: Arc<dyn Directory>, number: BlockNumber) -> Result<Option<Self>, FabricError> {
+    /// Like [`read`](Self::read), but ignores the blocks after block `number`.
+    pub fn at_or_before(
+        folder: Arc<dyn Directory>,
+        number: BlockNumber,
+    ) -> Result<Option<Self>, FabricError> {
         let mut blocks = FabricBlocks::open(folder)?;
         let count = blocks.remaining_files.len();
         if !(0..count)
@@ -68,6 +78,10 @@ impl FabricTip {
             end: current.offset,
             is_in_last_file: blocks.remaining_files.is_empty(),
         }))
+    }
+
+    pub fn file_name(&self) -> String {
+        file_name(self.file)
     }
 
     /// Returns `None` if a later file exists. Fabric then stopped while it started that file, and its index can name
@@ -153,7 +167,7 @@ impl FabricAppender {
 }
 
 fn truncate(folder: &dyn Directory, tip: &FabricTip) -> io::Result<Arc<dyn File>> {
-    let file = folder.open(&file_name(tip.file))?;
+    let file = folder.open(&tip.file_name())?;
     file.truncate(tip.end)?;
     file.sync()?;
     Ok(file)

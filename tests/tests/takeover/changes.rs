@@ -2,7 +2,10 @@
 
 use std::fs;
 
+use bytes::Bytes;
 use prost::Message as _;
+use protos::wire::common::Block;
+use protos::{SealedBlock, block_file};
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -122,26 +125,27 @@ pub(crate) async fn copy_resumes_beside_a_running_fabric() {
     extend_known_chain(&cluster, &[0], cluster.channel(), &mut chain).await;
 }
 
+const PRUNE: &[&str] = &[
+    "channel",
+    "prune",
+    "fixture",
+    "--older-than",
+    "0s",
+    "--last-copy",
+    "--yes",
+];
+
 /// Takes over the volume, and prunes blocks that Fabric's files lack. Returns the command's output.
 async fn prune_new_blocks(cluster: &mut Cluster) -> String {
     cluster.set_ledger(0, "SegmentSize", "4 KB");
     take_over(cluster, 0).await.expect("a takeover");
-    let prune = [
-        "channel",
-        "prune",
-        "fixture",
-        "--older-than",
-        "0s",
-        "--last-copy",
-        "--yes",
-    ];
-    let output = ended_with(0, &cluster.ordain_at(0, &prune));
+    let output = ended_with(0, &cluster.ordain_at(0, PRUNE));
     assert!(
         !output.contains("handed back"),
         "Fabric has these blocks: {output}"
     );
     cluster.grow(0, 12, &oracle()).await;
-    let output = ended_with(0, &cluster.ordain_at(0, &prune));
+    let output = ended_with(0, &cluster.ordain_at(0, PRUNE));
     cluster.stop(&[0]);
     output
 }
@@ -178,6 +182,39 @@ pub(crate) async fn pruned_blocks_come_from_the_archive_or_close_the_way_back() 
         "Fabric needs every block",
     );
     assert!(fabric_files(&cluster) == before);
+}
+
+pub(crate) async fn interrupted_append_replaces_pruned_blocks_only_if_valid() {
+    let mut cluster = sole_node();
+    let file = cluster.members[0]
+        .data_folder()
+        .join("chains/fixture/blockfile_000000");
+    let old = fs::read(&file).expect("a file");
+    let height = fabric_chain(&cluster, 0, cluster.channel()).len();
+    cluster.set_ledger(0, "SegmentSize", "4 KB");
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    cluster.grow(0, 12, &oracle()).await;
+    let chain = cluster.chain_of(0, &cluster.signer()).await.expect("a chain");
+    ended_with(0, &cluster.ordain_at(0, PRUNE));
+    cluster.stop(&[0]);
+    let decode = |block: &SealedBlock| block.decode().expect("a block");
+    let intact: Vec<_> = chain[height..].iter().map(decode).collect();
+    let append = |blocks: &[Block]| {
+        let records: Vec<_> = blocks.iter().flat_map(block_file::record).collect();
+        fs::write(&file, [&old[..], &records, &[0; 512]].concat()).expect("a file");
+    };
+    let zero_end = |bytes: &mut Bytes| *bytes = [&bytes[..bytes.len() - 16], &[0; 16]].concat().into();
+    let (mut without_data, mut without_signature) = (intact.clone(), intact.clone());
+    zero_end(&mut without_data[0].data.as_mut().expect("data").data[0]);
+    zero_end(&mut without_signature[0].metadata.as_mut().expect("metadata").metadata[0]);
+    for blocks in [without_data, without_signature] {
+        append(&blocks);
+        assert_ledger_tool(&cluster, &["hand-back"], 1, "Fabric needs every block");
+    }
+    append(&intact);
+    assert_ledger_tool(&cluster, &["hand-back"], 0, "Fabric can start");
+    let hashes: Vec<_> = chain.iter().map(|block| *block.hash()).collect();
+    assert_eq!(fabric_chain(&cluster, 0, cluster.channel()), hashes);
 }
 
 pub(crate) async fn older_import_resumes_and_skips_finished_channels() {

@@ -6,7 +6,8 @@
 //! | `stored` | the volumes in `tests/vectors/fabric`, and how Fabric records them |
 //! | `changes` | channels that are joined, removed or pruned between two conversions |
 //! | `index` | when a hand-back keeps Fabric's block index |
-//! | `way_back` | states that a hand-back must accept, the snapshot that it writes, and its dry run |
+//! | `way_back` | states that a hand-back must accept, and the snapshot that it writes |
+//! | `dry_run` | the dry run of a hand-back |
 //! | `refusals` | volumes that must not be converted |
 //! | `interruptions` | a crash or a full disk at each write of both conversions |
 //! | `random` | random round trips with Fabric |
@@ -15,6 +16,7 @@
 //! `ORDAIN_FABRIC_ORDERER`, and Fabric 2.5's orderer in `ORDAIN_FABRIC_2_ORDERER`.
 
 mod changes;
+mod dry_run;
 mod index;
 mod interruptions;
 mod nodes;
@@ -42,6 +44,7 @@ fn main() -> ExitCode {
         changes::pending_joins_and_removals_are_mirrored,
         changes::copy_resumes_beside_a_running_fabric,
         changes::pruned_blocks_come_from_the_archive_or_close_the_way_back,
+        changes::interrupted_append_replaces_pruned_blocks_only_if_valid,
         changes::older_import_resumes_and_skips_finished_channels,
         changes::only_a_removed_consenter_converts_without_its_log,
         index::index_is_kept_while_only_the_last_files_grow,
@@ -49,7 +52,11 @@ fn main() -> ExitCode {
         index::index_on_another_mount_is_emptied,
         way_back::snapshot_has_the_ledgers_copy_of_its_block,
         way_back::missing_snapshot_folder_and_unstarted_channel_are_handed_back,
-        way_back::dry_run_beside_the_node_names_keys_and_unchecked_states,
+        dry_run::keys_and_unchecked_states_are_named_beside_the_node,
+        dry_run::corrupt_block_is_found_in_any_exported_file,
+        dry_run::lost_blocks_are_found_beside_the_node,
+        dry_run::missing_write_access_is_found,
+        dry_run::missing_consenter_ids_are_found_beside_the_node,
         refusals::takeover_needs_listeners_that_can_start,
         refusals::takeover_needs_all_folders_on_one_mount,
         refusals::unmounted_or_restored_ledger_volume_keeps_the_logs,

@@ -1,4 +1,4 @@
-//! States that a hand-back must accept, the snapshot that it writes, and its dry run.
+//! States that a hand-back must accept, and the snapshot that it writes.
 
 use std::fs;
 
@@ -7,14 +7,12 @@ use ledger::disk::RealDisk;
 use prost::Message as _;
 use tests::fixture::cluster::ClusterSpec;
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 
 use crate::nodes::{
-    FENCE, assert_ledger_tool, channel, edit_settings, fabric_chain, fabric_files, files_below, hand_back,
-    order_block, take_over,
+    assert_ledger_tool, channel, fabric_chain, files_below, hand_back, order_block, take_over,
 };
 use crate::refusals::start_empty;
-use crate::stored::{order_in_both_channels, sole_node};
+use crate::stored::sole_node;
 
 /// A Fabric member that lacks only this block stores it, and reads the consenters' IDs from it at its next start.
 pub(crate) async fn snapshot_has_the_ledgers_copy_of_its_block() {
@@ -65,42 +63,4 @@ pub(crate) async fn missing_snapshot_folder_and_unstarted_channel_are_handed_bac
     for command in [&["hand-back", "--dry-run"][..], &["hand-back"]] {
         assert_ledger_tool(&with_snapshot, command, 0, "Fabric needs the Raft snapshots");
     }
-}
-
-pub(crate) async fn dry_run_beside_the_node_names_keys_and_unchecked_states() {
-    const DRY_RUN: &[&str] = &["hand-back", "--dry-run"];
-    let mut cluster = sole_node();
-    assert_ledger_tool(&cluster, DRY_RUN, 0, "nothing to convert");
-    take_over(&mut cluster, 0).await.expect("a takeover");
-    order_in_both_channels(&cluster).await;
-    let before = fabric_files(&cluster);
-    let output = ended_with(0, &cluster.ledger_tool(0, DRY_RUN));
-    let height = cluster.info(0).await.expect("a channel").height;
-    for text in [
-        &format!("channel fixture: height {height}, etcdraft consenter 1"),
-        "not checked while the node runs",
-        "can be handed back",
-    ] {
-        assert!(output.contains(text), "no {text:?} in: {output}");
-    }
-    let for_2_5 = [DRY_RUN, &["--fabric-version", "2.5"]].concat();
-    assert_ledger_tool(&cluster, &for_2_5, 1, "needs Fabric 3");
-
-    let keys = "General:\n  broadcast: {CutWhenIdle: true}\n  Backoff: {MaxDelay: 1s}\n  Tracing:\n";
-    edit_settings(
-        &cluster,
-        0,
-        "General:\n",
-        &format!("Kafka: {{Verbose: false}}\n{keys}"),
-    );
-    let refused = "orderer.yaml: General.Broadcast, Kafka;";
-    assert_ledger_tool(&cluster, DRY_RUN, 3, refused);
-    cluster.stop(&[0]);
-    let output = ended_with(3, &cluster.ledger_tool(0, DRY_RUN));
-    assert!(
-        output.contains("can be handed back") && !output.contains("not checked"),
-        "{output}"
-    );
-    assert!(fabric_files(&cluster) == before && cluster.members[0].data_folder().join(FENCE).exists());
-    assert_ledger_tool(&cluster, &["hand-back"], 0, refused);
 }

@@ -1,17 +1,19 @@
 //! Adds the blocks of one of Ordain's channels to Fabric's files.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use cli::Failure;
 use ledger::disk::RealDisk;
-use ledger::{FabricAppender, FabricBlocks, FabricPosition, FabricTip};
+use ledger::{FabricAppender, FabricBlocks, FabricError, FabricPosition, FabricTip};
 use protos::wire::common::Block;
-use protos::{BlockNumber, Height};
+use protos::{BlockNumber, Height, SealedBlock};
 
 use super::Converter;
 use super::own_ledger::OwnLedger;
 use super::volume::{Sizes, at};
 use crate::tools::ledger::fabric_data::chain_folder;
+use crate::tools::ledger::sequence::Sequence;
 
 pub(super) struct BlockExport {
     ledger: OwnLedger,
@@ -63,10 +65,35 @@ impl BlockExport {
         {
             return Ok(Start::InLastFile(tip));
         }
-        Ok(match FabricTip::read(folder)? {
+        let mut tip = FabricTip::read(Arc::clone(&folder))?;
+        // A power failure can leave holes in the blocks that an attempt has appended after the recorded one.
+        if let Some(recorded) = recorded.map(FabricPosition::block)
+            && tip.as_ref().is_some_and(|tip| tip.block.number() > recorded)
+        {
+            tip = FabricTip::at_or_before(folder, self.last_valid_block()?.max(recorded))?;
+        }
+        Ok(match tip {
             Some(tip) if self.continues(&tip)? => Start::InNewFiles(tip),
             _ => Start::EmptyFolder,
         })
+    }
+
+    /// Verifies Fabric's files as a takeover does. Returns the block before the first invalid one.
+    fn last_valid_block(&self) -> Result<BlockNumber, Failure> {
+        let mut blocks = FabricBlocks::open(RealDisk::at(&self.folder))?;
+        let next = || match blocks.next().transpose() {
+            Err(FabricError::Record { .. }) => Ok(None),
+            read => Ok(read?),
+        };
+        let (mut last, mut is_valid) = (BlockNumber::GENESIS, true);
+        Sequence::for_channel(Some(self.ledger.name.clone())).verify(next, |job| {
+            is_valid &= job.refusal().is_none();
+            if is_valid {
+                last = job.block.number();
+            }
+            Ok(())
+        })?;
+        Ok(last)
     }
 
     fn continues(&self, FabricTip { block: last, .. }: &FabricTip) -> Result<bool, Failure> {
@@ -127,24 +154,45 @@ impl BlockExport {
         Ok(sizes.own.saturating_sub(exported).saturating_add(archived))
     }
 
+    /// Returns the existing file that the export changes.
+    pub(super) fn last_file(&self) -> Option<PathBuf> {
+        self.tip().map(|tip| self.folder.join(tip.file_name()))
+    }
+
+    /// Reads the blocks that [`write`](Self::write) would export.
+    pub(super) fn check_blocks(&self, converter: &Converter<'_>) -> Result<(), Failure> {
+        self.for_each_missing(converter, "checked", |_| Ok(()))
+    }
+
     pub(super) fn write(&self, converter: &Converter<'_>) -> Result<(), Failure> {
-        let (channel, height, path) = (&self.ledger.name, self.height, &self.folder);
+        let path = &self.folder;
         let appender = RealDisk::open(path).and_then(|folder| match &self.start {
             Start::InLastFile(tip) => FabricAppender::in_last_file(folder, tip),
             Start::InNewFiles(_) | Start::EmptyFolder => FabricAppender::in_new_files(folder, self.tip()),
         });
         let mut appender = appender.map_err(at(path))?;
+        self.for_each_missing(converter, "exported", |block| {
+            appender.append(block).map_err(at(path))
+        })?;
+        appender.sync().map_err(at(path))
+    }
+
+    /// `verb` describes `action` in the progress reports.
+    fn for_each_missing(
+        &self,
+        converter: &Converter<'_>,
+        verb: &str,
+        mut action: impl FnMut(&SealedBlock) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let (channel, height) = (&self.ledger.name, self.height);
         for block in self.ledger.blocks(self.first_missing())? {
             let block = block?;
-            appender.append(&block).map_err(at(path))?;
+            action(&block)?;
             converter.report_progress(|| {
-                format!(
-                    "channel {channel}: exported {} of {height} blocks",
-                    block.height()
-                )
+                format!("channel {channel}: {verb} {} of {height} blocks", block.height())
             });
         }
         self.close_files();
-        appender.sync().map_err(at(path))
+        Ok(())
     }
 }

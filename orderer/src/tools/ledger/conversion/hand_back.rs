@@ -8,18 +8,21 @@ use ledger::disk::RealDisk;
 use ledger::{FabricBlocks, LedgerFactory};
 use protos::ChannelId;
 
-use super::plan::{ChannelPlan, Options};
-use super::volume::{at, copy_joins};
+use super::export::BlockExport;
+use super::plan::{ChannelPlan, Options, Plan};
+use super::volume::{INDEX, LOCK, at, check_writable, copy_joins};
 use super::{Converter, in_channel};
-use crate::config::fabric_volume::FabricVersion;
+use crate::config::fabric_volume::{FENCE, FabricVersion};
 use crate::server::ownership::{Owner, remove_folder, rename};
-use crate::tools::ledger::fabric_data::{CHAINS, REMOVALS, chain_folder};
+use crate::tools::ledger::fabric_data::{CHAINS, JOINS, REMOVALS, chain_folder};
 use crate::tools::ledger::folder::{Folder, entries};
 
 /// Keeps the files that are moved out of Fabric's data directory, in numbered subfolders.
 const SET_ASIDE: &str = "set-aside";
-const UNCHECKED: &str = "not checked while the node runs: whether it votes in each channel with a complete log, and \
-    whether it stops during a view change, during a membership change or with accepted envelopes";
+const PENDING: &str = "pendingops";
+const UNCHECKED: &str = "not checked while the node runs: whether it votes in each channel with a complete log, whether \
+    it has lost the directory of a channel that is not listed above, and whether it stops during a view change, during a \
+    membership change or with accepted envelopes";
 
 impl Converter<'_> {
     /// `target` is the version that will start, if the operator has stated it.
@@ -94,14 +97,33 @@ impl Converter<'_> {
         let is_running = Folder::from_config(self.config.clone()).try_lock()?.is_running();
         let ledgers = (!is_running).then(|| self.open_ledgers()).transpose()?;
         let plan = self.plan(ledgers.as_ref(), options)?;
-        for (channel, _) in plan.channels.values().filter_map(|plan| plan.ledger.as_ref()) {
-            self.report(&channel.to_string());
+        self.check_write_access(&plan)?;
+        for (name, plan) in &plan.channels {
+            if let Some((channel, blocks)) = &plan.ledger {
+                blocks.check_blocks(self).map_err(in_channel(name))?;
+                self.report(&channel.to_string());
+            }
         }
         if is_running {
             self.report(UNCHECKED);
         }
         self.report(&format!("{location} can be handed back"));
         Ok(())
+    }
+
+    /// A hand-back fails at the first path that it cannot change, when the node has already stopped.
+    fn check_write_access(&self, plan: &Plan) -> Result<(), Failure> {
+        let (location, fabric) = (&self.fabric.location, self.fabric);
+        let mut paths = vec![location.clone(), self.config.ledger.location.clone()];
+        paths.extend([CHAINS, FENCE, INDEX, LOCK, PENDING, JOINS, REMOVALS].map(|name| location.join(name)));
+        paths.extend([&fabric.wal_dir, &fabric.snap_dir].map(PathBuf::clone));
+        paths.extend(self.own_log_folders().map(Path::to_owned));
+        for (name, channel) in &plan.channels {
+            paths.push(chain_folder(location, name));
+            paths.extend(channel.blocks().and_then(BlockExport::last_file));
+            paths.extend(self.fabric_log_folders(name).map(|(folder, _)| folder));
+        }
+        paths.iter().try_for_each(|path| check_writable(path))
     }
 
     fn check_never_taken_over(&self) -> Result<(), Failure> {

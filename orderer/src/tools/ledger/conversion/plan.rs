@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cli::Failure;
 use configtx::Bundle;
 use consensus::fabric::{
-    Files, Refusal, SNAPSHOT_SUFFIX, complete_snapshot, export_inactive_log, export_log,
+    Files, Refusal, SNAPSHOT_SUFFIX, check_ledger_end, complete_snapshot, export_inactive_log, export_log,
 };
 use consensus::wal::{EngineLog, LogState, Wal as _};
 use ledger::LedgerFactory;
@@ -184,13 +184,16 @@ impl<'a> Planner<'a> {
         let join = awaited_join(&self.converter.config.ledger.location, name, channel)?;
         match (join, self.storage, &plan.ledger) {
             (Some(join), ..) => self.check_join(&join, &log)?,
-            (None, None, _) => {}
+            (None, None, Some((channel, _))) => {
+                check_ledger_end(channel.kind(), &channel.end()).map_err(|refusal| refused(&refusal))?;
+            }
+            (None, None, None) if self.contents.ledgers.contains(name) => return Err(missing_blocks()),
+            (None, None, None) => {}
             (None, Some(_), Some((channel, blocks))) => plan.log = convert_log(&log, channel, blocks)?,
             (None, Some(Storage { ledgers, .. }), None) => {
                 let has_active_log = log.identity.is_some() && log.retired.is_none();
                 if is_lost || has_active_log || ledgers.config_copy(name).is_some() {
-                    return Err(Failure::new("its blocks are missing")
-                        .hint("start Ordain, and join the channel again or remove it from this node"));
+                    return Err(missing_blocks());
                 }
                 plan.log = self.convert_log_of_removed(name, &log);
             }
@@ -275,6 +278,11 @@ fn convert_log(log: &LogState, channel: &Channel, blocks: &BlockExport) -> Resul
         complete_snapshot(files, |number| blocks.block(number))?;
     }
     Ok(files)
+}
+
+fn missing_blocks() -> Failure {
+    Failure::new("its blocks are missing")
+        .hint("start Ordain, and join the channel again or remove it from this node")
 }
 
 fn refused(refusal: &Refusal) -> Failure {

@@ -13,6 +13,8 @@ use ledger::disk::RealDisk;
 use ledger::{FabricBlocks, FactoryError, Inspection, LedgerFactory, LedgerOptions};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use sdk::atomic_file::AtomicFile;
 
 use super::channel::Channel;
@@ -25,6 +27,7 @@ use crate::tools::ledger::folder::entries;
 
 /// Fabric's block index, which it rebuilds if the folder is missing.
 pub(super) const INDEX: &str = "index";
+pub(super) const LOCK: &str = "index/LOCK";
 const READ_BYTES: usize = 64 << 10;
 
 /// The paths of a channel's log files and snapshots in Fabric's directories, by name.
@@ -45,7 +48,7 @@ impl Converter<'_> {
     /// Takes the lock that a running Fabric holds. Returns `None` if Fabric has no index, because Fabric would panic on
     /// an index that contains only a lock file.
     pub(super) fn lock_fabric(&self) -> Result<Option<File>, Failure> {
-        let path = self.fabric.location.join(INDEX).join("LOCK");
+        let path = self.fabric.location.join(LOCK);
         let file = match File::options().read(true).write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(at(&path))?,
@@ -130,7 +133,7 @@ impl Converter<'_> {
     }
 
     /// The two folders may be the same.
-    fn fabric_log_folders(&self, channel: &ChannelId) -> [(PathBuf, &'static str); 2] {
+    pub(super) fn fabric_log_folders(&self, channel: &ChannelId) -> [(PathBuf, &'static str); 2] {
         [
             (self.fabric.wal_dir.join(channel.as_str()), LOG_SUFFIX),
             (self.fabric.snap_dir.join(channel.as_str()), SNAPSHOT_SUFFIX),
@@ -234,6 +237,17 @@ pub(super) fn copy_joins(from: &Path, to: &Path, channels: &BTreeSet<ChannelId>)
         write_file(&join_file(to, channel), &fs::read(&source).map_err(at(&source))?)?;
     }
     Ok(())
+}
+
+/// Succeeds if `path` does not exist.
+pub(super) fn check_writable(path: &Path) -> Result<(), Failure> {
+    match access(path, Access::WRITE_OK) {
+        Ok(()) | Err(Errno::NOENT) => Ok(()),
+        Err(error) => Err(
+            Failure::new(format!("cannot write to {}: {error}", path.display()))
+                .hint("run as the node's user, give that user write access, and try again"),
+        ),
+    }
 }
 
 pub(super) fn write_file(path: &Path, content: &[u8]) -> Result<(), Failure> {
