@@ -17,11 +17,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # The deployment suite needs hybrid cgroups, which the runners lack. Each job makes its own builds.
+      # The deployment suites need hybrid cgroups, which the runners lack. Each job makes its own builds.
       - id: list
         shell: bash
         run: |
-          suites=$(.ci/long --list | awk '$1 != "deployments" && $1 !~ /-build$/ { print $1 }' | jq -cnR '[inputs]')
+          suites=$(.ci/long --list | awk '$1 !~ /^(deployments|fabric-platforms)$/ && $1 !~ /-build$/ { print $1 }' | jq -cnR '[inputs]')
           echo "suites=$suites" >>"$GITHUB_OUTPUT"
 
   long:

@@ -31,10 +31,11 @@ eventually() {
 # prints PATTERN COMMAND...
 prints() { "${@:2}" 2>&1 | tee -a "$log.output" | grep -E -- "$1"; }
 
-# page_lines PAGE : prints each line of the page's command blocks as PAGE/HEADING/NUMBER, a tab, and the line.
+# page_lines PAGE [LANGUAGE] : prints each line of the page's command blocks, or of its blocks in LANGUAGE, as PAGE/HEADING/NUMBER,
+# a tab, and the line.
 page_lines() {
-    awk -v page="$1" '
-        /^```/ { fenced = !fenced; commands = /^```(sh|console)$/; number += commands; next }
+    awk -v page="$1" -v fence='^```('"${2:-sh|console}"')$' '
+        /^```/ { fenced = !fenced; commands = $0 ~ fence; number += commands; next }
         commands { print page "/" heading "/" number "\t" $0 }
         !fenced && sub(/^#+ /, "") { heading = $0; number = 0 }' "/w/source/docs/operating/$1.md"
 }
