@@ -9,7 +9,7 @@ const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
-const { SharedStream } = require('./stream.js');
+const { BROADCAST, Stream } = require('./stream.js');
 const { shared } = require('./window.js');
 
 // All times are in milliseconds.
@@ -26,11 +26,6 @@ const UPLOAD_RATE_MIN = 500;
 const STATEMENT_BYTES_MAX = 64 << 10;
 /** The size limit for each of many concurrent responses. */
 const OPTIONAL_BYTES_MAX = 1 << 20;
-/** An orderer that has accepted any request is expected to accept this size, which is less than a config update. */
-const SHARED_BYTES_MIN = 4 << 10;
-/** A larger request has its own stream, so that its upload delays no other. */
-const SHARED_BYTES_MAX = 64 << 10;
-const BROADCAST = '/orderer.AtomicBroadcast/Broadcast';
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
 const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
@@ -55,12 +50,12 @@ class Orderer {
   #client;
   /** @type {grpc.Client | undefined} */
   #previous;
-  /** @type {Set<grpc.ClientReadableStream<Buffer>>} */
+  /** @type {Set<{ cancel(): void }>} */
   #streams = new Set();
-  /** @type {Map<string, SharedStream>} */
-  #sharedStreams = new Map();
-  /** The size up to which the orderer is expected to accept idempotent requests. */
-  #acceptedBytes = 0;
+  /** @type {Map<object, number>} When each stream without response headers was opened, oldest first. */
+  #starting = new Map();
+  /** @type {Stream[]} Streams of the current connection that have awaited another request. Some may have ended. */
+  #idle = [];
   #isClosed = false;
   #wasInMaintenance = false;
   #sharedPing = shared(() => this.#checkHealth());
@@ -88,13 +83,14 @@ class Orderer {
     [this.#previous, this.#client] = [this.#client, this.#connect()];
     this.#limited?.close();
     this.#limited = undefined;
-    this.#sharedStreams.clear();
+    this.#idle = [];
   }
 
   #connect() {
     /** @type {grpc.ClientOptions} */
     const options = {
       'grpc.max_receive_message_length': this.#responseBytesMax,
+      'grpc.enable_channelz': 0, // its statistics cost CPU time for each message
       'grpc.max_reconnect_backoff_ms': 2000,
       'grpc-node.flow_control_window': 8 << 20, // the default allows only 64 KiB per round trip
       'grpc.use_local_subchannel_pool': 1, // otherwise a new client reuses a dead connection
@@ -120,7 +116,6 @@ class Orderer {
 
   #disconnect() {
     this.isSuspect = true;
-    this.#sharedStreams.clear();
     for (const stream of this.#streams) stream.cancel();
     this.#client.close();
   }
@@ -142,63 +137,81 @@ class Orderer {
 
   /**
    * Sends a request, and waits until its envelope is in a durable block.
-   *
-   * A request with a `group` shares a stream with others of that group, unless it is likely to be rejected. Its result
-   * may then be UNREAD.
    * @param {Buffer} request
    * @param {boolean} isIdempotent
-   * @param {string} [group]
    */
-  async submit(request, isIdempotent, group) {
-    const mayShare = isIdempotent && group && request.length <= this.#acceptedBytes;
-    const answer = await (mayShare ? this.#stream(group).send(request) : this.#submitAlone(request, isIdempotent));
-    if (answer.disposition === Disposition.ORDERED || answer.disposition === Disposition.STALE) {
-      this.#acceptedBytes = Math.min(Math.max(this.#acceptedBytes, request.length, SHARED_BYTES_MIN), SHARED_BYTES_MAX);
-    } else if (mayShare) {
-      this.#acceptedBytes = 0;
-    }
-    return answer;
-  }
-
-  /** @param {Buffer} request @param {boolean} isIdempotent */
-  async #submitAlone(request, isIdempotent) {
+  async submit(request, isIdempotent) {
     const timeout = SILENCE + Math.floor(request.length / UPLOAD_RATE_MIN);
     try {
-      const response = await only(this.#call(BROADCAST, request, timeout, { metadata: mode(isIdempotent) }));
-      return Answer.read(response, isIdempotent);
+      return await (isIdempotent ? this.#submitIdempotent(request, timeout) : this.#submitPlain(request, timeout));
     } catch (error) {
-      return this.#failure(error, true);
+      if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
+      if (!isServiceError(error)) throw error;
+      if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
+        return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
+      }
+      return new Answer(Disposition.UNKNOWN, this.#describe(error));
     }
   }
 
-  /** @param {string} group */
-  #stream(group) {
+  /** @param {Buffer} request @param {number} timeout */
+  async #submitPlain(request, timeout) {
+    const metadata = new grpc.Metadata();
+    metadata.set('x-acknowledge', 'committed');
+    return Answer.read(await only(this.#call(BROADCAST, request, timeout, { metadata })), false);
+  }
+
+  /** @param {Buffer} request @param {number} timeout */
+  async #submitIdempotent(request, timeout) {
     if (this.#isClosed) throw new ClosedError();
-    let stream = this.#sharedStreams.get(group);
-    if (stream?.isOpen) return stream;
-    const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + SILENCE }];
-    const call = client.makeBidiStreamRequest(BROADCAST, unchanged, unchanged, mode(true), options);
-    this.#streams.add(call);
-    call.on('data', () => this.#recordResponse());
-    call.on('error', (error) => this.#recordFailure(error, client, started));
-    call.on('status', () => this.#streams.delete(call));
-    stream = new SharedStream(call, (error, isLargest) => this.#failure(error, isLargest));
-    this.#sharedStreams.set(group, stream);
+    const client = this.#client;
+    const started = performance.now();
+    const stream = this.#takeStream();
+    let mayReuse = false;
+    try {
+      const response = await stream.send(request, timeout);
+      this.#recordResponse();
+      const answer = Answer.read(response, true);
+      const isAccepted = answer.disposition === Disposition.ORDERED || answer.disposition === Disposition.STALE;
+      mayReuse = isAccepted && client === this.#client && !this.#mayLackStreams();
+      return answer;
+    } catch (error) {
+      if (this.#isClosed) throw new ClosedError();
+      if (isServiceError(error)) this.#recordFailure(error, client, started);
+      throw error;
+    } finally {
+      stream.release(mayReuse);
+      if (stream.isOpen) this.#idle.push(stream);
+    }
+  }
+
+  #takeStream() {
+    for (let idle; (idle = this.#idle.pop());) if (idle.isOpen) return idle;
+    /** @type {Stream} */
+    const stream = new Stream(this.#client, {
+      onStart: () => this.#starting.delete(stream),
+      onEnd: () => this.#untrack(stream),
+    });
+    this.#track(stream);
     return stream;
   }
 
-  /**
-   * The result of a request without a valid response. If any request of a stream is too large, the largest is.
-   * @param {unknown} error @param {boolean} isLargest
-   */
-  #failure(error, isLargest) {
-    if (this.#isClosed) throw new ClosedError();
-    if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
-    if (!isServiceError(error)) throw error;
-    if (isLargest && error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
-      return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
-    }
-    return new Answer(Disposition.UNKNOWN, this.#describe(error));
+  /** Orderers and proxies limit the streams of a connection. Reuse must not starve a call that waits for one. */
+  #mayLackStreams() {
+    const oldest = this.#starting.values().next().value;
+    return oldest !== undefined && performance.now() - oldest >= SLOW;
+  }
+
+  /** @param {{ cancel(): void }} stream */
+  #track(stream) {
+    this.#streams.add(stream);
+    this.#starting.set(stream, performance.now());
+  }
+
+  /** @param {{ cancel(): void }} stream */
+  #untrack(stream) {
+    this.#streams.delete(stream);
+    this.#starting.delete(stream);
   }
 
   /**
@@ -311,7 +324,8 @@ class Orderer {
     const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + timeout }];
     const stream = client.makeServerStreamRequest(path, unchanged, unchanged, request, metadata, options);
     const cancel = () => stream.cancel();
-    this.#streams.add(stream);
+    this.#track(stream);
+    stream.on('metadata', () => this.#starting.delete(stream));
     stream.on('error', () => {}); // a cancellation may follow the last read
     signal?.addEventListener('abort', cancel);
     try {
@@ -325,7 +339,7 @@ class Orderer {
       this.#recordFailure(error, client, mayIdle ? -Infinity : started);
       throw error;
     } finally {
-      this.#streams.delete(stream);
+      this.#untrack(stream);
       signal?.removeEventListener('abort', cancel);
       cancel();
     }
@@ -351,14 +365,6 @@ class Orderer {
   #describe(error) {
     return `no response from ${this.address}: ${error.details}${this.failoverError}; ${connectionAdvice(this.#file)}`;
   }
-}
-
-/** @param {boolean} isIdempotent */
-function mode(isIdempotent) {
-  const metadata = new grpc.Metadata();
-  if (isIdempotent) metadata.set('x-idempotent', 'true');
-  else metadata.set('x-acknowledge', 'committed');
-  return metadata;
 }
 
 /**

@@ -34,17 +34,17 @@ const origins = new WeakMap();
  * @param {Buffer} envelope
  * @param {number} height
  * @param {boolean} isShared Whether another object or process may submit it too.
+ * @param {Pick<SignedTransaction, 'txId' | 'data' | 'nonce' | 'type'>} fields Saves the decoding, if they are known.
  * @returns {SignedTransaction}
  */
-function createTransaction(envelope, height, isShared) {
-  const { creator, nonce, data, channelHeader } = readContent(envelope);
+function createTransaction(envelope, height, isShared, { txId, data, nonce, type } = readFields(envelope)) {
   const origin = { envelope, height: Math.max(height, 1), isShared, isExposed: false, areCopiesRejected: false };
   /** @type {SignedTransaction} */
   const transaction = {
-    txId: transactionId(nonce, creator),
-    data: Buffer.from(data),
+    txId,
+    data,
     nonce,
-    type: new Message(channelHeader).uint32(1),
+    type,
     // Every way to copy the transaction calls this.
     get envelope() {
       origin.isExposed = true;
@@ -63,6 +63,13 @@ function createTransaction(envelope, height, isShared) {
   };
   origins.set(transaction, origin);
   return transaction;
+}
+
+/** @param {Buffer} envelope */
+function readFields(envelope) {
+  const { creator, nonce, data, channelHeader } = readContent(envelope);
+  const type = new Message(channelHeader).uint32(1);
+  return { txId: transactionId(nonce, creator), data: Buffer.from(data), nonce, type };
 }
 
 /** @param {SignedTransaction} transaction A result of `createTransaction` or `restore`. */

@@ -107,13 +107,13 @@ class Signer {
    * @param {Uint8Array} data
    * @param {Buffer} nonce
    */
-  envelope(type, data, nonce) {
+  envelope(type, data, nonce, txId = this.txId(nonce)) {
     const now = Date.now();
     const channelHeader = {
       1: type,
       3: encode({ 1: Math.floor(now / 1000), 2: (now % 1000) * 1e6 }),
       4: this.channel,
-      5: this.txId(nonce),
+      5: txId,
       8: this.#tlsCertificateHash,
     };
     const signatureHeader = { 1: this.#identity.creator, 2: nonce };

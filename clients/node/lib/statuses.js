@@ -91,7 +91,7 @@ class Answer {
     return new Answer(reason.includes(Text.NO_CHANNEL) ? RETRY : INVALID, reason, status);
   }
 
-  /** Whether the orderer ends an idempotent stream with this response, and orders none of the later requests. */
+  /** Whether the orderer has rejected the copy, temporarily or permanently. */
   get isRejection() {
     return this.isUnrecognized || this.disposition === Disposition.RETRY || this.disposition === Disposition.INVALID;
   }

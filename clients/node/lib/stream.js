@@ -1,84 +1,98 @@
 'use strict';
-// A Broadcast stream that carries the idempotent requests of several calls (`docs/spec/clients.md`).
+// Reuses Broadcast streams for idempotent requests, because opening a stream is the largest cost of a submission.
+//
+// A stream carries one request at a time. Responses are in order and a rejection ends the stream, so a second request
+// would share the delay or the failure of the first. All times are in milliseconds.
 
-const { Answer, Disposition } = require('./statuses.js');
+const grpc = require('@grpc/grpc-js');
 
-/** Milliseconds for which a stream takes requests, so that one timeout suits them all, and no stream stays idle. */
-const OPEN_FOR = 100;
-/** Limits the wait for earlier requests: gRPC writes one per turn of the event loop, and responses are in order. */
-const REQUESTS_MAX = 32;
-/** The result of a request that the orderer has not ordered, because it followed a rejected one. */
-const UNREAD = new Answer(Disposition.RETRY, 'the orderer has rejected an earlier request on the same stream');
+const BROADCAST = '/orderer.AtomicBroadcast/Broadcast';
+/** The wait for another request. An open stream keeps the process alive. */
+const IDLE_TIMEOUT = 250;
+/** The age at which a stream is no longer reused, so that a proxy can drain its connection. */
+const AGE_MAX = 5_000;
+/** The wait for the orderer to end a stream. A cancellation would appear in its log. */
+const END_TIMEOUT = 5_000;
 
-/** @typedef {{ size: number, resolve: (answer: Answer | Promise<Answer>) => void }} Pending A request without a response. */
-
-class SharedStream {
+/** Uses gRPC's call directly, because the wrapping in a Node.js stream costs more than a request. */
+class Stream {
+  /** Whether the stream takes another request. */
   isOpen = true;
-  /** @type {Pending[]} Oldest first. */
-  #pending = [];
-  #count = 0;
-  /** @type {Answer | undefined} */
-  #last;
+  #openedAt = performance.now();
   #call;
-  #failure;
-  #timer = setTimeout(() => this.#seal(), OPEN_FOR);
+  /** @type {{ resolve: (response: Buffer) => void, reject: (error: Error) => void } | undefined} */
+  #pending;
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
 
   /**
-   * @param {import('@grpc/grpc-js').ClientDuplexStream<Buffer, Buffer>} call
-   * @param {(error: unknown, isLargest: boolean) => Answer} failure The result of a request without a response.
+   * @param {grpc.Client} client
+   * @param {{ onStart: () => void, onEnd: () => void }} events A stream starts with the orderer's headers.
    */
-  constructor(call, failure) {
-    this.#call = call;
-    this.#failure = failure;
-    call.on('data', (response) => this.#receive(response));
-    call.on('error', (error) => this.#fail(error));
-    call.on('end', () => this.#end());
+  constructor(client, { onStart, onEnd }) {
+    const metadata = new grpc.Metadata();
+    metadata.set('x-idempotent', 'true');
+    this.#call = client.getChannel().createCall(BROADCAST, Infinity, null, null, null);
+    this.#call.start(metadata, {
+      onReceiveMetadata: onStart,
+      onReceiveMessage: (response) => this.#receive(response),
+      onReceiveStatus: (status) => {
+        this.#finish(status);
+        onEnd();
+      },
+    });
+    this.#call.startRead();
   }
 
   /**
-   * @param {Buffer} request
-   * @returns {Promise<Answer>}
+   * Returns the response. Rejects with gRPC's status, or with a RangeError if the stream ends normally without one.
+   * @param {Buffer} request @param {number} timeout
+   * @returns {Promise<Buffer>}
    */
-  send(request) {
-    this.#call.write(request);
-    if (++this.#count === REQUESTS_MAX) this.#seal();
-    return new Promise((resolve) => this.#pending.push({ size: request.length, resolve }));
+  send(request, timeout) {
+    this.#setTimer(() => this.cancel(grpc.status.DEADLINE_EXCEEDED, `Deadline exceeded after ${timeout} ms`), timeout);
+    this.#call.sendMessageWithContext({}, request);
+    return new Promise((resolve, reject) => (this.#pending = { resolve, reject }));
+  }
+
+  /** Call this after each `send`. @param {boolean} mayReuse */
+  release(mayReuse) {
+    if (!mayReuse || performance.now() - this.#openedAt >= AGE_MAX) this.#end();
+    else if (this.isOpen) this.#setTimer(() => this.#end(), IDLE_TIMEOUT);
+  }
+
+  #end() {
+    if (!this.isOpen) return;
+    this.isOpen = false;
+    this.#setTimer(() => this.cancel(), END_TIMEOUT);
+    this.#call.halfClose();
+  }
+
+  cancel(code = grpc.status.CANCELLED, details = 'Cancelled on client') {
+    this.isOpen = false;
+    this.#call.cancelWithStatus(code, details);
   }
 
   /** @param {Buffer} response */
   #receive(response) {
-    try {
-      const answer = (this.#last = Answer.read(response, true));
-      this.#pending.shift()?.resolve(answer);
-      if (answer.isRejection) this.#finish(() => UNREAD);
-    } catch (error) {
-      this.#fail(error);
-    }
+    if (!this.#pending) return this.cancel();
+    this.#pending.resolve(response);
+    this.#pending = undefined;
+    this.#call.startRead();
   }
 
-  /** An orderer also ends the stream if its consensus type lacks idempotent submission. */
-  #end() {
-    if (this.#last?.disposition === Disposition.UNSUPPORTED) this.#finish(() => UNREAD);
-    else this.#fail(new RangeError('no response'));
-  }
-
-  /** @param {unknown} error */
-  #fail(error) {
-    const largest = Math.max(...this.#pending.map(({ size }) => size));
-    this.#finish(async (size) => this.#failure(error, size === largest));
-  }
-
-  /** @param {(size: number) => Answer | Promise<Answer>} result */
-  #finish(result) {
-    this.#seal();
-    for (const { size, resolve } of this.#pending.splice(0)) resolve(result(size));
-  }
-
-  #seal() {
-    clearTimeout(this.#timer);
-    if (this.isOpen) this.#call.end();
+  /** @param {grpc.StatusObject} status */
+  #finish({ code, details }) {
     this.isOpen = false;
+    clearTimeout(this.#timer);
+    this.#pending?.reject(code ? Object.assign(new Error(details), { code, details }) : new RangeError('no response'));
+  }
+
+  /** @param {() => void} action @param {number} delay */
+  #setTimer(action, delay) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(action, delay);
   }
 }
 
-module.exports = { SharedStream, UNREAD };
+module.exports = { BROADCAST, Stream };

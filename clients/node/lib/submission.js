@@ -16,7 +16,6 @@ const { SLOW } = require('./orderer.js');
 const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared, originOf } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
-const { UNREAD } = require('./stream.js');
 const { shared } = require('./window.js');
 
 /** @typedef {import('./orderer.js').Orderer} Orderer */
@@ -64,7 +63,11 @@ class Submitter {
   sign(data) {
     const isBft = this.#needsEndorserType || this.#chain.trust.isBft;
     const type = isBft ? HeaderType.ENDORSER_TRANSACTION : HeaderType.MESSAGE;
-    return createTransaction(this.#chain.signer.envelope(type, data, randomBytes(24)), this.#height, false);
+    const { signer } = this.#chain;
+    const nonce = randomBytes(24);
+    const txId = signer.txId(nonce);
+    const envelope = signer.envelope(type, data, nonce, txId);
+    return createTransaction(envelope, this.#height, false, { txId, data: Buffer.from(data), nonce, type });
   }
 
   /** Learns a recent height and the header type for the next transactions. */
@@ -362,37 +365,23 @@ class Round {
     return hasHeight || Boolean(position(answers, this.faulty));
   }
 
-  /**
-   * @param {Orderer} orderer
-   * @returns {Promise<Answer>}
-   */
-  async #send(orderer, mayShare = true) {
+  /** @param {Orderer} orderer */
+  async #send(orderer) {
     const isIdempotent = this.mode !== 'plain';
     let request;
     try {
       await orderer.ping(isIdempotent ? JUST_NOW : 0);
-      // A copy that has had no response must not delay other calls again.
-      mayShare &&= !this.#isHeld(orderer.address);
       request = this.#recordCopy(orderer.address);
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       return new Answer(RETRY, error.message);
     }
-    // Queries have their own streams, because the response to a copy waits for a block.
-    const answer = await orderer.submit(request, isIdempotent, mayShare ? this.mode : undefined);
+    const answer = await orderer.submit(request, isIdempotent);
     const copy = this.transaction.holders.indexOf(orderer.address);
     if (this.mode !== 'query' && copy >= 0 && ![ORDERED, UNKNOWN].includes(answer.disposition)) {
       this.transaction.holders.splice(copy, 1);
     }
-    return answer === UNREAD ? this.#send(orderer, false) : answer;
-  }
-
-  /**
-   * Whether an earlier copy may be pending at this orderer. Raft orderers forward their copies.
-   * @param {string} address
-   */
-  #isHeld(address) {
-    return this.isBft ? this.transaction.holders.includes(address) : this.transaction.holders.length > 0;
+    return answer;
   }
 
   /**
@@ -405,7 +394,7 @@ class Round {
     const isPlain = this.mode === 'plain';
     const { envelope } = originOf(transaction);
     const height = absentBelow(transaction);
-    const isHeld = this.#isHeld(address);
+    const isHeld = this.isBft ? transaction.holders.includes(address) : transaction.holders.length > 0;
     if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil)) || (isPlain && isShared(transaction))) {
       throw new UnavailableError('another copy may be ordered');
     }

@@ -1,5 +1,5 @@
 'use strict';
-// Calls over real gRPC connections to fake orderers: shared streams, stopping `follow`, and logging.
+// Calls over real gRPC connections to fake orderers: reused streams, stopping `follow`, and logging.
 
 const assert = require('node:assert/strict');
 const { EventEmitter, once } = require('node:events');
@@ -8,7 +8,7 @@ const { promisify } = require('node:util');
 const grpc = require('@grpc/grpc-js');
 const { AbortError, RefusedError, UnavailableError, UnknownOutcomeError } = require('../lib/index.js');
 const { Message, encode } = require('../lib/messages.js');
-const { Orderer } = require('../lib/orderer.js');
+const { Orderer, SILENCE, SLOW } = require('../lib/orderer.js');
 const { Disposition, Text } = require('../lib/statuses.js');
 const { clientWith, raft } = require('./fixtures.js');
 
@@ -27,10 +27,13 @@ class FakeOrderer extends EventEmitter {
   /** The data of the copies that were read, for each stream. */
   streams = [];
   ordered = [];
+  /** The number of open streams that have carried a copy. */
+  open = 0;
   deduplicates = true;
 
   async broadcast(call) {
     const [copies, isIdempotent] = [[], call.metadata.get('x-idempotent').length > 0];
+    call.sendMetadata(new grpc.Metadata());
     for await (const bytes of call.iterator({ destroyOnReturn: false })) {
       const request = new Message(bytes);
       const data = (isIdempotent ? request.message(15) : request).message(1).bytes(2).toString();
@@ -38,7 +41,10 @@ class FakeOrderer extends EventEmitter {
         call.write(encode({ 1: 503, 12: STALE, 15: 2 }));
         continue;
       }
-      if (copies.push(data) === 1) this.streams.push(copies);
+      if (copies.push(data) === 1) {
+        this.streams.push(copies);
+        this.open += 1;
+      }
       if (data.startsWith('too large')) break;
       if (data.startsWith('invalid') || !this.deduplicates) {
         call.write(encode({ 1: 403, 12: this.deduplicates ? INVALID : UNSUPPORTED }));
@@ -49,7 +55,9 @@ class FakeOrderer extends EventEmitter {
     }
     if (!copies.at(-1)?.startsWith('too large')) call.end();
     else call.emit('error', { code: grpc.status.RESOURCE_EXHAUSTED, details: Text.MESSAGE_TOO_LARGE });
-    if (copies.length) this.emit('ended');
+    if (!copies.length) return;
+    this.open -= 1;
+    this.emit('ended');
   }
 
   deliver(call) {
@@ -59,29 +67,24 @@ class FakeOrderer extends EventEmitter {
 }
 
 /** Returns a client that has already submitted once. Its channel has only the genesis block. */
-async function connected(context, count = 1, patience = 600_000) {
-  const [fakes, orderers] = [[], []];
-  for (let index = 0; index < count; index++) {
-    const [fake, server] = [new FakeOrderer(), new grpc.Server()];
-    const handlers = {
-      Broadcast: (call) => fake.broadcast(call).catch(() => {}),
-      Deliver: (call) => fake.deliver(call),
-    };
-    server.addService({ Broadcast: method('Broadcast'), Deliver: method('Deliver') }, handlers);
-    const port = await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure());
-    context.after(() => server.forceShutdown());
-    fakes.push(fake);
-    orderers.push({ address: `127.0.0.1:${port}` });
-  }
+async function connected(context, { patience = 600_000, server: options } = {}) {
+  const [fake, server] = [new FakeOrderer(), new grpc.Server(options)];
+  const handlers = {
+    Broadcast: (call) => fake.broadcast(call).catch(() => {}),
+    Deliver: (call) => fake.deliver(call),
+  };
+  server.addService({ Broadcast: method('Broadcast'), Deliver: method('Deliver') }, handlers);
+  const port = await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure());
+  context.after(() => server.forceShutdown());
   context.mock.method(Orderer.prototype, 'block', async () => raft[0]);
-  const client = clientWith(count, { orderers }, patience);
+  const client = clientWith(1, { orderers: [{ address: `127.0.0.1:${port}` }] }, patience);
   context.after(() => client.close());
   // No height expires and no ping is due, so concurrent calls send their copies together.
   const now = Math.ceil(performance.now());
   const clock = context.mock.method(performance, 'now', () => now).mock;
-  await Promise.all([client.submit('first'), once(fakes[0], 'ended')]);
-  for (const fake of fakes) Object.assign(fake, { streams: [], ordered: [] });
-  return { client, fake: fakes[0], fakes, clock };
+  await Promise.all([client.submit('first'), once(fake, 'ended')]);
+  Object.assign(fake, { streams: [], ordered: [] });
+  return { client, fake, clock };
 }
 
 const numbers = (length) => Array.from({ length }, (_, number) => String(number));
@@ -91,75 +94,84 @@ async function outcomes(client, texts) {
   return results.map(({ reason }) => reason?.constructor);
 }
 
-test('concurrent calls share streams and get their own positions', async (context) => {
+test('later calls reuse the streams and get their own positions', async (context) => {
   const { client, fake } = await connected(context);
-  const receipts = await Promise.all(numbers(100).map((text) => client.submitWithReceipt(text)));
-  const received = receipts.map(({ index }) => fake.ordered[index]);
-  assert.deepEqual(received, numbers(100));
-  assert.equal(Math.max(...fake.streams.map(({ length }) => length)), 32);
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  const caller = async (prefix) => {
+    for (const number of numbers(5)) {
+      const { index } = await client.submitWithReceipt(`${prefix} ${number}`);
+      assert.equal(fake.ordered[index], `${prefix} ${number}`);
+    }
+  };
+  await Promise.all(numbers(20).map(caller));
+  assert.deepEqual([fake.ordered.length, fake.streams.length], [100, 20]);
+});
+
+test('a stream ends when it is old or idle', async (context) => {
+  const { client, fake, clock } = await connected(context);
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  await client.submit('0');
+  const later = performance.now() + 60_000;
+  clock.mockImplementation(() => later);
+  await client.submit('1');
+  await client.submit('2');
+  assert.deepEqual(fake.streams, [['0'], ['1', '2']]);
+  context.mock.timers.tick(SLOW);
+  while (fake.open) await once(fake, 'ended');
 });
 
 test('a rejected envelope fails no other call, even without a retry', async (context) => {
-  const { client, fake } = await connected(context, 1, 0);
+  const { client, fake } = await connected(context, { patience: 0 });
   const texts = numbers(60).map((text, index) => (index % 7 === 1 ? 'invalid' : text));
   const expected = texts.map((text) => (text === 'invalid' ? RefusedError : undefined));
   assert.deepEqual(await outcomes(client, texts), expected);
   assert.deepEqual(fake.ordered.sort(), texts.filter((text) => text !== 'invalid').sort());
+  assert.deepEqual(await outcomes(client, texts), expected);
 });
 
-test('an envelope above every accepted size has its own stream', async (context) => {
-  const { client, fake } = await connected(context, 1, 0);
-  const large = 'invalid'.padEnd(5000);
-  assert.deepEqual(await outcomes(client, ['0', large, '1']), [undefined, RefusedError, undefined]);
-  assert.deepEqual(fake.streams.find((copies) => copies.includes(large)).length, 1);
+test('a size limit of gRPC refuses exactly the requests that exceed it', async (context) => {
+  const { client } = await connected(context, { patience: 0 });
+  const texts = ['0', 'too large'.padEnd(100), '1', 'too large'.padEnd(200)];
+  assert.deepEqual(await outcomes(client, texts), [undefined, RefusedError, undefined, RefusedError]);
 });
 
-test('a size limit of gRPC refuses no other request of the stream', async (context) => {
-  const { client } = await connected(context);
-  context.mock.method(process, 'emitWarning', () => {});
-  const texts = ['0', 'too large'.padEnd(100), '1', '2'];
-  assert.deepEqual(await outcomes(client, texts), [undefined, RefusedError, undefined, undefined]);
-});
-
-test('an aborted call is not resent after a rejection', async (context) => {
-  const [{ client, fake }, abort] = [await connected(context), new AbortController()];
-  const calls = [client.submit('slow'), assert.rejects(client.submit('invalid'), RefusedError)];
-  const aborted = assert.rejects(client.submit('aborted', { signal: abort.signal }), UnknownOutcomeError);
-  calls.push(aborted, client.submit('last'));
-  await once(fake, 'slow');
-  abort.abort();
+test('a slow copy delays neither the receipt nor the refusal of another call', async (context) => {
+  const { client, fake } = await connected(context, { patience: 0 });
+  const slow = outcomes(client, ['slow']);
+  const [others] = await Promise.all([outcomes(client, ['0', 'invalid', '1']), once(fake, 'slow')]);
+  assert.deepEqual(others, [undefined, RefusedError, undefined]);
   fake.emit('release');
-  await Promise.all(calls);
-  assert.deepEqual(fake.ordered, ['slow', 'last']);
+  assert.deepEqual(await slow, [undefined]);
 });
 
-test('all calls of a stream fall back, and each plain copy has its own stream', async (context) => {
-  const { client, fake } = await connected(context, 1, 0);
+test('a copy without a response times out, and its stream is not reused', async (context) => {
+  const { client, fake } = await connected(context, { patience: 0 });
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  const slow = assert.rejects(client.submit('slow'), UnknownOutcomeError);
+  await once(fake, 'slow');
+  context.mock.timers.tick(SILENCE + 100);
+  await slow;
+  context.mock.timers.reset();
+  await client.submit('next');
+  assert.deepEqual(fake.streams, [['slow'], ['next']]);
+});
+
+test('a reused stream yields to a call that waits for a free stream', async (context) => {
+  const { client, fake, clock } = await connected(context, { server: { 'grpc.max_concurrent_streams': 1 } });
+  const [first, waiting] = [client.submit('slow').then(() => client.submit('later')), client.submit('waiting')];
+  await once(fake, 'slow');
+  const later = performance.now() + SLOW;
+  clock.mockImplementation(() => later);
+  fake.emit('release');
+  await Promise.all([first, waiting]);
+  assert.deepEqual(fake.ordered, ['slow', 'waiting', 'later']);
+});
+
+test('each plain copy has its own stream', async (context) => {
+  const { client, fake } = await connected(context, { patience: 0 });
   fake.deduplicates = false;
   assert.deepEqual(await outcomes(client, numbers(5)), Array(5).fill(RefusedError));
   assert.deepEqual(fake.streams.map(String).sort(), [...numbers(5), ...numbers(5)].sort());
-});
-
-test('a slow copy delays no query and no later stream', async (context) => {
-  const { client, fake } = await connected(context);
-  const calls = ['slow', ...numbers(31)].map((text) => client.submit(text));
-  await once(fake, 'slow');
-  await client.submit({ ...client.sign('queried') });
-  assert.deepEqual(fake.ordered, ['queried']);
-  fake.emit('release');
-  await Promise.all(calls);
-});
-
-test('calls behind a slow copy move to the next orderer', async (context) => {
-  const { client, fakes, clock } = await connected(context, 2);
-  const slow = assert.rejects(client.submit('slow'), UnknownOutcomeError);
-  const others = outcomes(client, numbers(3));
-  await once(fakes[0], 'slow');
-  clock.restore();
-  assert.deepEqual(await others, Array(3).fill(undefined));
-  assert.deepEqual([fakes[0].ordered, fakes[1].ordered.sort()], [[], numbers(3)]);
-  client.close();
-  await slow;
 });
 
 test('a signal or return() ends a waiting follow and its stream', async (context) => {

@@ -27,14 +27,10 @@ export class Orderer {
     ping(unlessHeardWithin?: number): Promise<void>;
     /**
      * Sends a request, and waits until its envelope is in a durable block.
-     *
-     * A request with a `group` shares a stream with others of that group, unless it is likely to be rejected. Its result
-     * may then be UNREAD.
      * @param {Buffer} request
      * @param {boolean} isIdempotent
-     * @param {string} [group]
      */
-    submit(request: Buffer, isIdempotent: boolean, group?: string): Promise<Answer>;
+    submit(request: Buffer, isIdempotent: boolean): Promise<Answer>;
     /**
      * Requests blocks.
      * @param {Buffer} request

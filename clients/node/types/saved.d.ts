@@ -34,9 +34,10 @@ export function absentBelow(transaction: SignedTransaction): number;
  * @param {Buffer} envelope
  * @param {number} height
  * @param {boolean} isShared Whether another object or process may submit it too.
+ * @param {Pick<SignedTransaction, 'txId' | 'data' | 'nonce' | 'type'>} fields Saves the decoding, if they are known.
  * @returns {SignedTransaction}
  */
-export function createTransaction(envelope: Buffer, height: number, isShared: boolean): SignedTransaction;
+export function createTransaction(envelope: Buffer, height: number, isShared: boolean, { txId, data, nonce, type }?: Pick<SignedTransaction, "txId" | "data" | "nonce" | "type">): SignedTransaction;
 /**
  * Whether a block entry is a copy. The ID would not do, because it hashes nonce and creator without a separator.
  * @param {Buffer} entry

@@ -33,7 +33,7 @@ export class Signer {
      * @param {Uint8Array} data
      * @param {Buffer} nonce
      */
-    envelope(type: number, data: Uint8Array, nonce: Buffer): Buffer<ArrayBuffer>;
+    envelope(type: number, data: Uint8Array, nonce: Buffer, txId?: string): Buffer<ArrayBuffer>;
     #private;
 }
 /**

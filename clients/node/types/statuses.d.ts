@@ -17,7 +17,7 @@ export class Answer {
     disposition: number;
     reason: string;
     status: number;
-    /** Whether the orderer ends an idempotent stream with this response, and orders none of the later requests. */
+    /** Whether the orderer has rejected the copy, temporarily or permanently. */
     get isRejection(): boolean;
     /** Whether the orderer is not a member of the channel. */
     get lacksChannel(): boolean;

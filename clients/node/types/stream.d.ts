@@ -1,25 +1,25 @@
-/**
- * A request without a response.
- */
-export type Pending = {
-    size: number;
-    resolve: (answer: Answer | Promise<Answer>) => void;
-};
-/** @typedef {{ size: number, resolve: (answer: Answer | Promise<Answer>) => void }} Pending A request without a response. */
-export class SharedStream {
+export const BROADCAST: "/orderer.AtomicBroadcast/Broadcast";
+/** Uses gRPC's call directly, because the wrapping in a Node.js stream costs more than a request. */
+export class Stream {
     /**
-     * @param {import('@grpc/grpc-js').ClientDuplexStream<Buffer, Buffer>} call
-     * @param {(error: unknown, isLargest: boolean) => Answer} failure The result of a request without a response.
+     * @param {grpc.Client} client
+     * @param {{ onStart: () => void, onEnd: () => void }} events A stream starts with the orderer's headers.
      */
-    constructor(call: import("@grpc/grpc-js").ClientDuplexStream<Buffer, Buffer>, failure: (error: unknown, isLargest: boolean) => Answer);
+    constructor(client: grpc.Client, { onStart, onEnd }: {
+        onStart: () => void;
+        onEnd: () => void;
+    });
+    /** Whether the stream takes another request. */
     isOpen: boolean;
     /**
-     * @param {Buffer} request
-     * @returns {Promise<Answer>}
+     * Returns the response. Rejects with gRPC's status, or with a RangeError if the stream ends normally without one.
+     * @param {Buffer} request @param {number} timeout
+     * @returns {Promise<Buffer>}
      */
-    send(request: Buffer): Promise<Answer>;
+    send(request: Buffer, timeout: number): Promise<Buffer>;
+    /** Call this after each `send`. @param {boolean} mayReuse */
+    release(mayReuse: boolean): void;
+    cancel(code?: grpc.status, details?: string): void;
     #private;
 }
-/** The result of a request that the orderer has not ordered, because it followed a rejected one. */
-export const UNREAD: Answer;
-import { Answer } from "./statuses.js";
+import grpc = require("@grpc/grpc-js");
