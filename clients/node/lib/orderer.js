@@ -173,7 +173,7 @@ class Orderer {
       this.#recordResponse();
       const answer = Answer.read(response, true);
       const isAccepted = answer.disposition === Disposition.ORDERED || answer.disposition === Disposition.STALE;
-      mayReuse = isAccepted && client === this.#client && !this.#mayLackStreams();
+      mayReuse = isAccepted && client === this.#client && !this.#hasOvertaken(started);
       return answer;
     } catch (error) {
       if (this.#isClosed) throw new ClosedError();
@@ -196,10 +196,13 @@ class Orderer {
     return stream;
   }
 
-  /** Orderers and proxies limit the streams of a connection. Reuse must not starve a call that waits for one. */
-  #mayLackStreams() {
-    const oldest = this.#starting.values().next().value;
-    return oldest !== undefined && performance.now() - oldest >= SLOW;
+  /**
+   * Whether a stream that was opened before a completed request has still not started. Orderers and proxies limit the
+   * streams of a connection, so it may be waiting for the stream of that request.
+   * @param {number} sentAt
+   */
+  #hasOvertaken(sentAt) {
+    return (this.#starting.values().next().value ?? Infinity) < sentAt;
   }
 
   /** @param {{ cancel(): void }} stream */

@@ -10,7 +10,7 @@ const BROADCAST = '/orderer.AtomicBroadcast/Broadcast';
 /** The wait for another request. An open stream keeps the process alive. */
 const IDLE_TIMEOUT = 250;
 /** The age at which a stream is no longer reused, so that a proxy can drain its connection. */
-const AGE_MAX = 5_000;
+const AGE_MAX = 30_000;
 /** The wait for the orderer to end a stream. A cancellation would appear in its log. */
 const END_TIMEOUT = 5_000;
 

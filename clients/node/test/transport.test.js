@@ -156,15 +156,19 @@ test('a copy without a response times out, and its stream is not reused', async 
   assert.deepEqual(fake.streams, [['slow'], ['next']]);
 });
 
-test('a reused stream yields to a call that waits for a free stream', async (context) => {
+test('a reused stream overtakes a call that waits for a free stream only once', async (context) => {
   const { client, fake, clock } = await connected(context, { server: { 'grpc.max_concurrent_streams': 1 } });
-  const [first, waiting] = [client.submit('slow').then(() => client.submit('later')), client.submit('waiting')];
-  await once(fake, 'slow');
-  const later = performance.now() + SLOW;
-  clock.mockImplementation(() => later);
-  fake.emit('release');
-  await Promise.all([first, waiting]);
-  assert.deepEqual(fake.ordered, ['slow', 'waiting', 'later']);
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  let now = performance.now();
+  clock.mockImplementation(() => (now += 0.001));
+  const caller = async () => {
+    for (const number of numbers(4)) await client.submit(number);
+  };
+  const [busy, waiting] = [caller(), client.submit('waiting')];
+  await waiting;
+  assert.deepEqual(fake.ordered, ['0', '1', 'waiting']);
+  context.mock.timers.tick(SLOW);
+  await busy;
 });
 
 test('each plain copy has its own stream', async (context) => {
