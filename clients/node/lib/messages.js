@@ -1,7 +1,7 @@
 'use strict';
 // The subset of Fabric's protocol messages that a client needs.
 
-const { createHash } = require('node:crypto');
+const crypto = require('node:crypto');
 
 const VARINT = 0;
 const FIXED64 = 1;
@@ -36,7 +36,10 @@ const HeaderType = { MESSAGE: 0, CONFIG: 1, ENDORSER_TRANSACTION: 3, DELIVER_SEE
 
 /** @param {...Uint8Array} parts */
 function sha256(...parts) {
-  const hash = createHash('sha256');
+  // Node.js 20.12 has added this function, which is cheaper for the small inputs of a submission.
+  if (parts.length <= 2 && typeof crypto.hash === 'function')
+    return crypto.hash('sha256', Buffer.concat(parts), 'buffer');
+  const hash = crypto.createHash('sha256');
   for (const part of parts) hash.update(part);
   return hash.digest();
 }
