@@ -159,10 +159,11 @@ impl Payments {
         self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash).unwrap_or(true)
     }
 
-    /// Whether an outgoing lock with this hash is requested or exists, or its preimage is known.
+    /// Whether an outgoing lock with this hash is requested or exists, or its preimage is known and may be a receipt.
     pub(crate) fn is_locked_or_paid(&self, hash: &Hash) -> Result<bool, StoreError> {
         let is_listed = |id: &Id| !self.find(id, |listed| listed.hash == Some(*hash)).is_empty();
-        Ok(self.ids().iter().any(is_listed) || self.0.preimages.try_get(hash)?.is_some())
+        let is_used = self.ids().iter().any(is_listed) || self.0.preimages.try_get(hash)?.is_some();
+        Ok(is_used && !self.is_foreign(hash)?)
     }
 
     /// Like [`pay_until_decided`](Self::pay_until_decided) for one payment, unless `is_duplicate` accepts an undecided

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use services::Account;
 use services::member::{Invoice, PaymentError, Payments};
 use services::state::operations::Paid;
+use services::wire::payments::Verdict;
 use tonic::{Response, Status};
 
 use super::channels::{Channel, Channels};
@@ -137,6 +138,11 @@ async fn pay(
         if may_succeed {
             undecided(format!(
                 "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"
+            ))
+        } else if matches!(error, PaymentError::PassedOver(Verdict::Used)) {
+            outcomes::refused(failed(
+                "this member has not paid the invoice and cannot pay it, because another payment has used \
+                 its hash; ask the payee whether the amount is still due, and if so for a new invoice",
             ))
         } else {
             payment_error(error)

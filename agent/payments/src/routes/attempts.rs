@@ -1,13 +1,13 @@
 //! Records which invoice this member pays with each hash.
 //!
 //! A preimage is the receipt for every invoice with its hash, and a payee can sign any invoice for a hash that it has
-//! seen. The preimage alone therefore does not show who received how much.
+//! seen. The preimage alone therefore does not show who received how much, or that this member has paid.
 
 use prost::Message as _;
 
 use super::Invoice;
 use super::cleanup::{ATTEMPT, RECEIPT_RETENTION, unused_key};
-use crate::preimages::Hash;
+use crate::preimages::{Hash, Preimage};
 use crate::wire::payments::Verdict;
 use crate::{PaymentError, Payments};
 use state::fold::{Writes, key};
@@ -15,9 +15,16 @@ use state::operations::Paid;
 use state::store::StoreError;
 
 const ATTEMPTS: &[u8] = b"attempt/";
+/// Key prefix of the empty records that mark the preimages of incoming locks. Their absence proves nothing, because
+/// agents up to 0.6.0 wrote none.
+const INCOMING: &[u8] = b"incoming/";
 
 pub(super) fn attempt_key(hash: &Hash) -> Vec<u8> {
     key(&[ATTEMPTS, hash])
+}
+
+pub(super) fn incoming_key(hash: &Hash) -> Vec<u8> {
+    key(&[INCOMING, hash])
 }
 
 impl From<&Invoice> for Paid {
@@ -31,14 +38,28 @@ impl From<&Invoice> for Paid {
 }
 
 impl Payments {
-    /// Returns what this member has paid with `hash`, or may still pay. There is no record of a payment that this member
-    /// has only forwarded, or that an agent up to 0.6.0 has made.
+    /// Returns what this member has paid with `hash`, or may still pay. There is no record of a payment that an agent up
+    /// to 0.6.0 has made.
     #[doc(hidden)]
     pub fn paid_with(&self, hash: &Hash) -> Result<Option<Paid>, StoreError> {
         if !self.is_locked_or_paid(hash)? {
             return Ok(None);
         }
         self.0.store.read(&attempt_key(hash))
+    }
+
+    /// Whether the preimage of `hash` stems from a payment that this member has forwarded or received. The member has
+    /// then not paid with this hash, because it accepts an incoming lock only while it has no outgoing one.
+    pub(crate) fn is_foreign(&self, hash: &Hash) -> Result<bool, StoreError> {
+        Ok(self.0.store.get(&incoming_key(hash))?.is_some())
+    }
+
+    /// Returns a known preimage if it is the receipt for this member's own payment.
+    pub(super) fn own_receipt(&self, hash: &Hash, preimage: Preimage) -> Result<Preimage, PaymentError> {
+        if self.is_foreign(hash)? {
+            return Err(PaymentError::PassedOver(Verdict::Used));
+        }
+        Ok(preimage)
     }
 
     /// Call this before requesting the lock. It replaces the record of a failed attempt.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::attempts::attempt_key;
+use super::attempts::{attempt_key, incoming_key};
 use super::{MAX_LOCK_LIFETIME, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
@@ -47,8 +47,9 @@ impl Payments {
         let hash = hash(&preimage);
         // Without an incoming lock, the preimage is the receipt for this member's own payment.
         if self.has_incoming(&hash) {
-            let entry = self.index_entry(&hash, Duration::ZERO);
-            self.0.preimages.learn_with(preimage, entry).await?;
+            let mut writes = self.index_entry(&hash, Duration::ZERO);
+            writes.insert(incoming_key(&hash), Some(Vec::new()));
+            self.0.preimages.learn_with(preimage, writes).await?;
         } else {
             let entry = self.index_entry(&hash, RECEIPT_RETENTION);
             self.0.preimages.store_receipt(preimage, entry).await?;
@@ -144,7 +145,7 @@ impl Payments {
             };
             if value != ATTEMPT {
                 hashes.push(hash);
-                writes.extend([(invoice_key(&hash), None), (attempt_key(&hash), None)]);
+                writes.extend([invoice_key, attempt_key, incoming_key].map(|key_of| (key_of(&hash), None)));
             } else if !self.may_pay(&hash) {
                 writes.insert(attempt_key(&hash), None);
             }

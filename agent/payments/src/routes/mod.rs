@@ -100,10 +100,10 @@ impl Payments {
 
     /// Pays an invoice through the hops in `route`, nearest first. Each hop is an account, or a name in the previous
     /// hop's settings. If the route is empty, the payee must be a partner. Returns the preimage, which together with
-    /// the invoice proves the payment. Idempotent.
+    /// the invoice proves the payment. Idempotent. Fails if this member has forwarded another payment with the same hash.
     pub async fn send_over(&self, route: &[String], invoice: &Invoice) -> Result<Preimage, PaymentError> {
-        if let Some(receipt) = self.0.preimages.try_get(&invoice.hash)? {
-            return Ok(receipt);
+        if let Some(preimage) = self.0.preimages.try_get(&invoice.hash)? {
+            return self.own_receipt(&invoice.hash, preimage);
         }
         if route.len() > ROUTE_MAX {
             return Err(PaymentError::RouteTooLong);
@@ -121,7 +121,9 @@ impl Payments {
                 }
             });
         }
-        outcome.await.map_err(|_| PaymentError::Stopping)?
+        // The call may have waited for a lock that this member forwards.
+        let preimage = outcome.await.map_err(|_| PaymentError::Stopping)??;
+        self.own_receipt(&invoice.hash, preimage)
     }
 
     async fn begin_route(&self, route: &[String], invoice: &Invoice) -> Result<(), PaymentError> {

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use super::*;
 use payments::Invoice;
 use payments::preimages::hash;
-use payments::wire::payments::Pay;
+use payments::wire::payments::{Pay, Verdict};
 use state::testing::key;
 
 const AMOUNT: u64 = 250;
@@ -196,6 +196,41 @@ async fn undeliverable_payment_is_refunded_with_the_reason() {
         let error = paid.expect("completes in time").unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
         assert_eq!(route.balances(), [DEPOSIT; 2]);
+    }
+    route.end().await;
+}
+
+#[tokio::test]
+async fn forwarded_payment_is_no_receipt_for_the_intermediary() {
+    let mut route = Route::new().await;
+    let [_, bank, shop] = route.agents.each_ref().map(|agent| &agent.payments);
+    let request = async || shop.request(EURO, AMOUNT).await.unwrap();
+    let invoices = [request().await, request().await];
+    let mut too_little = invoices[0].clone();
+    too_little.amount -= 1;
+    let refunded = timeout(TIMEOUT, bank.send_over(&[], &too_little)).await;
+    assert!(
+        matches!(refunded, Ok(Err(PaymentError::GivenBack(_)))),
+        "{refunded:?}"
+    );
+    for invoice in &invoices {
+        let paid = timeout(TIMEOUT, route.pay(invoice)).await;
+        paid.expect("completes in time").unwrap();
+    }
+    for _ in 0..2 {
+        let [payer, bank, _] = route.agents.each_ref().map(|agent| &agent.payments);
+        for invoice in [&too_little, &invoices[1]] {
+            let paid = bank.send_over(&[], invoice).await;
+            assert!(
+                matches!(paid, Err(PaymentError::PassedOver(Verdict::Used))),
+                "{paid:?}"
+            );
+            assert_eq!(bank.paid_with(&invoice.hash).unwrap(), None);
+            assert!(!bank.may_pay(&invoice.hash));
+            let recorded = payer.paid_with(&invoice.hash).unwrap();
+            assert_eq!(recorded.map(|paid| paid.amount), Some(AMOUNT));
+        }
+        route.agents[1].restart(0).await;
     }
     route.end().await;
 }
