@@ -62,12 +62,18 @@ impl Group {
         group
     }
 
-    /// Returns the Ordain node that leads the most channels, and their number.
-    async fn busiest_leader(&self) -> (usize, usize) {
+    /// Returns the number of channels that each node leads.
+    async fn led_channels(&self) -> [usize; ALL.len()] {
         let mut counts = [0; ALL.len()];
         for channel in &self.channels {
             counts[self.cluster.leader_of(&channel.id).await] += 1;
         }
+        counts
+    }
+
+    /// Returns the Ordain node that leads the most channels, and their number.
+    async fn busiest_leader(&self) -> (usize, usize) {
+        let counts = self.led_channels().await;
         let ours = self.ours.iter().map(|node| (*node, counts[*node]));
         ours.max_by_key(|(_, count)| *count).expect("an Ordain node")
     }
@@ -132,7 +138,8 @@ async fn fabric_members_survive_handovers(fabric_members: usize) {
         {
             group.restart_under_load(leader).await;
             group.assert_all_members_store_blocks().await;
-            handovers += count;
+            // A slow leader may omit a handover and keep its role. That stop does not count.
+            handovers += count.saturating_sub(group.led_channels().await[leader]);
             eprintln!("{handovers} handovers with {fabric_members} Fabric members");
         }
         for Channel { id, genesis, oracle } in &group.channels {
