@@ -7,7 +7,6 @@ from pathlib import Path
 from statistics import median
 
 from rows import (
-    DEFAULTS,
     FABRIC,
     HEADLINES,
     ORDAIN,
@@ -49,7 +48,7 @@ def ratio_title(system: str) -> str:
 def with_ratios(runs: Runs) -> Iterator[tuple[str, list[Figures]]]:
     for system, figures in runs.items():
         yield system, figures
-        if system not in (ORDAIN, *DEFAULTS):
+        if system != ORDAIN:
             yield ratio_title(system), list(map(ratios, runs[ORDAIN], figures))
 
 

@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple
 Figures = dict[str, float]
 ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS JetStream", "etcd"
 PLAIN = "Ordain without idempotence"
-ORDAIN_DEFAULTS, FABRIC_DEFAULTS = "Ordain, defaults", "Fabric, defaults"
+ORDAIN_DEFAULTS, FABRIC_DEFAULTS, FABRIC_TUNED = "Ordain, defaults", "Fabric, defaults", "Fabric, tuned"
 ORDAIN_50_MS, FABRIC_10_MS = "Ordain, only `BatchTimeout: 50ms`", "Fabric, `BatchTimeout: 10ms`"
 Fault = Literal["", "kill leader", "freeze leader", "kill source", "freeze source", "dead source", "rolling restart"]
 Dimension = Literal["members", "readers", "channels", "history", "blocks", "updates"]
@@ -54,8 +54,13 @@ class Variant(NamedTuple):
     change: Callable[[Load], Load]
 
 
+def with_default_timeouts(load: Load) -> Load:
+    """Use the values of Fabric's sample files for the channel and the peer."""
+    return replace(load, batch_timeout="200ms" if load.consensus == "BFT" else "2s", short_timeouts=False)
+
+
 def with_defaults(load: Load) -> Load:
-    return replace(load, batch_timeout="2s", short_timeouts=False, recommended=False)
+    return replace(with_default_timeouts(load), recommended=False)
 
 
 def for_fabric(load: Load) -> Load:
@@ -68,6 +73,7 @@ VARIANTS = {
     PLAIN: Variant(ORDAIN, lambda load: replace(load, acknowledge="committed")),
     ORDAIN_DEFAULTS: Variant(ORDAIN, with_defaults),
     FABRIC_DEFAULTS: Variant(FABRIC, with_defaults),
+    FABRIC_TUNED: Variant(FABRIC, lambda load: for_fabric(replace(load, short_timeouts=True))),
     ORDAIN_50_MS: Variant(ORDAIN, lambda load: replace(load, recommended=False)),
     FABRIC_10_MS: Variant(FABRIC, lambda load: replace(load, batch_timeout="10ms")),
 }
@@ -119,7 +125,6 @@ APPLICATION = Load(
     recommended=True,
 )
 BFT_APPLICATION = replace(APPLICATION, consensus="BFT", nodes=4, batch_timeout="20ms")
-DEFAULTS = (ORDAIN_DEFAULTS, FABRIC_DEFAULTS)
 FAULTS: dict[Fault, str] = {
     "kill leader": "the leader is killed",
     "freeze leader": "the leader is frozen",
@@ -129,9 +134,16 @@ FAULTS: dict[Fault, str] = {
     "rolling restart": "rolling restart",
 }
 SINGLE_BLOCKS = Load(others=(), block_envelopes=1, connections=1)
+VARIABLES = replace(with_default_timeouts(APPLICATION), others=(ORDAIN_DEFAULTS, FABRIC_DEFAULTS, FABRIC_TUNED))
+BFT_VARIABLES = replace(with_default_timeouts(BFT_APPLICATION), others=VARIABLES.others)
 
+VARIABLES_LATENCY = [Row("variables-raft", "Raft", VARIABLES), Row("variables-bft", "BFT", BFT_VARIABLES)]
+VARIABLES_FAULTS = [
+    Row(f"{row.name}-kill-leader", f"{row.title}, the leader is killed", replace(row.load, fault="kill leader"))
+    for row in VARIABLES_LATENCY
+]
 APPLICATION_LATENCY = [
-    Row("app-10", "Raft, 10 per second", replace(APPLICATION, others=(FABRIC, FABRIC_10_MS, *DEFAULTS))),
+    Row("app-10", "Raft, 10 per second", replace(APPLICATION, others=(FABRIC, FABRIC_10_MS))),
     Row(
         "app-busy",
         "Raft, 250 per second",
@@ -143,13 +155,7 @@ APPLICATION_LATENCY = [
 
 def fault_rows(name: str, load: Load, *faults: Fault) -> list[Row]:
     return [
-        Row(
-            f"app-{name.lower()}-{fault.replace(' ', '-')}",
-            f"{name}, {FAULTS[fault]}",
-            replace(
-                load, fault=fault, others=(FABRIC, *(DEFAULTS if (name, fault) == ("Raft", "kill leader") else ()))
-            ),
-        )
+        Row(f"app-{name.lower()}-{fault.replace(' ', '-')}", f"{name}, {FAULTS[fault]}", replace(load, fault=fault))
         for fault in faults
     ]
 
@@ -296,6 +302,8 @@ PACKAGE_CPU = {
     "node_prepared": "Node.js, prepared, µs",
 }
 TABLES = [
+    Table("variables", LATENCY | UNCONFIRMED, VARIABLES_LATENCY, has_ratios=False),
+    Table("variables-faults", STALL | UNCONFIRMED, VARIABLES_FAULTS, has_ratios=False),
     Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY),
     *(Table(name, STALL | UNCONFIRMED, rows, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
     Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),

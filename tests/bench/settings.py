@@ -53,7 +53,10 @@ def broadcast_variables(load: Load) -> dict[str, str]:
     """Return the settings that only Ordain has. Fabric would refuse them in its file."""
     values = {"CUTWHENIDLE": "true"} if load.cut_when_idle else {}
     if load.recommended:
-        values = {"ACKNOWLEDGE": "committed", "CUTWHENIDLE": "true", "MINCUTINTERVAL": "50ms"}
+        values = {"CUTWHENIDLE": "true", "MINCUTINTERVAL": "50ms"}
+        # On BFT, the manual recommends this level only with short timeouts.
+        if load.consensus != "BFT" or load.short_timeouts:
+            values["ACKNOWLEDGE"] = "committed"
     return {f"ORDERER_GENERAL_BROADCAST_{key}": value for key, value in values.items()}
 
 
