@@ -67,8 +67,7 @@ pub(crate) async fn a_late_joiner_10_000_blocks_behind_catches_up() {
 
 /// Starts three nodes, of which those in `fabric` run Fabric's orderer. None has joined the channel.
 fn launch_mixed(fabric: &[usize], snapshot_interval_bytes: u32) -> Cluster {
-    let mut spec = ClusterSpec::with_members(3).for_fabric();
-    spec.key = client::crypto::KeyType::P256;
+    let mut spec = ClusterSpec::with_members(3).for_any_fabric();
     spec.batch.max_message_count = 1;
     spec.options.snapshot_interval_size = snapshot_interval_bytes;
     let mut cluster = Cluster::new(&spec);

@@ -419,8 +419,7 @@ pub(crate) async fn last_copy_is_pruned_only_on_operator_confirmation() {
 /// Fabric's orderer joins as a follower, once with archives and once with one member that has the complete chain.
 pub(crate) async fn fabrics_orderer_catches_up_past_pruned_members() {
     let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
-    let mut spec = ClusterSpec::with_members(3).with_spares(1).for_fabric();
-    spec.key = client::crypto::KeyType::P256;
+    let spec = ClusterSpec::with_members(3).with_spares(1).for_any_fabric();
     let mut with_complete = Cluster::new(&spec.clone().with_small_segments());
     for node in [0, 1] {
         with_complete.set_ledger(node, "Retain", RETAIN);
