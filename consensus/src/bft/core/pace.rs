@@ -47,6 +47,14 @@ pub(super) struct Pace {
 }
 
 impl Pace {
+    #[cfg(test)]
+    pub(super) fn after_failed_leaders(failed_leaders: u32) -> Self {
+        Self {
+            failed_leaders,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_slow(&self) -> bool {
         self.is_slow
     }

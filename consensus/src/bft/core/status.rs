@@ -6,7 +6,7 @@ use super::BftCore;
 use super::accepted::Phase;
 use super::participation::UNANSWERED_TICKS;
 use super::shutdown::RunState;
-use super::step::{Snapshot, ticks};
+use super::step::Snapshot;
 use crate::bft::request::{Request, RequestId};
 use crate::chain::{ClusterStatus, Ended, LEADER_DOES_NOT_HEAR, Submission};
 use crate::consenter::Members;
@@ -122,11 +122,12 @@ impl BftCore {
         })
     }
 
-    /// Whether the leader of the running view does not respond to this member. A leader that has failed is replaced
-    /// after one heartbeat timeout, so a longer silence means that the other members still follow it.
+    /// Whether the leader of the running view does not respond to this member. A leader that has failed is normally
+    /// replaced after one heartbeat timeout, so a longer silence means that the other members still follow it. The
+    /// timeout is never extended here, because operators rely on the documented time.
     fn is_cut_off_from_leader(&self) -> bool {
-        let (state, config) = (self.snapshot(), self.members.config());
-        let silence = 2 * ticks(self.pace.extend(config.heartbeat_timeout, config));
+        let state = self.snapshot();
+        let silence = 2 * self.members.activity_ticks();
         let since = self.now.saturating_sub(silence);
         // The monitor restarts with the view, because a config can make a member the leader before it has sent anything.
         let is_silent = self.monitor.is_leader_timed_out(silence, self.now)

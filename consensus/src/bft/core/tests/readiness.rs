@@ -2,6 +2,7 @@
 
 use super::forging::{state, view_change};
 use super::world::*;
+use crate::bft::core::pace::Pace;
 
 /// Whether member 4 is ready, and the number of blocks that it lacks.
 fn health(world: &World) -> (bool, u64) {
@@ -81,6 +82,16 @@ fn member_with_a_one_way_link_to_the_leader_does_not_take_part() {
         assert!(is_active(&world, 1, 4));
         assert_eq!(health(&world), (true, 0));
     }
+}
+
+#[test]
+fn extended_timeouts_do_not_delay_unreadiness() {
+    let mut world = World::running(1..=4);
+    world.ticks(SECOND);
+    world.node(4).core.as_mut().unwrap().pace = Pace::after_failed_leaders(40);
+    world.cut.insert((1, 4));
+    world.ticks(detection_ticks(&world));
+    assert_eq!(health(&world), (false, 0));
 }
 
 #[test]
