@@ -280,10 +280,8 @@ PACKAGES = [
 ]
 # The rows of the README's table.
 HEADLINES = [
-    Headline("app-raft-kill-leader", "Application, 10 per second, tuned; the leader crashes", "stall"),
-    Headline("app-busy", "Application, 250 per second, tuned", "p50"),
-    Headline("app-10", "Application, 10 per second, tuned", "p50"),
-    Headline("app-10", "Application, 10 per second, defaults", "p50", DEFAULTS),
+    Headline("variables-raft", "Application, 10 per second", "p50"),
+    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "stall"),
     Headline("raft-0", "3 Raft nodes, full load of 3.5 KB sent to the leader", "rate"),
     Headline("bft-leader-0", "4 BFT nodes, full load of 3.5 KB sent to the leader", "rate"),
 ]
