@@ -63,7 +63,11 @@ impl World<Bft> {
 
     /// Requires that false alarms in a healed cluster cause only the pauses and view changes that ADR 035 allows.
     pub(super) fn bound_pauses_after_false_alarms(&mut self) -> SimResult {
-        if !self.protocol.alarms.is_enabled || !self.has_stable_leaders() {
+        if !self.protocol.alarms.is_enabled {
+            return Ok(());
+        }
+        self.drain_pools()?;
+        if !self.has_stable_leaders() {
             return Ok(());
         }
         let (first_view, _) = self.await_working_view()?;
@@ -80,6 +84,23 @@ impl World<Bft> {
             return Err(format!("liveness: false alarms cause {changes} view changes"));
         }
         self.settle("after false alarms")
+    }
+
+    /// Waits until all pools are empty. A settled cluster can still have forwarded requests for which no client waits, and
+    /// their timeouts replace leaders without any alarm.
+    fn drain_pools(&mut self) -> SimResult {
+        let deadline = self.now + Bft::SETTLE_TIMEOUT;
+        let has_requests = |world: &Self| {
+            let mut members = (0..NODES).filter_map(|node| world.member_of(node));
+            members.any(|member| member.core.state().waiting > 0)
+        };
+        while self.has_stable_leaders() && has_requests(self) {
+            if self.now >= deadline {
+                return Err("liveness: forwarded requests stay in the pools".to_owned());
+            }
+            self.run_until(self.now + SAMPLE_INTERVAL)?;
+        }
+        Ok(())
     }
 
     /// Faulty members and very short timeouts replace leaders without any alarm.
