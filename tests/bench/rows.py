@@ -101,8 +101,8 @@ class Headline(NamedTuple):
     row: str
     title: str
     figure: str
-    # The systems of the row that fill the columns for Ordain and for Fabric.
-    systems: tuple[str, ...] = (ORDAIN, FABRIC)
+    # The system of the row that fills the column for tuned Fabric.
+    tuned: str = FABRIC
 
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
@@ -280,8 +280,9 @@ PACKAGES = [
 ]
 # The rows of the README's table.
 HEADLINES = [
-    Headline("variables-raft", "Application, 10 per second", "p50"),
-    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "stall"),
+    Headline("variables-raft", "Application, 10 per second", "p50", FABRIC_TUNED),
+    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "stall", FABRIC_TUNED),
+    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "failed", FABRIC_TUNED),
     Headline("raft-0", "3 Raft nodes, full load of 3.5 KB sent to the leader", "rate"),
     Headline("bft-leader-0", "4 BFT nodes, full load of 3.5 KB sent to the leader", "rate"),
 ]
