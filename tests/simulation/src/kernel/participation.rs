@@ -39,7 +39,7 @@ const HANDICAPS: [Handicap; 6] = [
 impl<P: Protocol> World<P> {
     /// `members` are the channel's nodes, which must all be correct. `detection` is the documented time.
     pub fn check_participation(&mut self, members: &[usize], detection: Micros) -> SimResult {
-        let leader = self.await_leader(members)?;
+        let leader = self.await_leader(members, members)?;
         let quorum = self
             .status_of(leader)
             .map_or(members.len(), |status| status.quorum);
@@ -72,8 +72,14 @@ impl<P: Protocol> World<P> {
             handicap,
             Handicap::CannotSendToLeader | Handicap::CannotReceiveFromLeader
         );
-        let current = self.await_leader(&others)?;
-        if current == leader || !is_one_link {
+        let current = self.await_leader(&others, if is_one_link { members } else { &others })?;
+        if current == faulty {
+            // The two ends of the link have swapped their roles.
+            self.rely_on_reports(members, current, leader)
+                .map_err(|violation| {
+                    format!("participation: leader {faulty} has {handicap:?}; {violation}")
+                })?;
+        } else if current == leader || !is_one_link {
             // The other members of a BFT channel pass envelopes on to the leader.
             let is_unheard = handicap == Handicap::CannotSend
                 || (handicap == Handicap::CannotSendToLeader && !P::BYZANTINE);
@@ -151,8 +157,8 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Returns the leader once all `nodes` follow one of them.
-    fn await_leader(&mut self, nodes: &[usize]) -> SimResult<usize> {
+    /// Returns the leader once all `nodes` follow one of the `candidates`.
+    fn await_leader(&mut self, nodes: &[usize], candidates: &[usize]) -> SimResult<usize> {
         let mut found = None;
         self.await_true("there is no leader", |world, _| {
             let leader_of = |node: usize| world.status_of(node)?.leader;
@@ -160,7 +166,7 @@ impl<P: Protocol> World<P> {
                 let id = world.member_of(*node).map(|member| member.id);
                 id.is_some() && nodes.iter().all(|other| leader_of(*other) == id)
             };
-            found = nodes.iter().copied().find(leads);
+            found = candidates.iter().copied().find(leads);
             Ok(found.is_some())
         })?;
         Ok(found.ok_or("there is no leader")?)
