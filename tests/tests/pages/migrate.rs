@@ -64,7 +64,7 @@ fn system_channel_creates_channels_after_a_round_trip() {
     }
 }
 
-/// Leaves what cryptogen writes, and a connection file.
+/// Without the manifest, commands treat the directory like that of an operator from Fabric.
 const DROP_MANIFEST: &str = "rm crypto/organisations.json";
 
 #[test]
@@ -108,6 +108,30 @@ fn one_plan_replaces_a_node_without_an_ordain_directory() {
     assert_eq!(Vec::from_iter(entries(&config).iter().map(address)), expected);
     assert_eq!(config.channel().orderer_addresses, expected);
     network.assert_prints(&format!("{update} --yes"), "nothing to change");
+}
+
+#[test]
+fn listed_node_moves_only_with_add() {
+    let mut network = Network::ordering(3, "--capability V2_0");
+    use_global_addresses(&mut network);
+    let (new, nodes) = (free_address(), network.nodes.clone());
+    network.run(&format!(
+        "ordain network add-node --address {new} --move {}; {DROP_MANIFEST}",
+        nodes[2]
+    ));
+    network.run("stop_node 3; start_node 3");
+    let update = format!("ordain config update-member {AS_ADMIN} --yes");
+    network.run(&format!(
+        "until {update} > update.log 2>&1 && grep -q 'no move was requested' update.log; do sleep 0.2; done"
+    ));
+    network.assert_prints(
+        &format!("{update} --add {new}"),
+        &format!("{new} votes in mychannel"),
+    );
+    assert_eq!(
+        network.config().channel().orderer_addresses,
+        [nodes[0].as_str(), &nodes[1], &new]
+    );
 }
 
 #[test]
