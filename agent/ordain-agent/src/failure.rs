@@ -115,6 +115,12 @@ mod tests {
     }
 
     #[test]
+    fn advice_of_the_agent_is_in_the_field_next() {
+        let json = status(&Status::failed_precondition("no stake; next: stake more")).to_json();
+        assert_eq!([&json["error"], &json["next"]], ["no stake", "stake more"]);
+    }
+
+    #[test]
     fn status_without_message_still_yields_an_error_text() {
         let failure = status(&Status::new(Code::Cancelled, ""));
         assert!(failure.to_string().contains("terminated the call"), "{failure}");

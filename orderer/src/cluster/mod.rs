@@ -71,6 +71,7 @@ use std::time::{Duration, Instant};
 use configtx::identity::SigningIdentity;
 use consensus::transport::MessageKind;
 use consensus::{Member, Transport};
+use input::advice::NEXT;
 use logging::limiter::LogLimiter;
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
@@ -115,9 +116,6 @@ const CHANNELS_PER_LINK_MAX: usize = dial::STREAMS_MAX - 24;
 
 /// The number distinguishes the links of a peer that shares more channels than one connection can carry.
 type LinkKey = (Target, MessageKind, usize);
-
-/// Separates the problem from the suggested fix in an error message.
-pub const NEXT: &str = "; next: ";
 
 /// Returns advice for when a config with `members` members lists a different key for this node at `address`.
 pub fn key_mismatch_advice(address: &str, members: usize) -> String {

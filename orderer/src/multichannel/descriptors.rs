@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use consensus::Requirements;
 use http_server::descriptors::DescriptorShare;
+use input::advice::NEXT;
 use ledger::ReadError;
 use ledger::disk::is_out_of_descriptors;
 
 use super::{LOGGER, Manager};
-use crate::cluster::NEXT;
 
 const SHORTAGE: &str = "this node is out of file descriptors";
 const ADVICE: &str = "raise the open file limit (LimitNOFILE, prlimit) or the system's fs.file-max";

@@ -8,6 +8,7 @@ use configtx::maintenance::MaintenanceError;
 use configtx::policy::PolicyError;
 use configtx::validator::consenters::check_identity;
 use consensus::{ConsenterMetadata, Member, Requirements, Transport};
+use input::advice::NEXT;
 use ledger::BlockReader;
 use parking_lot::Mutex;
 use protos::{BlockNumber, ConsenterId, block};
@@ -18,7 +19,6 @@ use super::cluster_services::NoClusterIdentity;
 use super::descriptors::read_retrying;
 use super::error::RoleError;
 use super::node_context::NodeContext;
-use crate::cluster::NEXT;
 use crate::cluster::onboarding::{FollowDecision, Host};
 use crate::processor::{ProcessError, ValidEnvelope};
 

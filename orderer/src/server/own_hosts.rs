@@ -7,11 +7,11 @@ use std::time::SystemTime;
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::has_same_key;
+use input::advice::NEXT;
 use rustls::pki_types::CertificateDer;
 use sdk::tls::expiry::Role;
 use sdk::tls::holds_for;
 
-use crate::cluster::NEXT;
 use crate::multichannel::manager::Manager;
 use crate::tls::{OwnPair, OwnPairs, files};
 

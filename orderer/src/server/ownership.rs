@@ -11,10 +11,10 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use input::advice::NEXT;
 use ledger::disk::RealDisk;
 use sdk::atomic_file::{AtomicFile, sync_parent};
 
-use crate::cluster::NEXT;
 use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume, OWN_FOLDER};
 
 /// Fabric expects a file with this name.

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use input::advice::NEXT;
 use supervisor::Task;
 use tokio::time::sleep;
 
 use crate::LOGGER;
-use crate::cluster::NEXT;
 use crate::multichannel::{Manager, descriptors};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -142,8 +142,8 @@ pub(crate) async fn unavailable_archive_stops_pruning_and_is_reported() {
         &ended_with(3, &cluster.ordain_at(0, &["doctor"])),
         "cannot list fixture/ in the archive",
     );
-    let refused = cluster.ordain_at(0, &["channel", "prune", "fixture"]);
-    assert_has(&ended_with(1, &refused), "blocks remain on disk");
+    let refused = cluster.ordain_at(0, &["channel", "prune", "fixture", "--json"]);
+    assert_has(&ended_with(1, &refused), r#""next":"blocks remain on disk"#);
 
     fs::rename(&away, archive(&cluster, 0)).expect("moved");
     ended_with(0, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));

@@ -1,7 +1,8 @@
 //! Command failures, with a cause, a next step and an exit status.
 //!
 //! `?` converts any error into a [`Failure`]. The advice for an error depends on the binary, which registers it with
-//! [`explain_with`].
+//! [`explain_with`]. An error from a node or a library may also have a next step in its message, which
+//! [`Failure::new`] moves to the advice.
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -9,6 +10,8 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::OnceLock;
+
+use input::advice::{self, NEXT};
 
 /// Exit status of a command that was refused or failed.
 const FAILED: u8 = 1;
@@ -29,20 +32,30 @@ pub fn explain_with(explain: Explain) {
     let _ = EXPLAIN.set(explain);
 }
 
-/// A command failure. An empty message means that the error was already printed.
+/// A command failure. An empty cause means that the error was already printed.
 #[derive(Debug)]
 pub struct Failure {
-    message: String,
-    hint: Option<String>,
+    cause: String,
+    /// The next step that the original message contained.
+    quoted_advice: Option<String>,
+    /// The quoted advice, followed by the command's own.
+    next: Option<String>,
     status: u8,
 }
 
 impl Failure {
     /// Creates a failure with exit status 1, for a command that was refused or failed.
     pub fn new(message: impl Display) -> Self {
+        let message = message.to_string();
+        // A message about several nodes has one line for each.
+        let (causes, steps): (Vec<_>, Vec<_>) = message.split('\n').map(advice::split).unzip();
+        let mut steps: Vec<_> = steps.into_iter().flatten().collect();
+        steps.dedup();
+        let next = (!steps.is_empty()).then(|| steps.join("; "));
         Self {
-            message: message.to_string(),
-            hint: None,
+            cause: causes.join("\n"),
+            quoted_advice: next.clone(),
+            next,
             status: FAILED,
         }
     }
@@ -89,24 +102,35 @@ impl Failure {
         Self { status, ..self }
     }
 
-    /// Sets the suggested next step.
+    /// Sets the next step, replacing an earlier hint. Advice from the message is more specific, and stays in front.
     #[must_use]
     pub fn hint(self, hint: impl Display) -> Self {
-        let hint = Some(hint.to_string());
-        Self { hint, ..self }
+        let next = self.quoted_advice.clone();
+        Self { next, ..self }.and_hint(hint)
     }
 
-    /// Appends `more` to the message.
+    /// Adds a next step after the existing ones.
+    #[must_use]
+    pub fn and_hint(self, hint: impl Display) -> Self {
+        let next = Some(match &self.next {
+            Some(next) => format!("{next}; {hint}"),
+            None => hint.to_string(),
+        });
+        Self { next, ..self }
+    }
+
+    /// Puts the operation or the object that failed before the cause.
+    #[must_use]
+    pub fn context(self, context: impl Display) -> Self {
+        let cause = format!("{context}: {}", self.cause);
+        Self { cause, ..self }
+    }
+
+    /// Appends `more` to the cause.
     #[must_use]
     pub fn append(mut self, more: &str) -> Self {
-        self.message.push_str(more);
+        self.cause.push_str(more);
         self
-    }
-
-    /// Replaces the message.
-    #[must_use]
-    pub fn with_message(self, message: String) -> Self {
-        Self { message, ..self }
     }
 
     /// The status that the program exits with.
@@ -115,39 +139,48 @@ impl Failure {
     }
 
     pub fn next(&self) -> Option<&str> {
-        self.hint.as_deref()
+        self.next.as_deref()
     }
 
-    /// Whether there is no message.
+    /// Returns the object that `--json` prints.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({"error": self.cause, "next": self.next, "status": self.status})
+    }
+
+    /// Whether there is no cause to print.
     pub fn is_silent(&self) -> bool {
-        self.message.is_empty()
+        self.cause.is_empty()
     }
 
-    /// Prints the message and the hint to standard error. The output is text that begins with `prefix`, or a
+    /// Prints the cause and the next step to standard error. The output is text that begins with `prefix`, or a
     /// single-line JSON object if `--json` is set.
     pub fn report(&self, prefix: &str) -> ExitCode {
         if crate::output::is_json() {
-            if !self.is_silent() || self.hint.is_some() {
-                let error =
-                    serde_json::json!({"error": self.message, "next": self.hint, "status": self.status});
-                eprintln!("{error}");
+            if !self.is_silent() || self.next.is_some() {
+                eprintln!("{}", self.to_json());
             }
             return ExitCode::from(self.status);
         }
         if !self.is_silent() {
-            eprintln!("{prefix}: {}", self.message);
+            eprintln!("{prefix}: {}", self.cause);
         }
-        if let Some(hint) = &self.hint {
-            eprintln!("  next: {hint}");
+        if let Some(next) = &self.next {
+            eprintln!("  next: {next}");
         }
         ExitCode::from(self.status)
     }
 }
 
-/// Formats only the message, without the hint.
+/// Formats the original message, without hints. `{:#}` includes them, for a warning or a log line.
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        f.write_str(&self.cause)?;
+        let next = if f.alternate() {
+            &self.next
+        } else {
+            &self.quoted_advice
+        };
+        next.iter().try_for_each(|next| write!(f, "{NEXT}{next}"))
     }
 }
 
@@ -177,5 +210,31 @@ mod tests {
         );
         let failure = Failure::from(fmt::Error);
         assert_eq!((failure.next(), failure.status), (None, FAILED));
+    }
+
+    #[test]
+    fn advice_in_a_message_moves_to_the_field_next() {
+        let failure = Failure::new("disk full; next: prune")
+            .context("node1")
+            .append(" (90 GB)");
+        let expected = serde_json::json!({"error": "node1: disk full (90 GB)", "next": "prune", "status": 1});
+        assert_eq!(failure.to_json(), expected);
+        assert_eq!(Failure::new(&failure).to_json(), expected);
+        let failure = Failure::new("a: full; next: prune\nb: full; next: prune\nc: down");
+        assert_eq!(
+            (failure.cause.as_str(), failure.next()),
+            ("a: full\nb: full\nc: down", Some("prune"))
+        );
+    }
+
+    #[test]
+    fn hint_replaces_a_hint_but_not_the_advice_of_the_message() {
+        let failure = Failure::new("disk full; next: prune")
+            .hint("wait")
+            .hint("ask")
+            .and_hint("retry");
+        assert_eq!(failure.next(), Some("prune; ask; retry"));
+        assert_eq!(failure.to_string(), "disk full; next: prune");
+        assert_eq!(format!("{failure:#}"), "disk full; next: prune; ask; retry");
     }
 }

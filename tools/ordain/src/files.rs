@@ -103,10 +103,7 @@ fn inside_fence(text: &str) -> Option<&str> {
 
 /// Reads a file as [`text`].
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
-    text(&read(path)?).map_err(|failure| {
-        let message = format!("cannot read {}: {failure}", path.display());
-        failure.with_message(message)
-    })
+    text(&read(path)?).map_err(|failure| failure.context(format!("cannot read {}", path.display())))
 }
 
 /// Reads a file that may be text or binary, such as PEM or DER. Returns text in the form of [`text`].

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use input::advice::NEXT;
 use services::listeners::Service;
 use services::modules::asset;
 use tokio::time::Instant;
 
 use super::providers::Providers;
 use super::range_set::RangeSet;
-use super::reader::health::NEXT;
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// Maximum number of unpaid redemptions that are summed. Any further ones would only increase the debt.

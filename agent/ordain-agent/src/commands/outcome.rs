@@ -4,7 +4,6 @@ use std::error::Error as _;
 use std::process::ExitCode;
 
 use cli::{Failure, output};
-use serde_json::json;
 use tokio::signal;
 use tonic::{Code, Status};
 
@@ -26,8 +25,8 @@ pub(crate) fn report(failure: &Failure, prefix: &str) -> ExitCode {
         UNKNOWN if output::is_json() => refusal::UNKNOWN,
         _ => return failure.report(prefix),
     };
-    let error =
-        json!({"error": failure.to_string(), "next": failure.next(), "status": status, "outcome": outcome});
+    let mut error = failure.to_json();
+    error["outcome"] = outcome.into();
     eprintln!("{error}");
     ExitCode::from(status)
 }

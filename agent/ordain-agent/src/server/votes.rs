@@ -239,8 +239,7 @@ fn find(member: &Member, id: &str) -> Result<ResolutionInfo, Status> {
     } else {
         tonic::Code::InvalidArgument
     };
-    lookup::find(found, id, &[])
-        .map_err(|failure| Status::new(code, format!("{failure}; {}", failure.next().unwrap_or_default())))
+    lookup::find(found, id, &[]).map_err(|failure| Status::new(code, format!("{failure:#}")))
 }
 
 impl lookup::Target for ResolutionInfo {

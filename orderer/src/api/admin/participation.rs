@@ -6,6 +6,7 @@ use bytes::Bytes;
 use consensus::{ClusterStatus, Member};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use input::advice::NEXT;
 use ledger::ReadError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
@@ -13,7 +14,6 @@ use sdk::participation::recent::TrustedBlock;
 
 use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
 use crate::cause::{BoxedError, cause};
-use crate::cluster::NEXT;
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};

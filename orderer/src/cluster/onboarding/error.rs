@@ -2,11 +2,11 @@
 
 use configtx::chain_verify::ChainError;
 use consensus::WriteError;
+use input::advice::NEXT;
 use protos::BlockNumber;
 use protos::block::{Hash, MetadataError, SealError};
 use sdk::history::HistoryError;
 
-use crate::cluster::NEXT;
 use crate::cluster::catchup::plan::SourceError;
 use crate::cluster::tls_key::TlsKeyError;
 

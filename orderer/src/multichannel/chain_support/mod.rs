@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use consensus::{Chain, Member};
+use input::advice::NEXT;
 use ledger::{BlockReader, BlockStore};
 use parking_lot::Mutex;
 use protos::status::NOT_SERVED;
@@ -32,7 +33,6 @@ use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
 use super::refused::RefusedConfig;
 use super::view::{ChannelError, View};
-use crate::cluster::NEXT;
 use crate::cluster::onboarding::JoinBlock;
 use crate::processor::{ProcessError, Rules};
 

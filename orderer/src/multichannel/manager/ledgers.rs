@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use configtx::Bundle;
+use input::advice::NEXT;
 use ledger::BlockStore;
 use ledger::disk::is_shortage;
 use prost::Message as _;
@@ -21,7 +22,6 @@ use protos::{ChannelId, Height};
 
 use super::start::StoredChannel;
 use super::{Manager, log_recovery};
-use crate::cluster::NEXT;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
 use crate::multichannel::health::Health;

@@ -5,12 +5,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use input::advice::NEXT;
 use protos::ChannelId;
 use supervisor::Task;
 
 use super::Manager;
 use super::start::StoredChannel;
-use crate::cluster::NEXT;
 use crate::multichannel::LOGGER;
 use crate::multichannel::chain_support::ChainSupport;
 

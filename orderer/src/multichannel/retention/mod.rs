@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use input::advice::NEXT;
 use ledger::BlockReader;
 use ledger::archive::{Archive, ArchiveError, AuditError, BlockRanges, ChannelArchive, NoArchive};
 use parking_lot::Mutex;
@@ -34,7 +35,6 @@ use protos::{BlockNumber, SealedBlock};
 use tokio::sync::Semaphore;
 
 use super::LOGGER;
-use crate::cluster::NEXT;
 use crate::config::Window;
 use archiving::RestoreFailure;
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use consensus::requirements::{HISTORY_BYTES, HistoryWindow};
 use consensus::{ConsenterSupport as _, Member, Requirements};
+use input::advice::NEXT;
 use ledger::archive::{ArchiveError, AuditError, ChannelArchive, NoArchive};
 use ledger::disk::RealDisk;
 use ledger::{FabricTip, Segment};
@@ -15,7 +16,6 @@ use tokio::sync::oneshot;
 
 use super::plan::{self, Consenter, SegmentFile};
 use super::{ChannelRetention, audit_advice};
-use crate::cluster::NEXT;
 use crate::cluster::catchup::holder::BlockRange;
 use crate::config::Window;
 use crate::multichannel::cluster_services::ClusterServices;

@@ -7,8 +7,6 @@ use super::{Code, Finding, Severity};
 use crate::operations::{Certificate, Reason};
 use crate::status::{ALIVE, ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus};
 
-/// Separates a node's message from its suggested next step.
-const NEXT: &str = "; next: ";
 const NOT_A_MEMBER: &str = "the channel does not accept this node's identity. If its organisation is not admitted yet, wait for the \
      admission; if it was removed, run ordain channel remove; otherwise check the node's enrolment certificate";
 /// Clock skew above this value causes a warning. Such skew does not affect the cluster, but makes logs hard to compare.
@@ -119,16 +117,13 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
 
 /// Returns the description of a problem and the next step.
 pub fn explain(reason: &Reason) -> (&str, &str) {
+    let is_fetching = ["behind", "onboarding"].contains(&reason.code.as_str());
     // A next step in the message is more specific than the advice for its code.
-    let own = reason.message.split_once(NEXT);
-    own.unwrap_or_else(|| {
-        let is_fetching = ["behind", "onboarding"].contains(&reason.code.as_str());
-        if is_fetching && reason.message.contains("FORBIDDEN") {
-            (&reason.message, NOT_A_MEMBER)
-        } else {
-            (&reason.message, next_step(&reason.code))
-        }
-    })
+    match input::advice::split(&reason.message) {
+        (cause, Some(next)) => (cause, next),
+        (cause, None) if is_fetching && cause.contains("FORBIDDEN") => (cause, NOT_A_MEMBER),
+        (cause, None) => (cause, next_step(&reason.code)),
+    }
 }
 
 /// Converts a reason to a finding: a problem if the reason is blocking, and a warning otherwise.

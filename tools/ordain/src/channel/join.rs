@@ -146,20 +146,14 @@ async fn join_recent(
 ) -> Result<Result<ChannelInfo, AdminError>, Failure> {
     let what = format!("{} to fetch and verify the config blocks", client.url());
     let response = Wait::default().until(what, client.join_recent(block, at)).await?;
-    let Err(AdminError::Refused { status, reason }) = &response else {
-        return Ok(response);
-    };
-    if *status == 404 {
+    if matches!(response, Err(AdminError::Refused { status: 404, .. })) {
         let text = format!(
             "{} cannot join at a recent block: the node runs Fabric's orderer or an older version of Ordain",
             client.url()
         );
         return Err(Failure::new(text).hint("upgrade the node, or join without --recent or --at"));
     }
-    match reason.split_once("; next: ") {
-        Some((what, next)) => Err(Failure::new(what).hint(next)),
-        None => Ok(response),
-    }
+    Ok(response)
 }
 
 fn default_block(file: Option<ConnectionFile>, channel: Option<&ChannelId>) -> Result<PathBuf, Failure> {

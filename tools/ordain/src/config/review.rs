@@ -163,11 +163,6 @@ pub(super) fn escape(failure: Failure) -> Failure {
     if output::is_json() {
         return failure;
     }
-    let lines: Vec<_> = failure.to_string().split('\n').map(escaped).collect();
-    let hint = failure.next().map(escaped);
-    let failure = failure.with_message(lines.join("\n"));
-    match hint {
-        Some(hint) => failure.hint(hint),
-        None => failure,
-    }
+    let lines: Vec<_> = format!("{failure:#}").split('\n').map(escaped).collect();
+    Failure::new(lines.join("\n")).with_status(failure.status())
 }

@@ -12,7 +12,6 @@ use protos::wire::common::Consenter;
 
 use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
-use crate::failure::within;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
 use crate::quorum::NoQuorum;
@@ -133,9 +132,9 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
             quorum: quorum(config),
         };
         let context = format!("the move would stop channel {}", config.channel_id());
-        refuse_dependence(&change, own).map_err(|failure| within(&context, failure))?;
+        refuse_dependence(&change, own).map_err(|failure| failure.context(&context))?;
         let checked = Box::pin(check_quorum(file, config, &change)).await;
-        checked.map_err(|cause| within(&context, Failure::new(cause).hint(REPAIR)))?;
+        checked.map_err(|cause| Failure::new(cause).context(&context).hint(REPAIR))?;
     }
     Ok(())
 }

@@ -45,16 +45,13 @@ const EXPIRED: &str = "renew the expired certificate; ordain doctor names it. If
      docs/operating/emergencies.md#everything-has-expired";
 
 /// Prints a failure, and names the connection file if it was chosen by default.
-pub(crate) fn report(failure: &Failure) -> ExitCode {
+pub(crate) fn report(failure: Failure) -> ExitCode {
     let Some(file) = default_file().filter(|_| !failure.is_silent()) else {
         return failure.report("error");
     };
     if cli::output::is_json() {
-        let named = Failure::new(format!("{failure}; connection file: {file}")).with_status(failure.status());
         return failure
-            .next()
-            .into_iter()
-            .fold(named, Failure::hint)
+            .append(&format!("; connection file: {file}"))
             .report("error");
     }
     let status = failure.report("error");
@@ -248,9 +245,7 @@ fn client_library(error: &sdk::Error) -> Failure {
 fn read(error: &ReadError) -> Failure {
     match error {
         ReadError::Connect(error) => connect(error),
-        ReadError::Deliver { source, channel } => {
-            deliver(source).with_message(format!("cannot read channel {channel}: {source}"))
-        }
+        ReadError::Deliver { source, channel } => deliver(source).context(format!("cannot read channel {channel}")),
         ReadError::Verify { .. } => Failure::new(error).hint(DISTRUST),
         ReadError::OtherGenesis { .. } => Failure::new(error).hint(
             "the node serves a different channel with the same name, or the connection file belongs to another network",
@@ -315,7 +310,7 @@ fn load(error: &LoadError) -> Failure {
     match error {
         LoadError::Connect(error) => connect(error),
         LoadError::Deliver { source, channel } => {
-            deliver(source).with_message(format!("cannot follow channel {channel}: {source}"))
+            deliver(source).context(format!("cannot follow channel {channel}"))
         }
         LoadError::TooLarge { .. } => Failure::usage(error)
             .hint("send fewer or smaller envelopes (-n, --payload), or raise the limit with --memory"),
@@ -375,9 +370,4 @@ fn network(error: &NetworkError) -> Failure {
         NetworkError::Write { .. } => failure.hint("choose a writable directory"),
         _ => failure,
     }
-}
-
-pub(crate) fn within(context: &str, failure: Failure) -> Failure {
-    let message = format!("{context}: {failure}");
-    failure.with_message(message)
 }

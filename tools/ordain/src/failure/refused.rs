@@ -129,6 +129,27 @@ mod tests {
     }
 
     #[test]
+    fn advice_of_the_node_comes_first_in_the_field_next() {
+        for status in [400, 405] {
+            let reason = "all blocks are retained; next: pass --older-than".to_owned();
+            let json = explain(&AdminError::Refused { status, reason })
+                .unwrap()
+                .to_json();
+            assert!(
+                json["error"]
+                    .as_str()
+                    .unwrap()
+                    .ends_with("all blocks are retained"),
+                "{json}"
+            );
+            assert!(
+                json["next"].as_str().unwrap().starts_with("pass --older-than"),
+                "{json}"
+            );
+        }
+    }
+
+    #[test]
     fn transport_advice_follows_the_cause() {
         for (reason, expected) in [
             ("Connection refused (os error 111)", "start the node"),

@@ -107,7 +107,7 @@ pub(crate) async fn survey(
                 }
             };
             let response = await_response(&admin, response).await;
-            response.map_err(|failure| failure.append("; all nodes in the connection file must be running"))
+            response.map_err(|failure| failure.and_hint("all nodes in the connection file must be running"))
         };
         let (existing, new) = (info(source).await?, info(channel).await?);
         nodes.push(Node {
@@ -125,10 +125,9 @@ pub(crate) async fn survey(
 pub(crate) async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
     let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
     joined.map(drop).map_err(|failure| {
-        let message = format!("{} cannot join: {failure}", node.address);
         failure
-            .with_message(message)
-            .append("; run the command again to continue")
+            .context(format!("{} cannot join", node.address))
+            .and_hint("run the command again to continue")
     })
 }
 

@@ -210,7 +210,7 @@ impl MemberChannels {
     pub(crate) fn require_all(self, msp_id: &str) -> Result<Vec<Bundle>, Failure> {
         let unread = self.unread.into_iter().map(|one| one.cause);
         if let Some(cause) = unread.chain(self.unlisted).next() {
-            return Err(cause.append("; --channels selects the channels"));
+            return Err(cause.and_hint("--channels selects the channels"));
         }
         if self.configs.is_empty() {
             return Err(Failure::new(format!("no channel has a member {msp_id}"))

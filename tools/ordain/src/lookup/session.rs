@@ -19,7 +19,6 @@ use super::LOOKUP_TIMEOUT;
 use super::verified_config::{self, Verdict, with_founders};
 use crate::config_block::{config_in_block, read_block};
 use crate::connect::{ConnectionArgs, Wait, connect_to_read, first_response, is_pinned, lists, tls_for};
-use crate::failure::within;
 use crate::warnings::warn_once;
 use crate::{Failure, admin_tls};
 
@@ -180,7 +179,7 @@ pub(crate) async fn open(login: &Login, channel: &ChannelId) -> Result<(Session,
         }
     }
     let (session, current) =
-        read.map_err(|failure| within(&format!("cannot read channel {channel}"), failure))?;
+        read.map_err(|failure| failure.context(format!("cannot read channel {channel}")))?;
     Ok((session, current.bundle))
 }
 

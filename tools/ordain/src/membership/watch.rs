@@ -14,7 +14,6 @@ use tokio::time::timeout;
 
 use crate::Failure;
 use crate::connect::{tls_for, wait_for};
-use crate::failure::within;
 use crate::lookup::session::Session;
 use crate::quorum::reports::{Report, Reports, Role};
 use crate::quorum::vote::{Callers, NoVote, has_stopped, is_reached, never_reports_callers, votes};
@@ -242,12 +241,12 @@ impl Watch {
             entries(config).len() <= quorum(config),
         ) {
             let context = format!("the update is committed, and channel {channel} has stopped");
-            return Err(within(&context, failure).hint(format!(
+            return Err(failure.context(&context).hint(format!(
                 "{repair}; the channel then resumes, and no update can be ordered until then. If that is impossible, \
                  follow docs/operating/nodes.md#a-new-consenter-does-not-vote"
             )));
         }
-        Err(within("the update is committed, but the node counts as a failed member", failure).hint(format!(
+        Err(failure.context("the update is committed, but the node counts as a failed member").hint(format!(
             "{repair}; to go back, run ordain config remove-consenter {address}. A Raft node that lacks the consenter's \
              log must be removed and added again (docs/operating/recover.md#a-lost-raft-log)"
         )))

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use alloy_primitives::B256;
 use bytes::Bytes;
 use futures::future::try_join_all;
+use input::advice::{self, NEXT};
 use prost::Message;
 use services::listeners::{EventError, EventStore, Progress};
 use services::modules::resolution::CREDIT_ACCOUNT;
@@ -30,7 +31,7 @@ use tokio::sync::watch;
 use super::blocks::{Blocks, ChainEvent, Deposit};
 use super::range_set::RangeSet;
 use super::reader::agreement::{is_current, majority, reached};
-use super::reader::health::{NEXT, ProvidersHealth, ReportedFaults};
+use super::reader::health::{ProvidersHealth, ReportedFaults};
 use super::reader::{Reader, Verdict};
 use super::rpc::ProviderError;
 
@@ -383,13 +384,9 @@ impl<C: Chain> Deposits<C> {
 }
 
 fn warn_about(fault: &str) {
-    if fault.contains(NEXT) {
-        tracing::warn!("{fault}");
-    } else {
-        tracing::warn!(
-            "{fault}{NEXT}no action is needed as long as deposits are still credited; otherwise replace the provider"
-        );
-    }
+    let usual = "no action is needed as long as deposits are still credited; otherwise replace the provider";
+    let (cause, next) = advice::split(fault);
+    tracing::warn!("{cause}{NEXT}{}", next.unwrap_or(usual));
 }
 
 #[cfg(test)]

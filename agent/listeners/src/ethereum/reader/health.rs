@@ -2,6 +2,8 @@
 
 use std::mem::{Discriminant, discriminant, take};
 
+use input::advice::NEXT;
+
 use super::agreement::LAG_MAX;
 use crate::ethereum::rpc::ProviderError;
 
@@ -29,9 +31,6 @@ pub(crate) enum Fault {
 /// Consecutive fault-free rounds after which a fault counts as resolved: ten minutes with the default settings. An
 /// intermittent fault is therefore logged only once.
 const GOOD_ROUNDS: u32 = 50;
-
-/// Precedes the advice in a warning that includes its own next step.
-pub(crate) const NEXT: &str = "; next: ";
 
 /// Faults that were logged and are not resolved.
 #[derive(Debug)]

@@ -121,11 +121,9 @@ fn warnings(location: &str, info: &ListenerInfo) -> Vec<Finding> {
     let warning = |warning: &String| {
         let usual = "no action is needed as long as the listener keeps up; if the warning persists, fix or replace the \
              component mentioned in it";
-        let (warning, next) = warning
-            .split_once("; next: ")
-            .unwrap_or((warning.as_str(), usual));
+        let (warning, next) = input::advice::split(warning);
         let what = format!("the listener {} reported a warning: {warning}", info.name);
-        finding::warning(Code::ListenerWarning, location, what, next)
+        finding::warning(Code::ListenerWarning, location, what, next.unwrap_or(usual))
     };
     info.warnings.iter().map(warning).collect()
 }

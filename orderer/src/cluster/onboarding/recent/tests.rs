@@ -1,7 +1,7 @@
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
+use input::advice::NEXT;
 
 use super::*;
-use crate::cluster::NEXT;
 use crate::cluster::catchup::testing::{
     Chain, Fault, TestOrderer, in_time, orderers, puller_without_timeout,
 };

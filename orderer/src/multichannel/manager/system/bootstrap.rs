@@ -7,12 +7,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use configtx::join::check_bootstrap_block;
 use configtx::system::supports_consensus;
+use input::advice::NEXT;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
 
 use crate::cause::{BoxedError, cause};
-use crate::cluster::NEXT;
 use crate::multichannel::join_block::CheckedJoin;
 use crate::multichannel::manager::start::{OpenError, StoredChannel};
 use crate::multichannel::{ChainSupport, LOGGER, Manager};

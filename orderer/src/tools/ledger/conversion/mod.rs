@@ -33,7 +33,6 @@ use cli::{Failure, output};
 use protos::ChannelId;
 
 use crate::LOGGER;
-use crate::cluster::NEXT;
 use crate::config::Config;
 use crate::config::fabric_volume::{Conversion, FabricVolume};
 
@@ -53,10 +52,7 @@ pub(crate) fn at_startup(config: &Config) -> Result<(), String> {
         Some(Conversion::TakeOver) => converter.take_over(),
         Some(Conversion::HandBack) => converter.hand_back(fabric.version, false),
     };
-    result.map_err(|failure| match failure.next() {
-        Some(next) => format!("{failure}{NEXT}{next}"),
-        None => failure.to_string(),
-    })
+    result.map_err(|failure| format!("{failure:#}"))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -107,9 +103,8 @@ impl<'a> Converter<'a> {
 
     /// Completes an error with the operation, and with a next step if the error has none.
     fn failed(&self, operation: &str, failure: Failure) -> Failure {
-        let message = format!("cannot {operation} {}: {failure}", self.fabric.location.display());
-        let failure = failure.with_message(message);
-        if failure.next().is_some() || failure.to_string().contains(NEXT) {
+        let failure = failure.context(format!("cannot {operation} {}", self.fabric.location.display()));
+        if failure.next().is_some() {
             return failure;
         }
         failure.hint("correct the cause, and repeat this step; nothing was lost")
@@ -117,10 +112,7 @@ impl<'a> Converter<'a> {
 }
 
 fn in_channel(channel: &ChannelId) -> impl Fn(Failure) -> Failure {
-    move |failure| {
-        let message = format!("channel {channel}: {failure}");
-        failure.with_message(message)
-    }
+    move |failure| failure.context(format_args!("channel {channel}"))
 }
 
 fn megabytes(bytes: u64) -> String {

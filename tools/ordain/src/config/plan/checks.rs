@@ -17,7 +17,6 @@ use crate::config::report::Report;
 use crate::config::show::ShowArgs;
 use crate::config::verdict::Usage;
 use crate::config::{bft_nodes, review, votes};
-use crate::failure::within;
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
 use crate::warnings::{warn, warn_once};
@@ -72,7 +71,7 @@ impl Checks<'_> {
             if let Err(failure) = checked {
                 // A warning can name the cause, such as another member's claim to a leaving node.
                 warn_about_result(steps);
-                return Err(advise(within(&name, failure), steps));
+                return Err(advise(failure.context(&name), steps));
             }
             let missing = report
                 .missing_signers()
@@ -171,7 +170,7 @@ pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Resu
         let identity = fallback.as_ref().unwrap_or(&own);
         if let Some(path) = paths.into_iter().find(|path| !satisfies(config, identity, path)) {
             let failure = no_access(config, identity.msp_id(), path);
-            return Err(advise(within(&sequence.name(step.index), failure), steps));
+            return Err(advise(failure.context(sequence.name(step.index)), steps));
         }
     }
     Ok(login.clone())

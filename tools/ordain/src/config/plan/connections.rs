@@ -73,8 +73,9 @@ pub(super) async fn refresh(path: Option<&Path>, login: &Login, mut effect: Effe
         Box::pin(update.apply(path)).await
     };
     update.await.map_err(|failure| {
-        let message = format!("the channels are up to date, but the connection files are not: {failure}");
-        failure.with_message(message).append("; repeat the command")
+        failure
+            .context("the channels are up to date, but the connection files are not")
+            .and_hint("repeat the command")
     })
 }
 

@@ -15,7 +15,6 @@ use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
 use crate::config::{maintenance, preflight, task};
-use crate::failure::within;
 use crate::lookup::history::find_config;
 use crate::lookup::session::Session;
 use crate::{Failure, consenters};
@@ -126,7 +125,7 @@ impl Sequence {
                 );
             }
             let after =
-                Arc::new(preflight::new_config(&before, config).map_err(|failure| within(&name, failure))?);
+                Arc::new(preflight::new_config(&before, config).map_err(|failure| failure.context(&name))?);
             steps.push(Step {
                 index,
                 before,

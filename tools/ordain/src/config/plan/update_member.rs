@@ -21,7 +21,6 @@ use crate::config::replacement::may_vote;
 use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
 use crate::consenters::{is_same_node, only_in};
-use crate::failure::within;
 use crate::lookup::history::recent_configs;
 use crate::lookup::member_channels::{MemberChannels, other_configs};
 use crate::lookup::session::{Login, open};
@@ -341,7 +340,7 @@ fn plan(channels: &[Channel], member: &Member, request: &Context<'_>) -> Result<
         let mut draft = Draft::new(config.clone());
         let name = format!("channel {}", config.channel_id());
         let warnings = planner::plan(&mut draft, &member.msp_id, Some(member), &context);
-        for warning in warnings.map_err(|failure| within(&name, failure))? {
+        for warning in warnings.map_err(|failure| failure.context(&name))? {
             warn(&[format!("{name}: {warning}")]);
         }
         let is_new = |entry: &Consenter| !entries(config).iter().any(|old| is_same_node(old, entry));

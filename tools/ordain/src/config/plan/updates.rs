@@ -19,7 +19,6 @@ use crate::config::review::{self, Source};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
 use crate::config::{maintenance, terminal};
-use crate::failure::within;
 use crate::lookup::channels::detect_silence;
 use crate::lookup::session::{Login, open};
 use crate::warnings::warn;
@@ -304,8 +303,10 @@ impl<'a> Channel<'a> {
         for (step, report) in self.steps.iter().zip(&mut self.reports) {
             let name = self.sequence.name(step.index);
             let outcome = Box::pin(apply(self.sequence, step, &self.arrivals, login, how)).await;
-            let explain = |failure| {
-                let failure = within(&name, failure).append("; repeating the command resumes the plan");
+            let explain = |failure: Failure| {
+                let failure = failure
+                    .context(&name)
+                    .and_hint("repeating the command resumes the plan");
                 maintenance::advise(failure, &step.before, &step.after)
             };
             match outcome.map_err(explain)? {

@@ -158,8 +158,7 @@ impl Run {
     fn conclude(&self, scope: Scope) -> Result<(), Failure> {
         output::warn(&self.gaps);
         for (channel, cause) in &self.failed {
-            let next = cause.next().map(|next| format!("; {next}"));
-            output::warn(&[format!("channel {channel}: {cause}{}", next.unwrap_or_default())]);
+            output::warn(&[format!("channel {channel}: {cause:#}")]);
         }
         if !self.failed.is_empty() {
             let names: Vec<_> = self.failed.iter().map(|(channel, _)| channel.as_str()).collect();

@@ -168,8 +168,7 @@ impl Rotation {
             match Node::request(address.clone(), admin, &self.login.file).await {
                 Ok(node) => nodes.extend(node.has_work().then_some(node)),
                 Err(failure) => {
-                    let next = failure.next().map(|next| format!("; {next}"));
-                    output::warn(&[format!("{address}: {failure}{}", next.unwrap_or_default())]);
+                    output::warn(&[format!("{address}: {failure:#}")]);
                     unchecked.push(address);
                 }
             }

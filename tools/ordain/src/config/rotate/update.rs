@@ -42,10 +42,7 @@ impl Update {
         channel: &Channel,
     ) -> Result<Option<Self>, Failure> {
         let prepared = Self::compute(rotation, node, channel).await;
-        prepared.map_err(|failure| {
-            let message = format!("{}, channel {}: {failure}", node.address, channel.id);
-            failure.with_message(message)
-        })
+        prepared.map_err(|failure| failure.context(format!("{}, channel {}", node.address, channel.id)))
     }
 
     async fn compute(rotation: &Rotation, node: &Node, channel: &Channel) -> Result<Option<Self>, Failure> {
