@@ -26,6 +26,8 @@
 
 // A module with submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
+// Use `cli::note!`, which escapes text from other members.
+#![warn(clippy::print_stderr)]
 #![cfg_attr(test, allow(clippy::disallowed_types, reason = "tests build configs"))]
 
 pub mod api;

@@ -27,6 +27,8 @@
 
 // Modules with submodules use NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
+// Use `cli::note!`, which escapes text from other members.
+#![warn(clippy::print_stderr)]
 
 pub mod api;
 mod commands;
@@ -263,7 +265,7 @@ fn execute(command: Command, agent: &AgentArgs, rules: &Rules) -> Result<(), Fai
         }
         Command::Version => output::version("ordain-agent", env!("CARGO_PKG_VERSION")),
         Command::Completions { shell } => {
-            output::line(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
+            output::lines(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
         Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
             .map_err(|error| Failure::file(&folder, &error)),

@@ -229,7 +229,7 @@ fn quoted(text: &str) -> String {
         return text.to_owned();
     }
     // JSON strings are valid YAML.
-    serde_json::Value::from(text).to_string()
+    input::escape::json(&serde_json::Value::from(text).to_string())
 }
 
 fn module((name, version): (&str, Cursor<'_>)) -> Result<Module, YamlError> {

@@ -3,5 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`advice`] | the next step in a message from a node or an agent |
+//! | [`escape`] | escapes the characters that control a terminal or reorder text |
 
 pub mod advice;
+pub mod escape;

@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Display, Write as _};
 
+use input::escape;
+
 /// Longer than any valid channel name.
 pub const NAME_BYTES_MAX: usize = 256;
 /// Exceeds the length of any error message that does not quote oversized input. Even when escaped, a message of this
@@ -16,12 +18,12 @@ pub struct Excerpt(String);
 impl Excerpt {
     /// Creates an excerpt of a client-supplied name.
     pub fn name(name: impl Display) -> Self {
-        Self(escape(&truncate(name, NAME_BYTES_MAX)))
+        Self(escape::line(&truncate(name, NAME_BYTES_MAX)))
     }
 
     /// Creates an excerpt of a message that may quote client input.
     pub fn message(message: impl Display) -> Self {
-        Self(escape(&truncate(message, MESSAGE_BYTES_MAX)))
+        Self(escape::line(&truncate(message, MESSAGE_BYTES_MAX)))
     }
 }
 
@@ -35,24 +37,6 @@ impl From<Excerpt> for String {
     fn from(excerpt: Excerpt) -> Self {
         excerpt.0
     }
-}
-
-/// Whether `character` can forge a line, control a terminal or reorder the text around it.
-pub(crate) fn needs_escape(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if needs_escape(character) {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
 }
 
 /// Keeps at most `bytes_max` bytes of `text`, and notes how many were omitted. Never holds the whole text.

@@ -276,14 +276,5 @@ fn field(value: &Value) -> std::borrow::Cow<'_, str> {
 /// Escapes control codes and indents continuation lines with a tab, so that no part of a message looks like a separate
 /// entry.
 fn harmless(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for character in text.trim_end_matches('\n').chars() {
-        match character {
-            '\n' => safe.push_str("\n\t"),
-            '\t' => safe.push('\t'),
-            control if super::excerpt::needs_escape(control) => safe.extend(control.escape_default()),
-            other => safe.push(other),
-        }
-    }
-    safe
+    input::escape::lines(text.trim_end_matches('\n')).replace('\n', "\n\t")
 }

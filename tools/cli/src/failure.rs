@@ -12,6 +12,9 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use input::advice::{self, NEXT};
+use input::escape;
+
+use crate::note;
 
 /// Exit status of a command that was refused or failed.
 const FAILED: u8 = 1;
@@ -157,15 +160,15 @@ impl Failure {
     pub fn report(&self, prefix: &str) -> ExitCode {
         if crate::output::is_json() {
             if !self.is_silent() || self.next.is_some() {
-                eprintln!("{}", self.to_json());
+                note!("{}", escape::json(&self.to_json().to_string()));
             }
             return ExitCode::from(self.status);
         }
         if !self.is_silent() {
-            eprintln!("{prefix}: {}", self.cause);
+            note!("{prefix}: {}", self.cause);
         }
         if let Some(next) = &self.next {
-            eprintln!("  next: {next}");
+            note!("  next: {next}");
         }
         ExitCode::from(self.status)
     }

@@ -1,9 +1,12 @@
 //! Prints results to standard output. If the reader closes the pipe, as `head` does, the command exits with status 0.
+//!
+//! Any text may quote another member, so every function except [`bytes`] escapes control characters.
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use input::escape;
 use serde::Serialize;
 
 use crate::{Failure, table};
@@ -19,19 +22,19 @@ pub fn is_json() -> bool {
     IS_JSON.load(Ordering::Relaxed)
 }
 
-/// Prints a result: `value` with `--json`, and otherwise the line `text`.
+/// Prints a result: `value` with `--json`, and otherwise `text`.
 pub fn result(text: impl Display, value: &impl Serialize) -> Result<(), Failure> {
-    if is_json() { json(value) } else { line(text) }
+    if is_json() { json(value) } else { lines(text) }
 }
 
 /// Prints one line of a command that reports in several steps. With `--json`, the line goes to standard error, and the
 /// command ends with a [`summary`].
 pub fn step(text: impl Display) -> Result<(), Failure> {
     if is_json() {
-        eprintln!("{text}");
+        note(text);
         return Ok(());
     }
-    line(text)
+    lines(text)
 }
 
 /// Prints `value` only with `--json`.
@@ -47,18 +50,24 @@ pub fn version(program: &str, version: &str) -> Result<(), Failure> {
     )
 }
 
+/// Prints `text` as exactly one line.
 pub fn line(text: impl Display) -> Result<(), Failure> {
-    bytes(format!("{text}\n").as_bytes())
+    lines(escape::line(&text.to_string()))
 }
 
-/// Prints `text` unchanged.
+/// Prints `text`, which may have several lines, and ends the last line.
+pub fn lines(text: impl Display) -> Result<(), Failure> {
+    self::text(format_args!("{text}\n"))
+}
+
+/// Like [`lines`], for text that ends with a line feed.
 pub fn text(text: impl Display) -> Result<(), Failure> {
-    bytes(text.to_string().as_bytes())
+    bytes(escape::lines(&text.to_string()).as_bytes())
 }
 
 /// Prints one JSON value on one line.
 pub fn json(value: &impl Serialize) -> Result<(), Failure> {
-    line(serde_json::to_string(value)?)
+    lines(escape::json(&serde_json::to_string(value)?))
 }
 
 /// Prints rows below their heading, in columns.
@@ -66,7 +75,7 @@ pub fn table<const N: usize>(heading: [&str; N], rows: &[[String; N]]) -> Result
     text(table::plain(heading, rows))
 }
 
-/// Writes `content` unchanged.
+/// Writes `content` unchanged: data, or text that was escaped before it was coloured.
 pub fn bytes(content: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(content).and_then(|()| stdout.flush());
@@ -79,6 +88,19 @@ pub fn bytes(content: &[u8]) -> Result<(), Failure> {
 /// Prints warnings to standard error.
 pub fn warn(warnings: &[String]) {
     for warning in warnings {
-        eprintln!("warning: {warning}");
+        note(format_args!("warning: {warning}"));
     }
+}
+
+/// Prints `text` to standard error, and ends the last line.
+pub fn note(text: impl Display) {
+    eprintln!("{}", escape::lines(&text.to_string()));
+}
+
+/// Like `eprintln!`, but escapes control characters.
+#[macro_export]
+macro_rules! note {
+    ($($argument:tt)+) => {
+        $crate::output::note(format_args!($($argument)+))
+    };
 }

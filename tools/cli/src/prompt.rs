@@ -6,7 +6,7 @@ use crate::Failure;
 
 /// Asks on the terminal "`question`? \[y/N\]". Any answer but yes is a failure with the message `refused`.
 pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
-    eprint!("{question}? [y/N] ");
+    eprint!("{}? [y/N] ", input::escape::lines(question));
     let failed = |error| Failure::new(format!("cannot prompt for confirmation: {error}"));
     io::stderr().flush().map_err(failed)?;
     let mut response = String::new();
@@ -20,7 +20,7 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
 /// Confirms the deletion of the last copy of some data. Prints `notice`, which describes the data, and then prompts
 /// like [`confirm`]. Skips the prompt if `yes` is set or standard input is not a terminal.
 pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> Result<(), Failure> {
-    eprintln!("{notice}");
+    crate::output::note(notice);
     if yes || !io::stdin().is_terminal() {
         return Ok(());
     }

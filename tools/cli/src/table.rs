@@ -40,6 +40,7 @@ pub fn has_colors() -> bool {
     io::stdout().is_terminal() && !is_off
 }
 
+/// One line of text, with its control characters escaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cell {
     text: String,
@@ -53,7 +54,7 @@ impl Cell {
     }
 
     pub fn colored(text: impl Into<String>, color: Color) -> Self {
-        let text = text.into();
+        let text = input::escape::line(&text.into());
         Self { text, color }
     }
 
@@ -95,6 +96,18 @@ pub fn render(rows: &[Vec<Cell>], colors: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cell_is_escaped_before_it_is_measured_and_coloured() {
+        let rows = [
+            vec![Cell::colored("\n\x1b[8m", Color::Red), Cell::new("x")],
+            vec![Cell::new("a"), Cell::new("y")],
+        ];
+        assert_eq!(
+            render(&rows, true),
+            "\x1b[31m\\n\\u{1b}[8m\x1b[0m  x\na            y\n"
+        );
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {

@@ -109,7 +109,7 @@ impl Args {
             format_args!("channel {channel}: {link}"),
             &serde_json::json!({"channel": channel, "url": link}),
         )?;
-        eprintln!("Open this link in a browser. Press Ctrl-C to stop the console.");
+        cli::note!("Open this link in a browser. Press Ctrl-C to stop the console.");
         tokio::select! {
             () = console.run() => Err(Failure::new("the console's listener exited unexpectedly")
                 .hint("start the console again, and report this bug")),

@@ -50,6 +50,6 @@ pub(crate) async fn valid_copy(
         return Err(failure);
     };
     let from = nodes.address(nodes.preferred());
-    eprintln!("a node sent an invalid block {number}; using the copy from {from}: {failure}");
+    cli::note!("a node sent an invalid block {number}; using the copy from {from}: {failure}");
     Ok(block)
 }

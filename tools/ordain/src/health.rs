@@ -42,7 +42,7 @@ pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
         }
         let Ok(config) = timeout_at(deadline, newest_config(&name, &access, nodes.file.as_ref())).await
         else {
-            eprintln!("the nodes are too slow to check all channels for maintenance mode");
+            cli::note!("the nodes are too slow to check all channels for maintenance mode");
             break;
         };
         if config.is_ok_and(|config| stops_clients(config.orderer())) {

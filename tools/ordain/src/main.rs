@@ -7,6 +7,8 @@
 
 // A module that has submodules lives in NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
+// Use `cli::note!`, which escapes text from other members.
+#![warn(clippy::print_stderr)]
 
 mod admin_tls;
 mod arguments;
@@ -192,7 +194,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Diff(args) => args.run(),
         Command::Version => output::version("ordain", env!("CARGO_PKG_VERSION")),
         Command::Completions { shell } => {
-            output::line(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
+            output::lines(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
         Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
             .map_err(|error| {

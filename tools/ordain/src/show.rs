@@ -148,7 +148,7 @@ impl EnvelopeView {
             "(unverified)"
         };
         let line = format!("  {time}  {signer:<12} {tx_id}  {kind:<20} {}", self.preview);
-        line.trim_end().to_owned()
+        input::escape::line(line.trim_end())
     }
 }
 
@@ -209,6 +209,17 @@ mod tests {
         assert!(table.contains("Org1MSP") && table.ends_with("hello"), "{table}");
         assert_eq!(table.lines().next(), Some(hello.head().as_str()));
         assert!(block(&[0xff, 1, 2]).table().ends_with("(3 bytes)"));
+    }
+
+    #[test]
+    fn control_characters_of_an_envelope_are_escaped() {
+        let mut view = block("a\u{202e}b".as_bytes());
+        view.entries[0].tx_id = "\x1b[1A\n0123456789".to_owned();
+        let table = view.table();
+        assert!(
+            table.contains(r"\u{1b}[1A\n0123456") && table.ends_with(r"a\u{202e}b"),
+            "{table}"
+        );
     }
 
     #[test]

@@ -324,6 +324,23 @@ fn missing_input_is_reported_with_hint() {
 }
 
 #[test]
+fn control_characters_in_an_error_are_escaped() {
+    let folder = tempfile::tempdir().unwrap();
+    let command = "deliver -c a\x1b[8m\u{202e}";
+    let text = stderr(&ordain(folder.path(), command));
+    assert!(
+        text.contains(r"a\u{1b}[8m\u{202e}: ") && text.is_ascii() && !text.contains('\x1b'),
+        "{text}"
+    );
+    let text = stderr(&ordain(folder.path(), &format!("{command} --json")));
+    let json: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+    assert!(
+        json["error"].as_str().unwrap().contains("a\x1b[8m\u{202e}"),
+        "{json}"
+    );
+}
+
+#[test]
 fn mismatched_key_is_reported_with_hint() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "crypto --org A:a.test:users=2");

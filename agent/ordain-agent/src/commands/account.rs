@@ -28,7 +28,7 @@ impl Args {
         if !file.exists() {
             owner::check(&config, None)?;
             key_file::create(file).map_err(Failure::new)?;
-            eprintln!("created {}; back up this file", file.display());
+            cli::note!("created {}; back up this file", file.display());
         }
         let account = owner::read_key(&config)?.account();
         if self.json {

@@ -45,7 +45,7 @@ impl Args {
         if is_own {
             let channels = payment_channels::list(&mut api, &agent.channel()).await;
             for (asset, amount) in own_funds(&channels.unwrap_or_default()) {
-                eprintln!(
+                cli::note!(
                     "not included: {amount} {asset} in payment channels; see ordain-agent payment list"
                 );
             }

@@ -134,7 +134,9 @@ impl ChannelFiles {
         rules: &Rules,
         limit: Duration,
     ) -> Result<String, Failure> {
-        eprintln!("waiting for the tickers to publish state hashes; on an idle channel this takes two beats");
+        cli::note!(
+            "waiting for the tickers to publish state hashes; on an idle channel this takes two beats"
+        );
         let verified = timeout(
             limit,
             import.verify_with(&self.connection, &self.genesis, rules.clone()),

@@ -62,7 +62,7 @@ impl Args {
         if self.json {
             output::json(&diagnosis)?;
         } else {
-            output::text(diagnosis.text(has_colors()))?;
+            output::bytes(diagnosis.text(has_colors()).as_bytes())?;
         }
         if diagnosis.is_well() {
             Ok(())

@@ -195,7 +195,7 @@ async fn report_progress(mut api: Agent, channel: &str, order: &Operation) -> In
             .rfind(|open| (&open.kind[..], open.amount, &open.asset[..]) == summary(order));
         // An order that was sent usually just waits for its block.
         if quiet_time == BLOCK_QUIET_TIME || own.is_none_or(|own| !own.may_be_ordered) {
-            eprintln!("{}", progress_message(own));
+            cli::note!("{}", progress_message(own));
             break;
         }
     }

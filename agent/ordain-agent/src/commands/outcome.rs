@@ -27,7 +27,7 @@ pub(crate) fn report(failure: &Failure, prefix: &str) -> ExitCode {
     };
     let mut error = failure.to_json();
     error["outcome"] = outcome.into();
-    eprintln!("{error}");
+    cli::note!("{}", input::escape::json(&error.to_string()));
     ExitCode::from(status)
 }
 

@@ -120,7 +120,7 @@ impl Receipts {
     /// alone.
     pub(super) fn print_id(&self, id: &str) -> Result<(), Failure> {
         if !output::is_json() {
-            self.0.iter().for_each(|transaction| eprintln!("{transaction}"));
+            self.0.iter().for_each(|transaction| cli::note!("{transaction}"));
         }
         output::result(id, &self.add_to(json!({"id": id}))).map_err(undecided)
     }

@@ -183,7 +183,7 @@ fn show(found: &GetSetupResponse, json: bool) -> Result<(), Failure> {
     }
     match &found.next {
         Some(next) => {
-            output::line(format_args!("---\n# From block {} on:", next.from_block))?;
+            output::lines(format_args!("---\n# From block {} on:", next.from_block))?;
             output::text(setup_file::write(next))
         }
         None => Ok(()),
@@ -254,10 +254,10 @@ fn sign(
 
 /// Shows the setup as it is signed. Comments and invisible characters can make the file look different.
 fn review(setup: &Setup, channel: &str, yes: bool) -> Result<(), Failure> {
-    eprintln!("# The complete setup for channel {channel}, not compared with the current one:");
+    cli::note!("# The complete setup for channel {channel}, not compared with the current one:");
     for line in setup_file::write(setup).lines() {
         let (indent, text) = line.split_at(line.len() - line.trim_start().len());
-        eprintln!("{indent}{}", printable(text));
+        cli::note!("{indent}{}", printable(text));
     }
     if yes || !io::stdin().is_terminal() {
         return Ok(());

@@ -63,7 +63,7 @@ pub(super) async fn import(
     };
     let height = import.height()?;
     if let Some(replaced) = import.install()? {
-        eprintln!(
+        cli::note!(
             "the previous state was saved as {}; delete it if you do not need its bookings",
             replaced.display()
         );

@@ -175,7 +175,7 @@ async fn rebuild(agent: &AgentArgs, force: bool, yes: bool) -> Result<(), Failur
             output::step(format_args!("{name}: no state to delete"))?;
         }
     }
-    eprintln!("restart the agent now");
+    cli::note!("restart the agent now");
     output::summary(&json!({"deleted": deleted}))
 }
 

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use cli::{Failure, output};
+use input::escape;
 use jiff::Timestamp;
 use jiff::civil::{self, Date};
 use jiff::tz::TimeZone;
@@ -121,11 +122,15 @@ impl Report {
     }
 
     fn add<T>(&mut self, rows: &[T], csv: fn(&T) -> String, json: fn(&T) -> Value) -> Result<(), Failure> {
+        let is_on_terminal = self.0.is_none() && io::stdout().is_terminal();
         let line = |row| {
             if output::is_json() {
-                format!("{}\n", json(row))
+                escape::json(&json(row).to_string()) + "\n"
+            } else if is_on_terminal {
+                // A line break in a quoted field would look like the start of another row.
+                escape::line(csv(row).trim_end_matches('\n')) + "\n"
             } else {
-                csv(row)
+                escape::lines(&csv(row))
             }
         };
         self.write(&rows.iter().map(line).collect::<String>())

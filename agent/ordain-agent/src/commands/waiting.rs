@@ -244,7 +244,7 @@ impl CommandWaiter {
 
     fn report(&mut self, reason: String) {
         if self.reported != reason {
-            eprintln!("waiting: {reason}");
+            cli::note!("waiting: {reason}");
             self.reported = reason;
         }
     }

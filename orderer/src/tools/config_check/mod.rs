@@ -22,7 +22,6 @@ pub mod report;
 pub mod resources;
 mod takeover;
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use client::diagnostics::Code;
@@ -65,13 +64,12 @@ pub struct Arguments {
 /// Runs the check. The exit status indicates whether the node would start.
 pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> ExitCode {
     let report = check(environment);
-    let text = if arguments.json {
-        report.json()
-    } else {
-        report.text()
-    };
     // Fails if the reader has closed the pipe.
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    let _ = if arguments.json {
+        cli::output::bytes(report.json().as_bytes())
+    } else {
+        cli::output::text(report.text())
+    };
     if report.would_start() {
         ExitCode::SUCCESS
     } else {

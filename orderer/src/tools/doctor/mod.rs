@@ -23,7 +23,6 @@ mod enrolment;
 mod ports;
 mod running;
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -69,13 +68,12 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     let diagnosis = Diagnosis {
         findings: examine(arguments, environment),
     };
-    let text = if arguments.json {
-        serde_json::to_string(&diagnosis).unwrap_or_default() + "\n"
-    } else {
-        diagnosis.text(false)
-    };
     // Fails if the reader has closed the pipe.
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    let _ = if arguments.json {
+        cli::output::json(&diagnosis)
+    } else {
+        cli::output::text(diagnosis.text(false))
+    };
     if diagnosis.is_well() {
         ExitCode::SUCCESS
     } else {

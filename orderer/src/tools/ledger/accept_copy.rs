@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         match node.repair(&channel, BFT, |log, end| log.accept_loss(end)) {
             Ok(Some(true)) if !channels.contains(&channel) => channels.push(channel),
             Ok(_) => {}
-            Err(error) => eprintln!("warning: cannot check channel {channel} for a lost BFT log: {error}"),
+            Err(error) => cli::note!("warning: cannot check channel {channel} for a lost BFT log: {error}"),
         }
     }
     let lines = channels

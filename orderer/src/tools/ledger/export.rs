@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::archived::ArchivedBlocks;
 use super::durable_reader::DurableReader;
 use super::folder::{FolderArguments, format_throughput};
-use super::{damaged, print_line, progress};
+use super::{damaged, print_json, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
 The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
@@ -153,13 +153,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         into_file(arguments, reading, &bar)?
     };
     bar.finish_and_clear();
-    eprintln!(
+    cli::note!(
         "{}",
         format_throughput(exported.bytes, exported.blocks, started_at.elapsed())
     );
     match (to_stdout, arguments.json) {
         (true, _) => {}
-        (false, true) => print_line(serde_json::to_string(&exported).map_err(Failure::new)?),
+        (false, true) => print_json(&exported),
         (false, false) => print_line(format!(
             "exported blocks {} to {} of {} to {}; newest hash {}",
             exported.first,
@@ -246,7 +246,7 @@ fn copy<W: Write>(
     }
     if let Some(CorruptRecord { file, offset, .. }) = reading.disk.unfinished() {
         let file = file.display();
-        eprintln!("{file} ends with an incomplete write at byte {offset}, which was not copied");
+        cli::note!("{file} ends with an incomplete write at byte {offset}, which was not copied");
     }
     let channel = arguments.channel()?;
     let newest = previous.ok_or_else(|| Failure::new(format!("channel {channel} has no blocks")))?;

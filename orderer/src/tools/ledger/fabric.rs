@@ -74,7 +74,7 @@ pub(super) fn run(
     let factory = target.open()?;
     let logs = Logs::open(members, config, true)?;
     for channel in &source.channels {
-        print_report(&source.move_channel(channel, &factory, target, &logs)?, json)?;
+        print_report(&source.move_channel(channel, &factory, target, &logs)?, json);
     }
     source.print_skipped(json);
     Ok(())
@@ -155,16 +155,13 @@ impl Source {
 
     /// Prints the skipped channels with next steps; to standard error in JSON mode.
     fn print_skipped(&self, json: bool) {
+        let print: fn(String) = if json { cli::output::note } else { print_line };
         for channel in &self.system {
             let text = format!(
                 "skipping channel {channel}: it is the system channel, and General.BootstrapMethod is not 'file'\n  \
                  next: if other nodes keep the system channel, change that setting and import it with --channel {channel}"
             );
-            if json {
-                eprintln!("{text}");
-            } else {
-                print_line(text);
-            }
+            print(text);
         }
         for channel in &self.joins {
             let file = join_file(&self.location, channel);
@@ -173,11 +170,7 @@ impl Source {
                  after starting this node, run ordain channel join --block {}",
                 file.display()
             );
-            if json {
-                eprintln!("{text}");
-            } else {
-                print_line(text);
-            }
+            print(text);
         }
     }
 

@@ -102,8 +102,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let bytes = taken.bytes;
     taken.incoming.finish().map_err(refused)?;
     bar.finish_and_clear();
-    print_report(&imported, arguments.json)?;
-    eprintln!(
+    print_report(&imported, arguments.json);
+    cli::note!(
         "{}",
         format_throughput(bytes, imported.height, started_at.elapsed())
     );

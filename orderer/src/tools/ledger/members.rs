@@ -271,7 +271,7 @@ impl<'a> Logs<'a> {
             return action(log, &end).map(Some);
         }
         if self.arguments.others_run && log.check(&end) != LogCheck::Good {
-            eprintln!(
+            cli::note!(
                 "warning: channel {channel}: {}",
                 without_log(bundle, members.len())
             );

@@ -141,7 +141,11 @@ fn progress(bytes: u64, what: &str) -> ProgressBar {
 
 /// Prints a result line. Write errors are ignored, because the exit status still reports the result.
 fn print_line(line: impl Display) {
-    let _ = cli::output::line(line);
+    let _ = cli::output::lines(line);
+}
+
+fn print_json(value: &impl serde::Serialize) {
+    let _ = cli::output::json(value);
 }
 
 #[cfg(test)]

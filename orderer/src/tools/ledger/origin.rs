@@ -30,7 +30,7 @@ impl Origin {
         let channel = config.channel_id();
         let what = format!("the config of channel {channel} has an unknown field ({field})");
         if matches!(self, Self::Backup) && config.permanent_unknown_field().is_none() {
-            eprintln!(
+            cli::note!(
                 "warning: {what}; Ordain accepts no config update except the removal of its organisation"
             );
             return Ok(());

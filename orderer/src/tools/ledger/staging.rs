@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::folder::Folder;
 use super::origin::Origin;
 use super::sequence::{Job, Sequence};
-use super::{damaged, pipeline, print_line};
+use super::{damaged, pipeline, print_json, print_line};
 use crate::multichannel::manager::system::markers::Markers;
 
 /// Number of bytes written between syncs. This limit bounds memory usage.
@@ -192,10 +192,10 @@ pub(super) struct ImportReport {
     pub(super) raft_log_begins_at: Option<u64>,
 }
 
-pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Failure> {
+pub(super) fn print_report(imported: &ImportReport, json: bool) {
     if json {
-        print_line(serde_json::to_string(imported).map_err(Failure::new)?);
-        return Ok(());
+        print_json(imported);
+        return;
     }
     let ImportReport {
         channel,
@@ -209,5 +209,4 @@ pub(super) fn print_report(imported: &ImportReport, json: bool) -> Result<(), Fa
     if let Some(index) = raft_log_begins_at {
         print_line(format!("  the new consensus log starts at index {index}"));
     }
-    Ok(())
 }

@@ -19,7 +19,7 @@ use super::pipeline;
 use super::problem::{ChannelReport, Problem, Report};
 use super::sequence::{Job, Sequence};
 use super::witnesses::{self, Witnesses};
-use super::{DAMAGED, print_line, progress};
+use super::{DAMAGED, print_json, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
 Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates
@@ -85,7 +85,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         }
     })?;
     if arguments.json {
-        print_line(serde_json::to_string(&report).map_err(Failure::new)?);
+        print_json(&report);
     } else {
         print_rest(&report);
     }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use input::escape;
 use serde::Serialize;
 
 use super::Code;
@@ -114,7 +115,10 @@ impl Finding {
             Severity::Problem => "PROBLEM",
         };
         let (word, blanks) = (paint(self.severity, word), " ".repeat(8 - word.len()));
-        format!("{word}{blanks} {}\n", message.replace('\n', "\n         "))
+        format!(
+            "{word}{blanks} {}\n",
+            escape::lines(message).replace('\n', "\n         ")
+        )
     }
 }
 
@@ -176,8 +180,9 @@ impl Diagnosis {
         for finding in &causes.findings {
             text += &finding.line(&format!("{}: {}", finding.place, finding.what), &paint);
             let own = consequences.iter().filter(|(cause, _)| *cause == finding);
-            text.extend(own.map(|(_, one)| format!("         - {}: {}\n", one.place, one.what)));
-            text.extend(finding.next.as_ref().map(|next| format!("   next: {next}\n")));
+            let own = own.map(|(_, one)| format!("         - {}: {}", one.place, one.what));
+            let next = finding.next.as_ref().map(|next| format!("   next: {next}"));
+            text.extend(own.chain(next).map(|line| escape::line(&line) + "\n"));
         }
         if self.is_well() {
             return text + "\nno problems found\n";
@@ -197,6 +202,20 @@ fn plain(_: Severity, word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_in_findings_are_escaped() {
+        let text = "a\x1b[8m\nok";
+        let findings = vec![Finding::warning(Code::DiskLow, text, text).with_next(text)];
+        let diagnosis = Diagnosis { findings };
+        for printed in [diagnosis.text(true), diagnosis.brief()] {
+            assert!(printed.contains(r"a\u{1b}[8m"), "{printed}");
+            assert!(
+                !printed.contains("\x1b[8m") && !printed.contains("\nok"),
+                "{printed}"
+            );
+        }
+    }
 
     #[test]
     fn worst_finding_is_first_with_advice() {

@@ -36,6 +36,7 @@ use configtx::Bundle;
 use configtx::identity::AnyIdentity;
 use configtx::policy::SignedData;
 use configtx::update::Update;
+use input::escape;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -129,7 +130,7 @@ impl Excerpt {
 
 /// Returns the first `bytes_max` bytes, if they are readable text.
 pub(crate) fn readable(bytes: &[u8], bytes_max: usize) -> Option<&str> {
-    let is_readable = |char: char| matches!(char, '\n' | '\r' | '\t') || !is_invisible(char);
+    let is_readable = |char: char| matches!(char, '\n' | '\r' | '\t') || !escape::is_control(char);
     utf8_start(bytes, bytes_max).filter(|text| text.chars().all(is_readable))
 }
 
@@ -158,23 +159,10 @@ fn name_from_bytes(bytes: &[u8]) -> String {
 
 /// Escapes control and direction characters, and truncates with an ellipsis.
 pub(crate) fn visible(text: &str, chars_max: usize) -> String {
-    let mut shown = String::new();
-    let mut chars = text.chars();
-    for char in chars.by_ref().take(chars_max) {
-        if is_invisible(char) {
-            shown.extend(char.escape_default());
-        } else {
-            shown.push(char);
-        }
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => escape::line(&text[..end]) + "…",
+        None => escape::line(text),
     }
-    shown.extend(chars.next().map(|_| '…'));
-    shown
-}
-
-/// Whether this is a control character or changes the text direction.
-fn is_invisible(char: char) -> bool {
-    char.is_control()
-        || matches!(char, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats milliseconds since the Unix epoch in RFC 3339. Returns `None` if out of range.

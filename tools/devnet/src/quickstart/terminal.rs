@@ -1,7 +1,7 @@
 //! Quickstart output. Regular lines go to standard output. Errors, progress bars and the live table go to standard
 //! error.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(super) fn print_error(error: &QuickstartError) {
         .report("error");
         return;
     }
-    let _ = std::io::stderr().write_all(report::failure(error).as_bytes());
+    output::note(report::failure(error).trim_end());
 }
 
 impl Terminal {

@@ -97,7 +97,7 @@ impl Args {
             BlockCopy::open_from(&self.output, BlockNumber(self.from), configs)?
         };
         if copy.cut_bytes() > 0 {
-            eprintln!(
+            cli::note!(
                 "removed {} bytes of an incomplete block from an earlier run",
                 copy.cut_bytes()
             );
@@ -191,7 +191,7 @@ impl Nodes {
         };
         let now = self.source.address(stream.node());
         if now != from {
-            eprintln!(
+            cli::note!(
                 "{from} did not deliver block {}; continuing with {now}",
                 block.number()
             );

@@ -270,7 +270,7 @@ impl Args {
                 if targets.is_empty() || !report.as_ref().is_err_and(is_pruned) {
                     break report?;
                 }
-                eprintln!("{} has pruned blocks; trying the next node", target.address);
+                cli::note!("{} has pruned blocks; trying the next node", target.address);
                 let reached = connect_to_read(&targets, signer).await?;
                 target = targets.remove(reached.index);
             };
@@ -305,9 +305,9 @@ impl Args {
         verdict: impl FnOnce() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         if !self.json {
-            output::line(report)?;
+            output::lines(report)?;
             if let Some(note) = devnet::program::rate_note() {
-                eprintln!("note: {note}");
+                cli::note!("note: {note}");
             }
         }
         // Scripts that read a file or pipe expect the JSON line.

@@ -24,7 +24,7 @@ pub(super) async fn on_signal<T>(
         () = signals.next() => {}
     }
     progress.stop();
-    eprintln!("stopping after the envelopes in flight; press Ctrl-C again to stop immediately");
+    cli::note!("stopping after the envelopes in flight; press Ctrl-C again to stop immediately");
     tokio::select! {
         outcome = work => outcome,
         () = signals.next() => Err(interrupted()),

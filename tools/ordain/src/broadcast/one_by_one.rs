@@ -58,7 +58,7 @@ async fn check_connection(targets: Vec<Target>, time_limit: Duration) -> Result<
         return Err(unreachable(errors));
     }
     for error in errors {
-        eprintln!("{error}; retrying");
+        cli::note!("{error}; retrying");
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ fn failure(error: sdk::Error, input: Input, index: u64) -> Failure {
         }
         sdk::Error::Unknown { tx_id, reason } => {
             let name = input.raw_file.unwrap_or_else(|| tx_id.to_string());
-            eprintln!("unanswered: {name}");
+            cli::note!("unanswered: {name}");
             Failure::new(format!("envelope {index} is not confirmed: {reason}")).hint(super::MAY_BE_ORDERED)
         }
         sdk::Error::Unavailable { reason } => {

@@ -153,7 +153,7 @@ impl Route {
                 return self.open().await.ok();
             }
             Condition::Maintenance if self.maintenance_since.is_none() => {
-                eprintln!("waiting for maintenance mode to end");
+                cli::note!("waiting for maintenance mode to end");
                 self.maintenance_since = Some(Instant::now());
             }
             condition if condition.is_not_taken() => {}
@@ -165,7 +165,7 @@ impl Route {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         } else if self.rejections + 1 < self.targets.len() {
-            eprintln!("{}: {info}; trying the next node", self.targets[0].address);
+            cli::note!("{}: {info}; trying the next node", self.targets[0].address);
             self.targets.rotate_left(1);
             self.rejections += 1;
         } else {

@@ -177,7 +177,7 @@ impl Stream {
     /// Prints the ids of envelopes with an unknown outcome.
     fn print_unacknowledged(&self) {
         for Pending { name, .. } in &self.pending {
-            eprintln!("unanswered: {name}");
+            cli::note!("unanswered: {name}");
         }
     }
 
@@ -195,7 +195,7 @@ impl Stream {
             return Err(Failure::new(message).hint(super::MAY_BE_ORDERED));
         }
         if late >= NOTICE_DELAY && !self.is_reported {
-            eprintln!(
+            cli::note!(
                 "waiting for a response from {from}; envelopes in flight: {count}; ordain status shows \
                  whether the nodes are healthy"
             );

@@ -211,7 +211,7 @@ impl AdminArgs {
                 Some(_) => format!("{skipped} does not serve the channel"),
                 None => format!("no response from {skipped}"),
             };
-            eprintln!("{reason}; using {}", clients[chosen].url());
+            cli::note!("{reason}; using {}", clients[chosen].url());
         }
         Ok((clients[chosen].clone(), clients[chosen + 1..].to_vec()))
     }

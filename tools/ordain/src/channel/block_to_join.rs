@@ -52,7 +52,7 @@ pub(super) async fn choose(
     let Some(newest) = chosen.filter(|chosen| chosen.number() > block.number()) else {
         return Ok(given);
     };
-    eprintln!(
+    cli::note!(
         "the consenters of the channel have changed: joining with config block {}",
         newest.number()
     );

@@ -140,7 +140,7 @@ async fn create_by_request(
         && let Some(genesis) = Box::pin(creation::earlier_genesis(file, request)).await
     {
         write_block(&path, &genesis.decode()?)?;
-        eprintln!(
+        cli::note!(
             "an identical request has created {channel}; saved its genesis block as {}",
             path.display()
         );

@@ -113,10 +113,10 @@ async fn from_any(
         return Err(unreachable(errors));
     };
     for error in errors {
-        eprintln!("{error}; using {url}");
+        cli::note!("{error}; using {url}");
     }
     if !info.is_ordering() && matches!(choice, BlockChoice::Newest | BlockChoice::Config) {
-        eprintln!(
+        cli::note!(
             "neither {url} nor any other node is currently ordering {channel}: there may be newer blocks"
         );
     }

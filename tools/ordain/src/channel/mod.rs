@@ -229,7 +229,7 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         }
     }
     if channels.is_empty() {
-        eprintln!(
+        cli::note!(
             "the node has no channels. If it has lost its data, follow docs/operating/recover.md#a-lost-disk; if it is \
              new, join a channel with ordain channel join"
         );

@@ -89,7 +89,7 @@ impl Args {
         };
         let mut report = ask(true).await?;
         if let Some(warning) = &report.warning {
-            eprintln!("warning: {warning}");
+            cli::note!("warning: {warning}");
         }
         let needs_confirmation = request.last_copy || report.warning.is_some();
         if needs_confirmation && !request.dry_run && report.from < report.first_block {
@@ -112,7 +112,7 @@ impl Args {
             report = ask(false).await?;
         }
         while report.unfinished {
-            eprintln!("pruned the blocks before {}; continuing", report.first_block);
+            cli::note!("pruned the blocks before {}; continuing", report.first_block);
             report = joined(report, ask(false).await?);
         }
         let node = AdminClient::new(&address, tls.as_ref())?;

@@ -96,12 +96,12 @@ pub(super) async fn submit(
         let is_not_taken = matches!(&response, Err(AdminError::Refused { reason, .. })
             if Condition::from_info(update_cause(reason, channel)).is_not_taken());
         if is_not_taken && other.info(channel).await.is_ok() {
-            eprintln!("a node cannot accept the update now; using {}", other.url());
+            cli::note!("a node cannot accept the update now; using {}", other.url());
             response = other.update(envelope.clone()).await;
         }
     }
     if is_bft && response.is_err() {
-        eprintln!(
+        cli::note!(
             "the response of one BFT member does not prove the outcome; ordain config submit asks the others too"
         );
     }

@@ -66,7 +66,7 @@ impl Args {
         };
         let edited = with_derived_policy(edited);
         let Some(update) = task::compute(&current, &edited)? else {
-            eprintln!("the two configs differ only in their versions");
+            cli::note!("the two configs differ only in their versions");
             return self.show.nothing(&current);
         };
         let mut report = Report::new(&current, &update)?;
@@ -93,7 +93,7 @@ impl Args {
 fn with_derived_policy(edited: Config) -> Config {
     match derive_block_validation(edited.clone()) {
         Ok(derived) if derived != edited => {
-            eprintln!("policy {BLOCK_VALIDATION_PATH} is derived from the consenters");
+            cli::note!("policy {BLOCK_VALIDATION_PATH} is derived from the consenters");
             derived
         }
         _ => edited,

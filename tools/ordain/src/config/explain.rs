@@ -44,7 +44,7 @@ impl Args {
             let connection = self.connection.resolve()?.for_channel(update.channel().as_str());
             let current = Box::pin(recovery::verify(&update, history, &connection)).await?;
             if output::is_json() {
-                eprintln!("{}", report::notices(&update).join("\n"));
+                cli::note!("{}", report::notices(&update).join("\n"));
             }
             return self.show.finish(&current.review(&update, &self.show)?);
         }
@@ -59,7 +59,8 @@ impl Args {
         }
         let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {
-            return output::result(summary.text(&update)?, &summary.json);
+            self.show.print_text(&summary.text(&update)?)?;
+            return output::summary(&summary.json);
         }
         let current = if let Some(path) = &self.config {
             Current::trusted(file::bundle(path, update.channel())?)

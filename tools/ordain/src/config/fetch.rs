@@ -1,6 +1,5 @@
 //! `ordain config fetch`
 
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
@@ -76,7 +75,7 @@ impl Args {
             }
             None => print(&content)?,
         }
-        eprintln!(
+        cli::note!(
             "config {} of channel {}, from block {}",
             fetched.bundle.sequence(),
             fetched.bundle.channel_id(),
@@ -88,9 +87,7 @@ impl Args {
 
 fn print(content: &[u8]) -> Result<(), Failure> {
     match std::str::from_utf8(content) {
-        Ok(text) => output::line(text.trim_end()),
-        Err(_) => std::io::stdout()
-            .write_all(content)
-            .map_err(|error| Failure::new(format!("cannot write to standard output: {error}"))),
+        Ok(text) => output::bytes(format!("{}\n", text.trim_end()).as_bytes()),
+        Err(_) => output::bytes(content),
     }
 }

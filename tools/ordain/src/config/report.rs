@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::needs;
 use crate::config_block::fingerprint;
-use crate::{Failure, consenters, shares, table};
+use crate::{Failure, consenters, shares};
 
 pub(super) struct Report {
     channel: String,
@@ -172,7 +172,8 @@ pub(super) fn changes(changes: &[Change], versions: bool) -> String {
     let tree = Tree {
         changes: &shown,
         versions,
-        colours: table::has_colors(),
+        // `terminal::print` adds the colours after it has escaped the text.
+        colours: false,
     };
     tree.to_string()
 }

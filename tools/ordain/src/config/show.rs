@@ -69,7 +69,7 @@ impl ShowArgs {
             return output::json(&report.json());
         }
         match report.outcome() {
-            Some(outcome) => output::line(format!("\n{outcome}")),
+            Some(outcome) => output::lines(format!("\n{outcome}")),
             None => Ok(()),
         }
     }

@@ -152,7 +152,7 @@ pub(super) fn add_administrators(
 pub(super) fn sign(update: &mut UpdateEnvelope, identities: &[Arc<SigningIdentity>]) -> Result<(), Failure> {
     for identity in identities {
         if update.is_signed_by(identity) {
-            eprintln!(
+            cli::note!(
                 "{} ({}) has already signed",
                 identity.msp_id(),
                 identity.certificate().common_name()

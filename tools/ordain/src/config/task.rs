@@ -72,7 +72,7 @@ impl ChangeArgs {
         let is_verified = session.is_verified();
         let edited = edit(current.config().clone())?;
         let Some(mut update) = compute(&current, &edited)? else {
-            eprintln!("nothing to change: the config already has these settings");
+            cli::note!("nothing to change: the config already has these settings");
             return self.show.nothing(&current);
         };
         signers::sign_as(&mut update, &self.sign_as, session, &current)?;

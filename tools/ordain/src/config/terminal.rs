@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cli::table::{self, Color};
+
 use crate::{Failure, output, prompt};
 
 /// The width of a small terminal.
@@ -16,7 +18,24 @@ static PRINTED_ROWS: AtomicUsize = AtomicUsize::new(0);
 pub(super) fn print(text: &str) -> Result<(), Failure> {
     let rows = text.lines().map(|line| line.len() / COLUMNS + 1);
     PRINTED_ROWS.fetch_add(rows.sum(), Ordering::Relaxed);
-    output::step(text)
+    if output::is_json() {
+        return output::step(text);
+    }
+    let colors = table::has_colors();
+    let lines = text
+        .split('\n')
+        .map(|line| color(line).paint(&input::escape::line(line), colors) + "\n");
+    output::bytes(lines.collect::<String>().as_bytes())
+}
+
+/// Returns the colour for the sign with which a change starts.
+fn color(line: &str) -> Color {
+    match line.trim_start().get(..2) {
+        Some("+ ") => Color::Green,
+        Some("- ") => Color::Red,
+        Some("~ ") => Color::Yellow,
+        _ => Color::None,
+    }
 }
 
 pub(super) fn warn_if_long() {

@@ -25,7 +25,7 @@ static FAILOVER_ERROR: OnceLock<String> = OnceLock::new();
 static HISTORY: LazyLock<SharedHistory> = LazyLock::new(|| SharedHistory::new(print_progress));
 
 fn print_progress(channel: &ChannelId, found: usize, verified: usize) {
-    eprintln!(
+    cli::note!(
         "verifying the config history of channel {channel}: {found} updates found, {verified} verified"
     );
 }

@@ -149,14 +149,14 @@ async fn best_node(source: &BlockSource) -> Result<(ConnectedOrderer, NodeState)
     source.prefer(index);
     let (address, channel) = (source.address(index), source.channel());
     if !skipped.is_empty() {
-        eprintln!("cannot reach {}; using {address}", skipped.join(", "));
+        cli::note!("cannot reach {}; using {address}", skipped.join(", "));
     }
     let stale = match condition {
         NodeState::Delivers(tip) if !tip.is_fresh => Some(tip),
         _ => None,
     };
     if let Some(number) = stale.map(|tip| tip.height.saturating_sub(1)) {
-        eprintln!(
+        cli::note!(
             "no node is currently ordering {channel}; {address} has blocks up to {number}, but there may be \
              newer blocks"
         );
@@ -198,10 +198,10 @@ pub(crate) async fn reachable(
         return Err(unreachable(errors));
     }
     for target in useless {
-        eprintln!("not used: {} does not serve {}", target.address, source.channel());
+        cli::note!("not used: {} does not serve {}", target.address, source.channel());
     }
     for error in errors {
-        eprintln!("not used: {error}");
+        cli::note!("not used: {error}");
     }
     Ok(good)
 }

@@ -43,7 +43,7 @@ impl Wait {
             biased;
             responded = &mut response => responded,
             () = sleep(NOTICE_DELAY), if !self.is_reported => {
-                eprintln!("waiting for {what}");
+                cli::note!("waiting for {what}");
                 self.is_reported = true;
                 response.await
             }
@@ -71,7 +71,7 @@ pub(crate) async fn wait_for<T>(
             };
             // A reason that includes a height changes with every check.
             if quiet_since.elapsed() > NOTICE_DELAY && reason != reported {
-                eprintln!("waiting for {what}: {reason}");
+                cli::note!("waiting for {what}: {reason}");
                 (quiet_since, reported) = (Instant::now(), reason.clone());
             }
             sleep(POLL_INTERVAL).await;

@@ -158,7 +158,7 @@ impl Generate {
         let orgs = if let Some(file) = &self.config {
             read(file)?
         } else {
-            eprintln!(
+            cli::note!(
                 "no config file or organisation specified; using the default template (see ordain crypto template)"
             );
             config::template()?
@@ -187,7 +187,7 @@ impl Extend {
                 report_new(org, &extended.paths)?;
             } else if !extended.added.is_empty() {
                 let root = extended.paths.root().display();
-                eprintln!("{root}: added {}", extended.added.join(", "));
+                cli::note!("{root}: added {}", extended.added.join(", "));
             }
         }
         summary(&all)
@@ -200,7 +200,7 @@ fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
     output::warn(&config.warnings);
     let orgs = config.organisations;
     if orgs.is_empty() {
-        eprintln!(
+        cli::note!(
             "{}: nothing to create: neither OrdererOrgs nor PeerOrgs lists an organisation (keys are case-sensitive)",
             file.display()
         );
@@ -211,7 +211,7 @@ fn read(file: &Path) -> Result<Vec<OrgSpec>, Failure> {
 /// Reports a new organisation. Standard output matches cryptogen's so that scripts keep working. All other messages go
 /// to standard error.
 fn report_new(org: &OrgSpec, paths: &OrgPaths) -> Result<(), Failure> {
-    eprintln!("created {} ({})", paths.root().display(), members(org));
+    cli::note!("created {} ({})", paths.root().display(), members(org));
     if org.kind == OrgKind::Peer {
         output::step(&org.domain)?;
     }

@@ -188,7 +188,7 @@ impl Args {
             printer.print(&block, check.is_on())?;
             (due, count) = (due.next(), count + 1);
         }
-        eprintln!("{}", check.summary(first, count));
+        cli::note!("{}", check.summary(first, count));
         Ok(())
     }
 }
@@ -231,12 +231,11 @@ impl Printer {
     fn print(&mut self, block: &SealedBlock, verified: bool) -> Result<(), Failure> {
         let signer = |envelope: &Opened| Some(self.signers.signer(envelope)?.msp_id().to_owned());
         let shown = BlockView::new(block, verified, signer);
-        let text = match self.format {
-            Format::Table => shown.table(),
-            Format::Blocks => shown.head(),
-            Format::Json => serde_json::to_string(&shown).map_err(Failure::new)?,
-        };
-        output::line(text)?;
+        match self.format {
+            Format::Table => output::lines(shown.table())?,
+            Format::Blocks => output::line(shown.head())?,
+            Format::Json => output::json(&shown)?,
+        }
         let Some(path) = &self.save else { return Ok(()) };
         let path = path.to_string_lossy().replace("{}", &block.number().to_string());
         std::fs::write(&path, block.bytes())

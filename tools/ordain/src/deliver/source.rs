@@ -81,7 +81,7 @@ impl Source {
         let block = block.ok_or_else(|| Failure::new("the command is shutting down"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
-            eprintln!("{} stopped delivering blocks; continuing with {from}", self.from);
+            cli::note!("{} stopped delivering blocks; continuing with {from}", self.from);
             self.from = from.clone();
         }
         Ok(block)
@@ -143,11 +143,11 @@ async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<Seal
         *is_stale = !*is_stale;
         let from = blocks.orderer();
         if *is_stale {
-            eprintln!(
+            cli::note!(
                 "no node is currently ordering the channel, so there may be newer blocks; waiting on {from}"
             );
         } else {
-            eprintln!("ordering has resumed; continuing with {from}");
+            cli::note!("ordering has resumed; continuing with {from}");
         }
     }
 }

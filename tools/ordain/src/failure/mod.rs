@@ -55,7 +55,7 @@ pub(crate) fn report(failure: Failure) -> ExitCode {
             .report("error");
     }
     let status = failure.report("error");
-    eprintln!("  connection file: {file}");
+    cli::note!("  connection file: {file}");
     status
 }
 

@@ -108,7 +108,7 @@ impl MemberChannels {
             .map(|config| config.channel_id().as_str())
             .collect();
         if !list.is_empty() {
-            eprintln!("channels of {msp_id}: {}", list.join(", "));
+            cli::note!("channels of {msp_id}: {}", list.join(", "));
         }
         found
     }
@@ -125,7 +125,7 @@ impl MemberChannels {
             };
             let file = login.file.for_channel(channel.as_str());
             if Box::pin(has_left(&file, msp_id, &nodes)).await == Some(true) {
-                eprintln!("skipping channel {channel}: its nodes do not serve it to {msp_id}");
+                cli::note!("skipping channel {channel}: its nodes do not serve it to {msp_id}");
                 continue;
             }
             let saved = file

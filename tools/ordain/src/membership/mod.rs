@@ -97,7 +97,7 @@ async fn wait_for_removal(file: &ConnectionFile, config: &Bundle, block: BlockNu
     )
     .await
     {
-        Ok(_) => eprintln!("{channel} is running with {} consenters", kept.len()),
+        Ok(_) => cli::note!("{channel} is running with {} consenters", kept.len()),
         Err(failure) => output::warn(&[format!(
             "the update is committed, but the channel may have stopped: {failure}; run ordain doctor to find the cause"
         )]),

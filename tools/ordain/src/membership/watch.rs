@@ -206,7 +206,7 @@ impl Watch {
     ) -> Result<(), Failure> {
         if self.has_run().await {
             self.wait_for_vote(config, time_limit).await?;
-            eprintln!("{} is an active member of {}", self.address, self.survey.channel);
+            cli::note!("{} is an active member of {}", self.address, self.survey.channel);
         }
         Ok(())
     }
@@ -222,7 +222,7 @@ impl Watch {
             Some(former) => self.wait_for_move(former, config, time_limit).await?,
             None => self.wait_for_vote(config, time_limit).await?,
         }
-        eprintln!("{} votes in {}", self.address, self.survey.channel);
+        cli::note!("{} votes in {}", self.address, self.survey.channel);
         Ok(())
     }
 

@@ -208,7 +208,7 @@ async fn can_read(directory: Directory, channel: &ChannelId) -> bool {
         return true;
     };
     warn(&[cause.to_string()]);
-    eprintln!(
+    cli::note!(
         "next: wait until the channel runs and has admitted your organisation. If the founders have replaced their TLS \
          CAs or addresses, run ordain config fetch --refresh -c connection.json --orderer NODE --ca CA_FILE with a current node"
     );

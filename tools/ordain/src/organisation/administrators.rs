@@ -107,7 +107,7 @@ impl Directory {
             file.identities.retain(|one| !is_revoked(one));
             if is_revoked(&file.identity) {
                 file.identity = successor.clone();
-                eprintln!(
+                cli::note!(
                     "{} now signs as {administrator}; give applications their own users",
                     path.display()
                 );
@@ -155,7 +155,7 @@ impl Directory {
             );
             let text: String = new.iter().map(|one| one.to_pem()).collect();
             if update(&file, &format!("{HEADER}{text}"))? {
-                eprintln!("{ADMINISTRATORS} of {name} {}", describe_admissions(&old, &new));
+                cli::note!("{ADMINISTRATORS} of {name} {}", describe_admissions(&old, &new));
             }
             if old != new && (is_moved || !is_new) {
                 changed.push(file);
@@ -172,7 +172,7 @@ impl Directory {
             }
             self.announce_shared_users(&user[0].profile.name)?;
             if self.orderer_names().next().is_some() {
-                eprintln!(
+                cli::note!(
                     "next: once the nodes have their new tls/{ADMINISTRATORS}, restart them one at a time to end the \
                      connections of {}; also replace any CA or node keys that this administrator has had",
                     user[0].profile.name
@@ -192,7 +192,7 @@ impl Directory {
             .collect();
         for (user, msp_id) in users {
             if user != leaver && user != self.administrator() {
-                eprintln!(
+                cli::note!(
                     "next: with a copy of this directory, {leaver} can still write as {user}; run ordain config revoke \
                      {msp_id} --user {user}, or have your own CA revoke it"
                 );

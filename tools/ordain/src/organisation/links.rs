@@ -65,7 +65,7 @@ fn restore(link: &Path, root: &Path, target: &Path) -> Result<(), Failure> {
         path = original.canonicalize().map_err(failed)?;
     }
     symlink(path, link).map_err(failed)?;
-    eprintln!(
+    cli::note!(
         "restored the link from {} to {}",
         link.display(),
         original.display()

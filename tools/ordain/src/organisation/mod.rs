@@ -76,7 +76,7 @@ impl Directory {
     pub(crate) fn refresh(&self) -> Result<(), Failure> {
         self.users()?.iter().flatten().try_for_each(Slot::update_copy)?;
         for file in self.write_administrators()? {
-            eprintln!(
+            cli::note!(
                 "next: copy {} to the tls directory on the node's machine",
                 file.display()
             );

@@ -167,7 +167,7 @@ async fn submit_with_retries(
         }
         let reason = refusal.reason;
         if !std::mem::replace(&mut is_reported, true) {
-            eprintln!("the node cannot accept the update yet (retrying for up to {timeout:?}): {reason}");
+            cli::note!("the node cannot accept the update yet (retrying for up to {timeout:?}): {reason}");
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }

@@ -78,7 +78,7 @@ impl Args {
                     &nodes.missing_channel_advice(&options),
                     table::has_colors(),
                 );
-                output::text(frame(text, is_terminal && interval.is_some()))?;
+                output::bytes(frame(text, is_terminal && interval.is_some()).as_bytes())?;
             }
             let Some(seconds) = interval else {
                 return verdict(status.verdict);
@@ -116,7 +116,8 @@ fn show(status: &ClusterStatus, advice: &str, colors: bool) -> String {
     let problems = problems(status);
     let missing = status.missing_channel.as_ref().map(|channel| {
         let word = Color::Red.paint("PROBLEM", colors);
-        format!("{word} no node has joined channel {channel}; next: {advice}\n")
+        let problem = format!("no node has joined channel {channel}; next: {advice}");
+        format!("{word} {}\n", input::escape::line(&problem))
     });
     let lines = problems.iter().map(|problem| problem.text(colors));
     let lines: String = missing.into_iter().chain(lines).collect();

@@ -3,6 +3,7 @@
 use client::diagnostics::{Severity, nodes};
 use client::operations::Reason;
 use client::status::{ClusterStatus, NodeStatus};
+use input::escape;
 
 use super::super::table::Color;
 
@@ -44,11 +45,14 @@ impl Problem<'_> {
             Some(channel) => format!("{channel} at {nodes}"),
             None => nodes,
         };
-        let next = self.next.as_ref().map(|next| format!("   next: {next}\n"));
-        let word = self.kind.word(colors);
+        let problem = escape::line(&format!("{location}: {}", self.message));
+        let next = self
+            .next
+            .as_ref()
+            .map(|next| format!("   next: {}\n", escape::line(next)));
         format!(
-            "{word} {location}: {}\n{}",
-            self.message,
+            "{} {problem}\n{}",
+            self.kind.word(colors),
             next.unwrap_or_default()
         )
     }

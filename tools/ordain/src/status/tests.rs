@@ -96,6 +96,21 @@ not all reachable: 1 of 3 nodes ready
 }
 
 #[test]
+fn control_characters_from_a_node_are_escaped() {
+    let reason = Some(("no_leader", "CN=a\x1b[8m\nforged; next: b\x1b[8m"));
+    let mut node = node("n1:7050", channel(info(10, 1, 0, &[]), 0, reason));
+    node.version = Some("1\x1b[8m".to_owned());
+    let status = ClusterStatus {
+        verdict: Verdict::NotReady,
+        nodes: vec![node],
+        missing_channel: None,
+    };
+    let text = show(&status, "", true);
+    assert_eq!(text.matches(r"\u{1b}[8m").count(), 3, "{text}");
+    assert!(!text.contains("\x1b[8m") && !text.contains("\nforged"), "{text}");
+}
+
+#[test]
 fn missing_member_is_one_warning_and_degrades_status() {
     let warned = |name, id| {
         let mut channel = channel(info(12, id, 1, &[1, 2]), 0, None);

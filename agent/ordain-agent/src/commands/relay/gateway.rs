@@ -68,7 +68,7 @@ impl Args {
         let mut running = api.run_gateway(request).await?.into_inner();
         if let Some(response) = running.message().await? {
             output::result(&response.url, &serde_json::json!({"url": response.url}))?;
-            eprintln!("serving {} at this URL until Ctrl-C", self.service);
+            cli::note!("serving {} at this URL until Ctrl-C", self.service);
         }
         while running.message().await?.is_some() {}
         Err(Failure::new("the agent has stopped"))

@@ -182,7 +182,7 @@ impl Recovery<'_> {
             .hint("restore the nodes' keys and blocks from backups (docs/operating/emergencies.md)"));
         }
         let (newest, hash) = (end.newest.number(), hex::encode(end.newest.hash()));
-        eprintln!(
+        cli::note!(
             "channel {channel}: the ledger ends at block {stored}; newer blocks from --blocks and the raft log: {}\n\
              The channel will continue after block {newest}, with hash {hash}.\n\
              All later blocks and pending envelopes will be LOST, even if they were acknowledged.\n\
@@ -190,7 +190,7 @@ impl Recovery<'_> {
             newest.0 - stored.0
         );
         if end.omits_logged_config {
-            eprintln!(
+            cli::note!(
                 "The raft log continues with a config update, which may have been acknowledged. It will be LOST with \
                  the blocks after it; submit it again after the recovery."
             );
@@ -221,7 +221,7 @@ impl Recovery<'_> {
     }
 
     fn confirm(&self, before: &str, after: &str) -> Result<(), Failure> {
-        eprintln!(
+        cli::note!(
             "Old consenters: {before}\nNew consenters: {after}\n\
              If a majority of the old consenters is running or is ever started again, the channel FORKS."
         );

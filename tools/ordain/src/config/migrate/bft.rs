@@ -105,7 +105,7 @@ impl Args {
 fn print(identities: &Identities) {
     for (address, enrolment) in identities {
         if let Ok(certificate) = Certificate::from_pem(&enrolment.certificate) {
-            eprintln!(
+            cli::note!(
                 "{address} signs as {} of {}",
                 printable(certificate.common_name()),
                 printable(&enrolment.msp_id)

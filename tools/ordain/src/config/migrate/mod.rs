@@ -127,7 +127,7 @@ impl Migration {
         let mut reports = Vec::new();
         if self.descriptions.is_empty() {
             let kind = &self.draft.latest().orderer().consensus_type.kind;
-            eprintln!("nothing to change: the consensus type is {kind}");
+            cli::note!("nothing to change: the consensus type is {kind}");
         } else {
             let summary = Box::pin(updates::propose(vec![self.draft], &self.login, &self.how));
             reports = summary.await?.reports;

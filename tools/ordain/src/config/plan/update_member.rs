@@ -135,7 +135,7 @@ impl Args {
             }
         }
         let (mut effect, result) = if is_unchanged {
-            eprintln!(
+            cli::note!(
                 "nothing to change: the channels agree with the nodes of {}",
                 member.msp_id
             );
@@ -182,7 +182,7 @@ async fn select(login: &Login, msp_id: &str, named: &[ChannelId]) -> Result<Vec<
         return Ok(others);
     }
     for channel in others.iter().map(|config| config.channel_id()) {
-        eprintln!("{msp_id} has no nodes in {channel}; to add them there, pass --channels {channel}");
+        cli::note!("{msp_id} has no nodes in {channel}; to add them there, pass --channels {channel}");
     }
     Ok(with_nodes)
 }

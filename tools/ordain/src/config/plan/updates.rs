@@ -56,7 +56,7 @@ pub(in crate::config) async fn propose(
 ) -> Result<Summary, Failure> {
     let mut sequences = Sequence::by_channel(drafts.into_iter().flat_map(Draft::into_updates).collect())?;
     if sequences.is_empty() {
-        eprintln!("nothing to change: the config already has these settings");
+        cli::note!("nothing to change: the config already has these settings");
     }
     let checks = Checks {
         reader: Reader::Author,

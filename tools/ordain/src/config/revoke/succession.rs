@@ -95,7 +95,7 @@ impl Succession {
 
     pub(super) fn save(&self) -> Result<(), Failure> {
         self.directory.appoint(&self.name)?;
-        eprintln!(
+        cli::note!(
             "commands and connection files in this directory now use {}",
             self.name
         );

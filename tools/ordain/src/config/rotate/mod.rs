@@ -97,7 +97,7 @@ impl Args {
         let (nodes, unchecked) = rotation.survey(&self.nodes).await?;
         match (nodes.first(), &self.output) {
             (None, _) if unchecked.is_empty() => {
-                eprintln!("nothing to rotate: the configs already have the nodes' keys");
+                cli::note!("nothing to rotate: the configs already have the nodes' keys");
             }
             (None, _) => {}
             (Some(first), Some(folder)) => rotation.write_updates(first, folder).await?,
@@ -208,7 +208,7 @@ impl Rotation {
             }
         }
         if let Some(lag) = longest {
-            eprintln!(
+            cli::note!(
                 "the admin listener of {silent} is not responding; waiting {lag:?} for the channels to \
                  refresh their lists of active members"
             );
@@ -269,14 +269,14 @@ impl Rotation {
         }
         let (address, folder) = (&node.address, folder.display());
         if is_written {
-            eprintln!(
+            cli::note!(
                 "next, for each file in {folder}, have the other signers run: ordain config sign FILE \
                  --channel NAME. When all files are signed and ordain status shows that all nodes are ready, \
                  run: ordain config submit FILE --channel NAME.\nThen immediately run: ordain config rotate \
                  {address}. Until then, that node may be unable to vote in these channels."
             );
         } else {
-            eprintln!(
+            cli::note!(
                 "the configs already contain the new keys of {address}; next: ordain config rotate {address}"
             );
         }

@@ -38,7 +38,7 @@ pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Fa
         });
     }
     output::warn(renewal.skipped());
-    eprintln!("restart the nodes, then run on each channel: ordain config set-org-msp MSPID --org-msp DIR");
+    cli::note!("restart the nodes, then run on each channel: ordain config set-org-msp MSPID --org-msp DIR");
     Ok(renewals)
 }
 

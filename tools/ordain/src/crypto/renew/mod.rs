@@ -114,15 +114,15 @@ impl Args {
                 .iter()
                 .filter(|slot| files.remove(slot.copy.as_path()))
             {
-                eprintln!("{}", slot.delivery_step());
+                cli::note!("{}", slot.delivery_step());
                 if self.ca && slot.ca == CaKind::Signing {
-                    eprintln!("{}", directory.ca_delivery_step(slot));
+                    cli::note!("{}", directory.ca_delivery_step(slot));
                 }
             }
         }
         for folder in files.iter().filter_map(|file| file.parent()) {
             if !self.ca && (folder.ends_with("tls") || folder.ends_with(ENROLMENT)) {
-                eprintln!("next: copy {} to the machine that uses it", folder.display());
+                cli::note!("next: copy {} to the machine that uses it", folder.display());
             }
         }
         Ok(())
@@ -189,7 +189,7 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
             expires: end.to_string(),
         });
     }
-    eprintln!("before restarting any of these nodes, run: ordain config rotate");
+    cli::note!("before restarting any of these nodes, run: ordain config rotate");
     Ok(renewals)
 }
 
