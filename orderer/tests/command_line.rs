@@ -110,6 +110,15 @@ fn man_pages_are_written_or_the_folder_is_named() {
 }
 
 #[test]
+fn settings_file_above_the_size_limit_is_refused() {
+    let work = folder();
+    let huge = std::fs::File::create(work.path().join("huge")).expect("a file");
+    huge.set_len(1 << 40).expect("a length");
+    let printed = stderr(&orderer(work.path(), &["start", "--config", "huge"], &[]));
+    assert!(printed.contains("exceeds the limit of 256 MiB"), "{printed}");
+}
+
+#[test]
 fn the_version_is_a_flag_as_well() {
     for flag in ["--version", "-V"] {
         let output = orderer(folder().path(), &[flag], &[]);

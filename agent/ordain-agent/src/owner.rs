@@ -64,7 +64,7 @@ pub(crate) fn record(folder: &Path, account: Account) {
 
 /// Returns `None` if the file is missing or corrupt.
 fn read(folder: &Path) -> Option<Account> {
-    let text = fs::read_to_string(file(folder)).ok()?;
+    let text = input::file::read_to_string(file(folder)).ok()?;
     let account: Account = text.trim().parse().ok()?;
     (account.checksum(text.trim()) != Checksum::Wrong).then_some(account)
 }

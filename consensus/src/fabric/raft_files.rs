@@ -78,9 +78,10 @@ pub(super) fn snapshots(files: &dyn LogFiles) -> impl Iterator<Item = Result<Che
 }
 
 fn read_snapshot(files: &dyn LogFiles, name: &str) -> Result<Option<Checkpoint>, Refusal> {
-    let mut bytes = Vec::new();
-    let read = files.open(name).and_then(|mut file| file.read_to_end(&mut bytes));
-    read.map_err(|source| unreadable(name, source))?;
+    let read = files
+        .open(name)
+        .and_then(|file| input::file::read_stream(file, input::file::BYTES_MAX));
+    let bytes = read.map_err(|source| unreadable(name, source))?;
     let file = SnapshotFile::decode(Bytes::from(bytes)).ok();
     let file = file.filter(|file| file.crc == crc32c::crc32c(&file.snapshot));
     let Some(Snapshot {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use ledger::FactoryError;
@@ -75,7 +76,11 @@ pub(crate) fn find_log(wal_dir: &Path, snap_dir: &Path) -> io::Result<Option<Pat
     }
     match find_below(wal_dir, LOG_SUFFIX, |_| true)? {
         None => find_below(snap_dir, SNAPSHOT_SUFFIX, |path| {
-            fs::read(path).is_ok_and(|bytes| bytes.first() == Some(&SNAPSHOT_BEGIN))
+            let mut first = [0];
+            fs::File::open(path)
+                .and_then(|mut file| file.read_exact(&mut first))
+                .is_ok()
+                && first == [SNAPSHOT_BEGIN]
         }),
         found => Ok(found),
     }

@@ -61,7 +61,7 @@ impl FabricVolume {
 
     pub(crate) fn owner(&self) -> Result<Owner, OwnerError> {
         let (path, fence) = (self.owner_file(), self.location.join(FENCE));
-        let text = match fs::read_to_string(&path) {
+        let text = match input::file::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             read => read.map_err(|source| OwnerError::Unreadable { path, source })?,
         };

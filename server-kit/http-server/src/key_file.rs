@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 /// Reads a file, undoing any re-encoding by a Windows editor. If permission is denied, the error reports the process's
 /// user and the file's owner.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(path)
+    input::file::read(path)
         .map(settings::pasted::normalize_key)
         .map_err(|error| {
             if error.kind() != io::ErrorKind::PermissionDenied {

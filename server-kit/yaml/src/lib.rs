@@ -129,7 +129,7 @@ pub fn read(file: &Path) -> Result<Document, YamlError> {
         path: String::new(),
         fault,
     };
-    let bytes = std::fs::read(file).map_err(|error| whole(YamlFault::Unreadable(error)))?;
+    let bytes = input::file::read(file).map_err(|error| whole(YamlFault::Unreadable(error)))?;
     let text = pasted::decode(&bytes).ok_or_else(|| whole(YamlFault::NotText))?;
     parse(file, &text)
 }

@@ -23,7 +23,7 @@ pub fn decode(bytes: &[u8]) -> Option<String> {
 /// Reads a text file in any encoding that [`decode`] accepts.
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     let invalid = "the file is not valid UTF-8 or UTF-16 text; save it as UTF-8";
-    decode(&std::fs::read(path)?).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, invalid))
+    decode(&input::file::read(path)?).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, invalid))
 }
 
 /// Converts ASCII text with a byte-order mark to plain ASCII. Other content is unchanged, since a key may be binary.

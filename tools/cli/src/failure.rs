@@ -96,6 +96,7 @@ impl Failure {
                 failure.hint("check the path; relative paths are resolved from the working directory")
             }
             io::ErrorKind::PermissionDenied => failure.hint("check the file's permissions"),
+            io::ErrorKind::FileTooLarge => failure.hint("check that this is the intended file"),
             _ => failure,
         }
     }

@@ -77,6 +77,6 @@ fn in_manifest(msp: &Path) -> Option<IdentityFiles> {
 }
 
 fn genesis_config(file: &ConnectionFile) -> Option<Bundle> {
-    let block = SealedBlock::from_bytes(std::fs::read(file.genesis.as_ref()?).ok()?.into()).ok()?;
+    let block = SealedBlock::from_bytes(input::file::read(file.genesis.as_ref()?).ok()?.into()).ok()?;
     Bundle::from_block(&block.decode().ok()?).ok()
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use input::file::{BYTES_MAX, read_stream};
 use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde_json::json;
 
@@ -14,9 +15,6 @@ use crate::{Failure, output};
 
 /// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
-
-/// Maximum input size. It is enough for a large block in JSON, and also bounds an endless stream.
-const INPUT_BYTES_MAX: u64 = 256 << 20;
 
 const STDOUT: &str = "/dev/stdout";
 
@@ -73,19 +71,7 @@ impl Output {
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let content = fs::File::open(path).and_then(read_limited);
-    content.map_err(|error| Failure::unreadable(path, &error))
-}
-
-fn read_limited(input: impl io::Read) -> io::Result<Vec<u8>> {
-    let mut input = input.take(INPUT_BYTES_MAX);
-    let mut content = Vec::new();
-    input.read_to_end(&mut content)?;
-    if input.limit() == 0 && input.into_inner().read(&mut [0])? > 0 {
-        let message = format!("input exceeds the limit of {} MiB", INPUT_BYTES_MAX >> 20);
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
-    }
-    Ok(content)
+    input::file::read(path).map_err(|error| Failure::unreadable(path, &error))
 }
 
 /// Returns the text of a file in UTF-8 or UTF-16, without a byte-order mark and without a surrounding code fence.
@@ -125,11 +111,12 @@ pub(super) fn explained(failure: Failure, content: &[u8]) -> Failure {
 /// Returns the bytes that identify the kind of a file, or none if it is unreadable.
 pub(super) fn head(path: &Path) -> Vec<u8> {
     let file = fs::File::open(path).map(|file| file.take(protos::wrong_file::HEAD_BYTES as u64));
-    file.and_then(read_limited).unwrap_or_default()
+    file.and_then(|file| read_stream(file, BYTES_MAX))
+        .unwrap_or_default()
 }
 
 fn read_stdin() -> Result<Vec<u8>, Failure> {
-    read_limited(io::stdin().lock())
+    read_stream(io::stdin().lock(), BYTES_MAX)
         .map_err(|error| Failure::new(format!("cannot read standard input: {error}")))
 }
 

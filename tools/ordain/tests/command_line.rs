@@ -341,6 +341,24 @@ fn control_characters_in_an_error_are_escaped() {
 }
 
 #[test]
+fn file_above_the_size_limit_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    succeed(folder.path(), "network init net");
+    let huge = std::fs::File::create(folder.path().join("huge")).unwrap();
+    huge.set_len(1 << 40).unwrap();
+    for command in [
+        "broadcast huge -c net/connection.json",
+        "channel join --block huge -c net/connection.json",
+        "channel list --admin 127.0.0.1:1 --ca huge",
+        "crypto generate --config huge",
+        "genesis --config huge --profile A --channel a",
+    ] {
+        let text = stderr(&ordain(folder.path(), command));
+        assert!(text.contains("exceeds the limit of"), "{command}: {text}");
+    }
+}
+
+#[test]
 fn mismatched_key_is_reported_with_hint() {
     let folder = tempfile::tempdir().unwrap();
     succeed(folder.path(), "crypto --org A:a.test:users=2");

@@ -357,7 +357,7 @@ impl Client {
 }
 
 fn read_genesis(path: &Path) -> Result<SealedBlock, Error> {
-    let bytes = std::fs::read(path).map_err(|source| ConnectionFileError::Io {
+    let bytes = input::file::read(path).map_err(|source| ConnectionFileError::Io {
         path: path.to_owned(),
         source,
     })?;

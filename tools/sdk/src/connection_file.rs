@@ -18,7 +18,6 @@
 //!
 //! [`ConnectionFile::read`] also accepts Fabric's [connection profiles](crate::connection_profile).
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -171,15 +170,8 @@ pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> ConnectionFileE
 
 /// Reads a connection file or a profile. The limit allows for the inline certificates of thousands of nodes.
 pub(crate) fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
-    const BYTES_MAX: usize = 4 << 20;
-    let mut text = Vec::new();
-    fs::File::open(path)?
-        .take(BYTES_MAX as u64 + 1)
-        .read_to_end(&mut text)?;
-    if text.len() > BYTES_MAX {
-        let reason = format!("the file exceeds the limit of {} MiB", BYTES_MAX >> 20);
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
-    }
+    const BYTES_MAX: u64 = 4 << 20;
+    let text = input::file::read_at_most(path, BYTES_MAX)?;
     // Windows PowerShell writes UTF-16.
     #[cfg(feature = "admin")]
     let text = ::yaml::pasted::decode(&text).map_or(text, String::into_bytes);
@@ -326,7 +318,7 @@ impl ConnectionFile {
 }
 
 fn channel_of_genesis(path: &Path) -> Option<String> {
-    let block = SealedBlock::from_bytes(fs::read(path).ok()?.into()).ok()?;
+    let block = SealedBlock::from_bytes(input::file::read(path).ok()?.into()).ok()?;
     crate::history::channel_of(&block).filter(|_| block.number() == BlockNumber::GENESIS)
 }
 
@@ -365,7 +357,7 @@ impl TlsFiles {
 
     /// Reads the certificates and keys.
     pub fn load(&self) -> Result<ClientTls, ConnectionFileError> {
-        let read = |path: &Path| fs::read(path).map_err(io_error(path));
+        let read = |path: &Path| input::file::read(path).map_err(io_error(path));
         let profile = ConnectionProfile::read(&self.ca);
         let pair = match (&self.certificate, &self.key, &profile) {
             (Some(certificate), Some(key), _) => Some((read(certificate)?, read(key)?)),

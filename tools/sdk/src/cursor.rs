@@ -1,7 +1,7 @@
 //! An application's position in the chain, as a string or in a crash-safe file.
 
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use hex::FromHex as _;
 use protos::block::Hash;
@@ -68,7 +68,7 @@ pub struct Cursor {
 impl Cursor {
     /// Reads `path`. If the file does not exist, starts before the first transaction.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
-        let position = match fs::read(path) {
+        let position = match input::file::read(path) {
             Ok(text) => Some(serde_json::from_slice(&text).map_err(|error| invalid_cursor(path, &error))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(invalid_cursor(path, &error)),
@@ -153,6 +153,8 @@ fn write(path: &Path, position: &CursorPosition) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn position(index: usize) -> CursorPosition {

@@ -77,7 +77,7 @@ pub(crate) fn with_matching_key(
 ) -> Result<SigningIdentity, MspFolderError> {
     let (mut unreadable, mut refused) = (None, None);
     for path in files(keystore)? {
-        match fs::read(&path)
+        match input::file::read(&path)
             .map(|key| SigningIdentity::new(msp_id, certificate, &String::from_utf8_lossy(&key)))
         {
             Ok(Ok(identity)) => return Ok(identity),
@@ -111,7 +111,7 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
 /// Reads the first certificate in `folder`, ignoring other files.
 pub(crate) fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
-        let file = fs::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
+        let file = input::file::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
         if let Some(text) = Certificate::pem_text(&file) {
             return Ok(text);
         }

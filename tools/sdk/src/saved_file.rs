@@ -1,7 +1,7 @@
 //! A file beside the genesis block, whose first line names its format, its chain and its checksum.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io, path};
+use std::{io, path};
 
 use protos::SealedBlock;
 use protos::block::Hash;
@@ -37,7 +37,7 @@ impl SavedFile {
         if !self.path.is_file() {
             return None;
         }
-        let content = fs::read(&self.path).ok()?;
+        let content = input::file::read(&self.path).ok()?;
         let (first_line, body) = split_line(&content)?;
         (first_line == self.first_line(body)).then(|| body.to_vec())
     }

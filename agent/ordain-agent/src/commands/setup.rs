@@ -319,7 +319,7 @@ pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failur
                 "add \"genesis\": \"FILE\" to the connection file; download the block with ordain channel fetch NAME 0",
             )
     })?;
-    let bytes = fs::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
+    let bytes = input::file::read(genesis).map_err(|error| Failure::file(genesis, &error))?;
     let block = SealedBlock::from_bytes(bytes.into());
     block.map_err(|error| Failure::new(format!("{}: {error}", genesis.display())))
 }

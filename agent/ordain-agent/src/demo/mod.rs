@@ -138,7 +138,7 @@ fn explain(error: &NodeError) -> Failure {
 async fn join(folder: &TempDir) -> Result<(), Failure> {
     let file = ConnectionFile::read(&network::connection_file(folder.path()))?;
     let genesis = network::genesis_file(folder.path());
-    let block = std::fs::read(&genesis).map_err(|error| Failure::file(&genesis, &error))?;
+    let block = input::file::read(&genesis).map_err(|error| Failure::file(&genesis, &error))?;
     for admin in file.admins()? {
         admin.join(block.clone().into()).await.map_err(Failure::new)?;
     }

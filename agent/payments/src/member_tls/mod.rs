@@ -116,7 +116,10 @@ impl MemberTls {
     /// Loads the files for dialling another agent of the channel with this config.
     #[doc(hidden)]
     pub fn client(&self, config: &Bundle) -> io::Result<ClientTls> {
-        let (certificate, key) = (std::fs::read(&self.certificate)?, std::fs::read(&self.key)?);
+        let (certificate, key) = (
+            input::file::read(&self.certificate)?,
+            input::file::read(&self.key)?,
+        );
         let client = ClientCertificate {
             certificate: &certificate,
             key: &key,

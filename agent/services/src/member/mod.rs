@@ -517,7 +517,7 @@ fn genesis(file: &ConnectionFile, path: &Path) -> Result<SealedBlock, MemberErro
         .genesis
         .as_ref()
         .ok_or_else(|| MemberError::NoGenesis(path.to_owned()))?;
-    let bytes = std::fs::read(genesis).map_err(|error| wrong(genesis, &error))?;
+    let bytes = input::file::read(genesis).map_err(|error| wrong(genesis, &error))?;
     SealedBlock::from_bytes(bytes.into()).map_err(|error| wrong(genesis, &error))
 }
 

@@ -1,6 +1,5 @@
 //! Checks this node's membership in the current config of each of its channels.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -141,7 +140,7 @@ fn configs_from_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
 }
 
 fn read_config(file: &Path) -> Result<Bundle, AccessError> {
-    let block = Block::decode(fs::read(file)?.as_slice())?;
+    let block = Block::decode(input::file::read(file)?.as_slice())?;
     Ok(Bundle::from_block(&block)?)
 }
 
@@ -260,7 +259,7 @@ fn own_tls(config: &Config, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
 
 fn client_tls(pair: Option<&CertificatePair>, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     let read = |file: &Path| {
-        fs::read(file).map_err(|source| TlsError::Unreadable {
+        input::file::read(file).map_err(|source| TlsError::Unreadable {
             file: file.to_owned(),
             source,
         })
@@ -379,12 +378,12 @@ pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Opti
 /// Returns the TLS certificate that this node presents to other orderers; empty if it cannot be read.
 fn own_certificate(config: &Config) -> Vec<u8> {
     let file = config.general.cluster_server_certificate();
-    file.map(|file| fs::read(file).unwrap_or_default())
+    file.map(|file| input::file::read(file).unwrap_or_default())
         .unwrap_or_default()
 }
 
 fn own_key(file: Option<&Path>) -> Option<[u8; 32]> {
-    key_from_pem(&fs::read(file?).ok()?)
+    key_from_pem(&input::file::read(file?).ok()?)
 }
 
 pub(super) fn key_from_pem(pem: &[u8]) -> Option<[u8; 32]> {

@@ -128,7 +128,7 @@ fn compare(
 fn read_genesis(path: &Path) -> Result<SealedBlock, Failure> {
     let unreadable =
         |error: &dyn std::fmt::Display| Failure::new(format!("cannot read {}: {error}", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| unreadable(&error))?;
+    let bytes = input::file::read(path).map_err(|error| unreadable(&error))?;
     let explanation = protos::wrong_file::explain(&bytes);
     let block = SealedBlock::from_bytes(bytes.into())
         .map_err(|error| unreadable(&explanation.unwrap_or(&error.to_string())))?;

@@ -212,7 +212,7 @@ fn check_join_file(path: PathBuf, name: &str, report: &mut Report) {
         );
         return report.notes.push(note);
     };
-    let block = fs::read(&path).map_err(|error| error.to_string());
+    let block = input::file::read(&path).map_err(|error| error.to_string());
     let block = block.and_then(|bytes| {
         Block::decode(&*bytes).map_err(|error| format!("cannot decode the block: {error}"))
     });

@@ -344,7 +344,7 @@ fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
 
 /// Reads a file as text. Invalid UTF-8 is skipped, since PEM is ASCII.
 fn read(path: &Path) -> Result<String, CryptoError> {
-    let content = std::fs::read(path).map_err(|source| CryptoError::read(path, source))?;
+    let content = input::file::read(path).map_err(|source| CryptoError::read(path, source))?;
     Ok(String::from_utf8_lossy(&yaml::pasted::normalize_key(content)).into_owned())
 }
 

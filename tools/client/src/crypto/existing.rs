@@ -43,7 +43,8 @@ impl ExistingOrg {
         let mut msp_files = Vec::new();
         for part in SHARED {
             for file in files(&msp.join(part))? {
-                let content = fs::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
+                let content =
+                    input::file::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
                 let inner = file.strip_prefix(&msp).unwrap_or(&file);
                 msp_files.push((inner.to_owned(), content));
             }

@@ -58,7 +58,7 @@ impl Manifest {
     /// Reads the manifest in the folder `root`.
     pub fn read(root: &Path) -> Result<Self, ManifestError> {
         let path = root.join(FILE);
-        let text = std::fs::read(&path).map_err(|source| ManifestError::Io {
+        let text = input::file::read(&path).map_err(|source| ManifestError::Io {
             path: path.clone(),
             source,
         })?;

@@ -1,6 +1,5 @@
 //! Creates the folders and files of an organisation (`docs/spec/tools.md` §1.2).
 
-use std::fs;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -44,7 +43,8 @@ pub(super) fn extend(org: &OrgSpec, root: &Path, now: SystemTime) -> Result<File
             .user_msp(&name)
             .join("signcerts")
             .join(format!("{name}-cert.pem"));
-        admin_certificate = fs::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
+        admin_certificate =
+            input::file::read_to_string(&file).map_err(|source| CryptoError::read(&file, source))?;
     }
     let mut maker = OrgGenerator::new(org, cas, admin_certificate);
     maker.existing = Some(root);

@@ -1,6 +1,5 @@
 //! A new channel's consensus type, members and BFT options.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -165,7 +164,7 @@ impl ConsenterSpec {
     }
 
     fn certificate(&self, path: &Path) -> Result<Bytes, GenesisSpecError> {
-        let read = fs::read(path).map_err(|source| GenesisSpecError::Consenter {
+        let read = input::file::read(path).map_err(|source| GenesisSpecError::Consenter {
             address: self.address.clone(),
             path: path.to_owned(),
             source,

@@ -3,7 +3,6 @@
 mod config_yaml;
 mod revocations;
 
-use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -112,7 +111,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
 }
 
 fn read(path: &Path) -> Result<Bytes, MspFolderError> {
-    fs::read(path)
+    input::file::read(path)
         .map(yaml::pasted::normalize_key)
         .map(Bytes::from)
         .map_err(|source| MspFolderError::Read {

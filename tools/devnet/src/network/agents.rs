@@ -147,7 +147,7 @@ impl AgentMaker<'_> {
         let mut cas = String::new();
         for org in &self.spec.clients {
             let file = listed(org).paths(&self.folder.join(CRYPTO)).tls_ca();
-            cas += &fs::read_to_string(&file).map_err(write_error(&file))?;
+            cas += &input::file::read_to_string(&file).map_err(write_error(&file))?;
         }
         self.write(MEMBERS, &cas)
     }

@@ -75,7 +75,7 @@ impl NodeMaker<'_> {
             paths.user_tls(&paths.admin_name()).join("client.crt"),
             tls.join("server.crt"),
         ];
-        let text: io::Result<String> = clients.iter().map(fs::read_to_string).collect();
+        let text: io::Result<String> = clients.iter().map(input::file::read_to_string).collect();
         let list = tls.join(ADMINISTRATORS);
         text.and_then(|text| fs::write(&list, text))
             .map_err(write_error(&list))
@@ -120,7 +120,7 @@ impl NodeMaker<'_> {
         let paths = self.paths();
         let uses_ed25519 = |name: &String| {
             let file = paths.enrolment_certificate(name);
-            let certificate = Certificate::from_pem(&fs::read(file).unwrap_or_default());
+            let certificate = Certificate::from_pem(&input::file::read(file).unwrap_or_default());
             certificate.is_ok_and(|certificate| certificate.uses_ed25519())
         };
         if self.organisation.nodes.first().is_some_and(uses_ed25519) {

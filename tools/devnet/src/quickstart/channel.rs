@@ -146,7 +146,7 @@ pub(super) async fn common_height(channel: &Channel, poller: &StatusPoller) -> R
 }
 
 fn read_block(file: &Path) -> Result<SealedBlock, QuickstartError> {
-    let bytes = std::fs::read(file).map_err(|source| QuickstartError::Read {
+    let bytes = input::file::read(file).map_err(|source| QuickstartError::Read {
         file: file.to_owned(),
         source,
     })?;

@@ -45,7 +45,7 @@ pub fn change_ports(file: &Path, old: Ports, new: Ports, read_ports: ReadPorts) 
         file: file.to_owned(),
         source,
     };
-    let text = fs::read_to_string(file).map_err(io)?;
+    let text = input::file::read_to_string(file).map_err(io)?;
     let changed = text
         .replace(&listen_port(old), &listen_port(new))
         .replace(&loopback(old.admin), &loopback(new.admin))

@@ -14,8 +14,10 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use client::ConnectionFile;
 use client::broadcast::{Acknowledge, BroadcastOptions};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use input::file::{BYTES_MAX, check_size};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Stdin};
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 
 use crate::Failure;
 use crate::arguments::duration;
@@ -143,8 +145,9 @@ async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>
             .map_err(Failure::new)
     };
     if files.is_empty() {
-        let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
-        while let Some(line) = lines.next_segment().await.map_err(Failure::new)? {
+        let mut stdin = BufReader::new(tokio::io::stdin());
+        let unreadable = |error| Failure::new(format!("cannot read a line of standard input: {error}"));
+        while let Some(line) = read_line(&mut stdin).await.map_err(unreadable)? {
             if sdk::broadcast::is_first_saved_line(&line) {
                 return Err(saved_transaction("standard input"));
             }
@@ -152,14 +155,23 @@ async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>
         }
     }
     for file in files {
-        let content = tokio::fs::read(&file).await;
-        let content = content.map_err(|error| Failure::unreadable(&file, &error))?;
+        let path = file.clone();
+        let content = spawn_blocking(move || crate::files::read(&path)).await??;
         if sdk::broadcast::is_saved(&content) {
             return Err(saved_transaction(file.display()));
         }
         send(content, raw.then(|| file.display().to_string())).await?;
     }
     Ok(())
+}
+
+/// Returns the next line without its line feed, or `None` at the end of the input.
+async fn read_line(stdin: &mut BufReader<Stdin>) -> std::io::Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    let bytes = stdin.take(BYTES_MAX + 1).read_until(b'\n', &mut line).await?;
+    line.pop_if(|last| *last == b'\n');
+    check_size(line.len() as u64, BYTES_MAX)?;
+    Ok((bytes > 0).then_some(line))
 }
 
 fn saved_transaction(source: impl Display) -> Failure {

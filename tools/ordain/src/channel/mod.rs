@@ -205,8 +205,7 @@ async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
 }
 
 fn read(path: &Path) -> Result<Bytes, Failure> {
-    let content = std::fs::read(path).map_err(|error| Failure::unreadable(path, &error))?;
-    Ok(content.into())
+    Ok(crate::files::read(path)?.into())
 }
 
 async fn list(admin: AdminArgs) -> Result<(), Failure> {

@@ -83,7 +83,7 @@ impl NewNode {
         let tls = TlsCertificates::of_der(&shown);
         let paths: OrgPaths = self.organisation.paths(&self.crypto);
         let is_shown = |name: &&String| {
-            let own = std::fs::read(paths.node_tls(name).join("server.crt"));
+            let own = input::file::read(paths.node_tls(name).join("server.crt"));
             own.is_ok_and(|own| own.trim_ascii() == tls.server.trim_ascii())
         };
         let Some(name) = self.organisation.nodes.iter().find(is_shown) else {

@@ -80,7 +80,7 @@ fn first_difference(copy: &Path, original: &Path) -> Result<Option<PathBuf>, Fai
     let is_kept = |name: &&Path| {
         let (one, other) = (copy.join(name), original.join(name));
         !is_same_file(&one, &other)
-            && matches!((fs::read(one), fs::read(other)), (Ok(one), Ok(other)) if one == other)
+            && matches!((input::file::read(one), input::file::read(other)), (Ok(one), Ok(other)) if one == other)
     };
     Ok(names.find(|name| !is_kept(name)).map(Path::to_owned))
 }

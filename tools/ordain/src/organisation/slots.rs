@@ -270,7 +270,7 @@ impl Slot {
         if self
             .certificate_backups()?
             .iter()
-            .any(|old| fs::read(old).is_ok_and(|old| old == content))
+            .any(|old| input::file::read(old).is_ok_and(|old| old == content))
         {
             return Ok(());
         }
@@ -496,7 +496,7 @@ pub(crate) fn write(file: &Path, content: &str, mode: u32) -> Result<(), Failure
 
 /// Writes a public `file` unless it has this `content`. Returns whether it has written.
 pub(crate) fn update(file: &Path, content: &str) -> Result<bool, Failure> {
-    if fs::read(file).is_ok_and(|old| old == content.as_bytes()) {
+    if input::file::read(file).is_ok_and(|old| old == content.as_bytes()) {
         return Ok(false);
     }
     write(file, content, PUBLIC_MODE).map(|()| true)

@@ -195,7 +195,7 @@ impl ConnectionProfile {
             return Ok(Some(embedded.into_bytes()));
         }
         self.file(entry)
-            .map(|path| fs::read(&path).map_err(io_error(&path)))
+            .map(|path| input::file::read(&path).map_err(io_error(&path)))
             .transpose()
     }
 

@@ -73,7 +73,10 @@ pub(crate) fn read_certificates(file: &ConnectionFile) -> Vec<Vec<u8>> {
     }
     // Reading a pipe for a second time would block.
     paths.retain(|path| path.is_file());
-    paths.iter().filter_map(|path| fs::read(path).ok()).collect()
+    paths
+        .iter()
+        .filter_map(|path| input::file::read(path).ok())
+        .collect()
 }
 
 fn listed_addresses(file: &ConnectionFile) -> Vec<Address> {

@@ -86,7 +86,7 @@ impl Anvil {
             process,
         };
         anvil.wait().await?;
-        let about = std::fs::read(&about).map_err(|error| Failure::file(&about, &error))?;
+        let about = input::file::read(&about).map_err(|error| Failure::file(&about, &error))?;
         let info: NodeInfo = serde_json::from_slice(&about).map_err(Failure::new)?;
         let wallets = std::iter::zip(info.available_accounts, info.private_keys);
         anvil.wallets = wallets.map(|(address, key)| Wallet { address, key }).collect();

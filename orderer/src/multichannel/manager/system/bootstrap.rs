@@ -86,7 +86,7 @@ impl Manager {
 
 /// Reads a config block of a system channel, and returns it with the channel's name.
 pub(crate) fn read_block(file: &Path) -> Result<(ChannelId, Block), BoxedError> {
-    let bytes = Bytes::from(std::fs::read(file)?);
+    let bytes = Bytes::from(input::file::read(file)?);
     let block = protos::limits::decode::<Block>(bytes.clone()).map_err(|error| {
         protos::wrong_file::explain(&bytes).map_or_else(|| error.into(), BoxedError::from)
     })?;

@@ -44,7 +44,7 @@ impl Positions {
 
     /// Returns `None` without a readable record, as after a takeover by Ordain 0.6.0.
     pub(super) fn recorded(converter: &Converter<'_>) -> Option<Self> {
-        serde_json::from_slice(&fs::read(converter.fabric.positions_file()).ok()?).ok()
+        serde_json::from_slice(&input::file::read(converter.fabric.positions_file()).ok()?).ok()
     }
 
     pub(super) fn get(&self, channel: &ChannelId) -> Option<FabricPosition> {

@@ -218,7 +218,7 @@ pub(super) fn awaited_join(
     ledger: Option<&Channel>,
 ) -> Result<Option<Block>, Failure> {
     let file = join_file(location, channel);
-    let block: Block = match fs::read(&file) {
+    let block: Block = match input::file::read(&file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => protos::limits::decode(read.map_err(at(&file))?.into())?,
     };
@@ -234,7 +234,10 @@ pub(super) fn copy_joins(from: &Path, to: &Path, channels: &BTreeSet<ChannelId>)
         .map_err(at(&folder))?;
     for channel in channels {
         let source = join_file(from, channel);
-        write_file(&join_file(to, channel), &fs::read(&source).map_err(at(&source))?)?;
+        write_file(
+            &join_file(to, channel),
+            &input::file::read(&source).map_err(at(&source))?,
+        )?;
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ pub(super) fn parse_consenter(text: &str) -> Result<NewConsenter, String> {
 }
 
 pub(super) fn read(file: &Path) -> Result<UpdateEnvelope, Failure> {
-    let bytes = std::fs::read(file).map_err(|error| Failure::unreadable(file, &error))?;
+    let bytes = input::file::read(file).map_err(|error| Failure::unreadable(file, &error))?;
     UpdateEnvelope::from_bytes(Bytes::from(bytes)).map_err(|error| {
         Failure::new(format!("{} is not a config update: {error}", file.display()))
             .hint("create the update with --output")

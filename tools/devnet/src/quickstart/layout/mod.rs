@@ -255,7 +255,7 @@ fn consensus_type(genesis: &Path) -> Result<String, LayoutError> {
         file: genesis.to_owned(),
         reason,
     };
-    let bytes = fs::read(genesis).map_err(io_error(genesis))?;
+    let bytes = input::file::read(genesis).map_err(io_error(genesis))?;
     let block = SealedBlock::from_bytes(bytes.into()).and_then(|sealed| sealed.decode());
     let block = block.map_err(|error| invalid(error.to_string()))?;
     let config = Bundle::from_block(&block).map_err(|error| invalid(error.to_string()))?;

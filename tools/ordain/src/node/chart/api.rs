@@ -133,7 +133,7 @@ async fn request(method: &str, path: &str, body: Option<Value>) -> Result<Value,
 
 fn account_file(name: &str) -> Result<String, Failure> {
     let path = Path::new(ACCOUNT).join(name);
-    std::fs::read_to_string(&path).map_err(|error| {
+    input::file::read_to_string(&path).map_err(|error| {
         Failure::file(&path, &error).hint("this command runs only in the pods of the Helm chart")
     })
 }
