@@ -184,10 +184,18 @@ impl Providers {
             return Ok(());
         }
         let call = json!({"to": self.contract, "data": Bytes::from(abi::channelCall.abi_encode())});
-        let made_for = match provider.call::<Bytes>("eth_call", json!([call, "latest"])).await {
-            Ok(response) => B256::try_from(&response[..]).unwrap_or_default(),
+        let response = provider.call::<Bytes>("eth_call", json!([call, "latest"])).await;
+        let made_for = match response.map(|response| B256::try_from(&response[..]).ok()) {
+            Ok(Some(tag)) => tag,
             // The first version of the contract had no channel tag.
-            Err(ProviderError::Refused(_)) => B256::ZERO,
+            Ok(None) | Err(ProviderError::Refused(_)) if self.channel.is_zero() => B256::ZERO,
+            Ok(None) => {
+                return Err(wrong(&format!(
+                    "it returns no channel tag for the contract {}; next: wait if the provider is still \
+                     syncing, and otherwise check the contract's address",
+                    self.contract
+                )));
+            }
             Err(error) => return Err(error),
         };
         if made_for != self.channel {

@@ -43,6 +43,8 @@ enum Health {
     Greedy,
     /// Reports that the contract's balance is zero.
     Denying,
+    /// Returns this result or error for every contract call.
+    Calls(&'static str),
 }
 
 /// The gas price.
@@ -107,9 +109,20 @@ fn is_narrow(filter: &Value) -> bool {
     block("toBlock") - block("fromBlock") < 5
 }
 
+fn rejection(request: &Value, message: &str) -> (StatusCode, String) {
+    let error = json!({"code": -32602, "message": message});
+    let response = json!({"jsonrpc": "2.0", "id": request["id"], "error": error});
+    (StatusCode::OK, response.to_string())
+}
+
 async fn respond(health: Health, request: Bytes) -> (StatusCode, String) {
     match health {
-        Health::Good | Health::Pruned | Health::Narrow | Health::Greedy | Health::Denying => {
+        Health::Good
+        | Health::Pruned
+        | Health::Narrow
+        | Health::Greedy
+        | Health::Denying
+        | Health::Calls(_) => {
             let request: Value = serde_json::from_slice(&request).unwrap();
             let (method, params) = (request["method"].as_str().unwrap(), &request["params"]);
             let result = match (health, method) {
@@ -118,10 +131,10 @@ async fn respond(health: Health, request: Bytes) -> (StatusCode, String) {
                 (Health::Greedy, "eth_gasPrice" | "eth_getTransactionCount") => json!(U64::MAX),
                 (Health::Denying, "eth_getBalance") => json!("0x0"),
                 (Health::Denying, "eth_call") => json!("0x01"),
+                (Health::Calls(result), "eth_call") if result.starts_with("0x") => json!(result),
+                (Health::Calls(message), "eth_call") => return rejection(&request, message),
                 (Health::Narrow, "eth_getLogs") if !is_narrow(&params[0]) => {
-                    let error = json!({"code": -32602, "message": "eth_getLogs is limited to a 5 range"});
-                    let response = json!({"jsonrpc": "2.0", "id": request["id"], "error": error});
-                    return (StatusCode::OK, response.to_string());
+                    return rejection(&request, "eth_getLogs is limited to a 5 range");
                 }
                 _ => result(method, params),
             };
@@ -251,19 +264,37 @@ async fn single_provider_cannot_set_the_contract_balance() {
     alone.view(&[]).await.unwrap_err();
 }
 
-#[tokio::test]
-async fn the_contract_of_another_channel_is_not_read() {
+/// Returns the error for a contract with a channel tag, if the provider responds to contract calls with `response`.
+async fn contract_error(response: &'static str) -> String {
     let ours = OutsideContract {
         channel: Some(ChannelTag([7; 32])),
         ..contract()
     };
     let providers = Providers::new(
-        vec![provider(Health::Good).await],
+        vec![provider(Health::Calls(response)).await],
         &ours,
         Confirmations::Finalized,
     );
-    let failure = providers.heads().await.remove(0).unwrap_err().to_string();
+    providers.heads().await.remove(0).unwrap_err().to_string()
+}
+
+#[tokio::test]
+async fn the_contract_of_another_channel_is_not_read() {
+    let failure = contract_error("0x0000000000000000000000000000000000000000000000000000000000000001").await;
     assert!(failure.contains("was deployed for channel 0x00"), "{failure}");
+}
+
+#[tokio::test]
+async fn provider_error_is_not_reported_as_another_channel() {
+    assert_eq!(
+        contract_error("header not found").await,
+        "rejected the request: header not found"
+    );
+    let failure = contract_error("0x").await;
+    assert!(
+        failure.contains("still syncing") && !failure.contains("deployed"),
+        "{failure}"
+    );
 }
 
 /// Without a retry, the late provider would always respond last, because each abandoned query closes its connection.
