@@ -233,6 +233,16 @@ pub enum SealError {
     NoHeader,
 }
 
+/// An error from [`SealedBlock::last_config`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LastConfigError {
+    #[error(transparent)]
+    Block(#[from] SealError),
+    #[error("invalid last config index: {0}")]
+    Metadata(#[from] MetadataError),
+}
+
 /// A block with its serialized form, which the ledger stores and deliver streams send, so that nothing is encoded
 /// twice. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -303,6 +313,11 @@ impl SealedBlock {
     /// The decoded block; its byte fields share the memory of [`bytes`](Self::bytes).
     pub fn decode(&self) -> Result<Block, SealError> {
         Ok(Block::decode(self.bytes.clone())?)
+    }
+
+    /// Returns the number of the last config block, as recorded in the metadata. Verifies no signature.
+    pub fn last_config(&self) -> Result<BlockNumber, LastConfigError> {
+        Ok(last_config(&self.decode()?)?)
     }
 
     /// Returns the field header that precedes the stored bytes in a deliver response (`orderer.DeliverResponse.block`,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, SealedBlock};
 
 use super::BlockStore;
 use crate::disk::clear;
@@ -76,8 +76,7 @@ impl BlockReader {
         if number == BlockNumber::GENESIS {
             return Ok(number);
         }
-        let decoded = self.get(number)?.and_then(|block| block.decode().ok());
-        let named = decoded.and_then(|decoded| block::last_config(&decoded).ok());
+        let named = self.get(number)?.and_then(|block| block.last_config().ok());
         named.ok_or(PruneError::NoLastConfig(number))
     }
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Buf as _, Bytes};
 use configtx::block_verify::verify_unlinked;
-use protos::block::{self, Hash, header_hash};
+use protos::block::{Hash, header_hash};
 use protos::block_file::{self, HEADER_BYTES_MAX, NUMBER_BYTES_MAX};
 use protos::wire::common::BlockHeader;
 use protos::{BlockNumber, SealedBlock};
@@ -225,11 +225,9 @@ impl BlockCopy {
         ready.map_err(|source| self.disk(source))?;
         let Some(newest) = newest else { return Ok(()) };
         let block = self.block(&newest)?;
-        let decoded = block
-            .decode()
+        let config = block
+            .last_config()
             .map_err(|error| self.broken(newest.offset, error.to_string()))?;
-        let config =
-            block::last_config(&decoded).map_err(|error| self.broken(newest.offset, error.to_string()))?;
         let earlier = self
             .config_before_first()
             .filter(|block| block.number() == config)
@@ -549,7 +547,7 @@ mod tests {
     #[test]
     fn partial_copy_is_verified_against_its_config() {
         let chain = chain();
-        let is_config = |sealed: &&SealedBlock| block::is_config_block(&sealed.decode().unwrap());
+        let is_config = |sealed: &&SealedBlock| protos::block::is_config_block(&sealed.decode().unwrap());
         let configs: Vec<_> = chain.iter().filter(is_config).cloned().collect();
         for first in 1..chain.len() {
             let world = World::with_blocks(&[]);

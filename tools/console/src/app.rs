@@ -8,7 +8,7 @@ use client::status::NodeAccess;
 use client::tls::ClientTls;
 use configtx::Bundle;
 use parking_lot::{Mutex, RwLock};
-use protos::{SealedBlock, block};
+use protos::SealedBlock;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use transaction_index::TransactionIndex;
@@ -71,11 +71,10 @@ impl App {
 
     /// Returns the active config after `block`.
     pub(crate) async fn config_after(&self, sealed: &SealedBlock) -> Result<ConfigAt, Refusal> {
-        let decoded = sealed.decode().map_err(Refusal::unreadable)?;
         // A genesis block need not reference itself as the last config.
         let named = match sealed.number().0 {
             0 => 0,
-            _ => block::last_config(&decoded).map_err(Refusal::unreadable)?.0,
+            _ => sealed.last_config().map_err(Refusal::unreadable)?.0,
         };
         if named > sealed.number().0 {
             let number = sealed.number();
@@ -102,7 +101,7 @@ impl App {
     /// Returns the config that validates the signers of a block's envelopes, if it is available.
     pub(crate) async fn signing_config(&self, sealed: &SealedBlock) -> Option<Arc<Bundle>> {
         let number = sealed.number();
-        let named = block::last_config(&sealed.decode().ok()?).ok()?;
+        let named = sealed.last_config().ok()?;
         let (_, config) = if named < number {
             self.config_in(named.0).await.ok()?
         } else {

@@ -263,7 +263,7 @@ fn fetch(channel: &ChainSupport, choice: BlockChoice) -> Result<SealedBlock, Fet
                 .tip()
                 .map_err(failed)?
                 .ok_or_else(|| failed("ledger is empty"))?;
-            protos::block::last_config(&tip.decode().map_err(failed)?).map_err(failed)?
+            tip.last_config().map_err(failed)?
         }
     };
     match reader.get(number) {

@@ -12,7 +12,7 @@ use consensus::block_source::{Fork, Heights};
 use consensus::{BlockSource, Member, WriteError};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, join_all};
-use protos::block::{Hash, last_config};
+use protos::block::Hash;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height};
 
@@ -298,8 +298,8 @@ fn number(block: &Block) -> u64 {
 
 /// Returns a source's newest config block, after verifying its signatures against `bundle`.
 async fn newest_config(link: &Link, bundle: &Bundle) -> Result<Block, SourceError> {
-    let newest = link.newest().await?.decode().map_err(SourceError::bad_block)?;
-    let last_config_number = last_config(&newest).map_err(SourceError::bad_block)?;
+    let newest = link.newest().await?;
+    let last_config_number = newest.last_config().map_err(SourceError::bad_block)?;
     let (block, _) = fetch_block(link, last_config_number).await?;
     // Block 0 has no signatures, and no source could have a later tip without it.
     if last_config_number != BlockNumber::GENESIS {

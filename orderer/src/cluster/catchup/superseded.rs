@@ -6,7 +6,6 @@
 use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::{Bundle, forced_recovery, validator};
 use consensus::WriteError;
-use protos::block::last_config;
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 
@@ -48,7 +47,7 @@ fn is_recovery(block: &Block, config: &Bundle) -> bool {
 async fn first_unknown_config(link: &Link, ledger: &dyn Appender) -> Option<(SealedBlock, BlockNumber)> {
     let (mut later, mut unknown) = (fetch(link, link.newest()).await?, None);
     for _ in 0..CONFIGS_MAX {
-        let number = last_config(&later.decode().ok()?).ok()?;
+        let number = later.last_config().ok()?;
         let theirs = fetch(link, link.header(number)).await?;
         let own = ledger.block(number).ok()?;
         if let Some(common) = own.filter(|own| own.hash() == theirs.hash()) {

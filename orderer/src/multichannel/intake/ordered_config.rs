@@ -5,7 +5,7 @@ use configtx::config_block::ConfigBlock;
 use consensus::SubmissionKind;
 use ledger::BlockReader;
 use protos::wire::common::Block;
-use protos::{BlockNumber, ConfigSeq, Envelope, block};
+use protos::{BlockNumber, ConfigSeq, Envelope};
 
 use crate::processor::{self, ValidEnvelope, config_update};
 
@@ -17,7 +17,7 @@ const CONFIG_BLOCKS_MAX: usize = 8;
 pub(super) fn find(reader: &BlockReader, update: &Envelope) -> Option<ValidEnvelope> {
     let mut newest = reader.tip().ok()??;
     for _ in 0..CONFIG_BLOCKS_MAX {
-        let number = block::last_config(&newest.decode().ok()?).ok()?;
+        let number = newest.last_config().ok()?;
         let config = reader.get(number).ok()??.decode().ok()?;
         let envelope = made_from(&config, update);
         if envelope.is_some() {

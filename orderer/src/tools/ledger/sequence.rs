@@ -146,7 +146,7 @@ impl Sequence {
         let Some(newest) = reader.tip()? else {
             return Ok(empty);
         };
-        let number = block::last_config(&newest.decode()?)?;
+        let number = newest.last_config()?;
         let config = reader
             .get(number)?
             .ok_or_else(|| damaged(format!("config block {number} is missing")))?;

@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use configtx::Bundle;
 use protos::SealedBlock;
-use protos::block::last_config;
 use protos::envelope::Opened;
 use sdk::deliver::DeliverService;
 use serde::{Deserialize, Serialize};
@@ -141,7 +140,7 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
 
 /// Returns a value that differs between blocks with different signing configs.
 fn signing_config_key(sealed: &SealedBlock) -> Option<(u64, bool)> {
-    let named = last_config(&sealed.decode().ok()?).ok()?;
+    let named = sealed.last_config().ok()?;
     Some((named.0, named == sealed.number()))
 }
 

@@ -2,7 +2,7 @@
 
 use client::deliver::Position;
 use client::verify::ChainVerifier;
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{ReadError, ReadErrors};
 
 use super::{Nodes, check_genesis};
@@ -65,8 +65,7 @@ impl Nodes {
 
 /// Returns the last config index, capped at the block's own number so that a backward walk terminates.
 fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
-    let named = block::last_config(&sealed.decode().map_err(Failure::new)?);
-    Ok(named.map_err(Failure::new)?.min(sealed.number()))
+    Ok(sealed.last_config()?.min(sealed.number()))
 }
 
 /// Drops the block's data, which may be large; only the hash is needed.

@@ -4,19 +4,9 @@
 use client::deliver::{DeliverError, Position};
 use client::verify::{ChainVerifier, VerifyError};
 use configtx::block_verify::verify_unlinked;
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, SealedBlock};
 
 use super::{Failure, Node};
-
-fn last_config(sealed: &SealedBlock) -> Result<BlockNumber, Failure> {
-    let decoded = sealed.decode().map_err(VerifyError::from)?;
-    block::last_config(&decoded).map_err(|error| {
-        Failure::new(format!(
-            "block {} has no valid last config index: {error}",
-            sealed.number()
-        ))
-    })
-}
 
 /// Fails if two blocks with the same number differ.
 fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
@@ -75,7 +65,9 @@ impl Check {
             return Ok(Self::from_genesis(known));
         }
         let previous = block_before(node, first).await?;
-        let number = last_config(&previous)?;
+        let number = previous
+            .last_config()
+            .map_err(|error| Failure::new(format!("block {}: {error}", previous.number())))?;
         let config = if number == previous.number() {
             previous.clone()
         } else {

@@ -4,7 +4,7 @@ use client::connection::Connection;
 use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, SealedBlock};
 
 use super::LOOKUP_TIMEOUT;
 use super::session::Session;
@@ -45,7 +45,7 @@ pub(crate) async fn recent_configs(
             break;
         };
         let earlier = match read(BlockNumber(previous)).await {
-            Ok(previous) => read(block::last_config(&previous.decode()?)?).await,
+            Ok(previous) => read(previous.last_config()?).await,
             failed => failed,
         };
         found = match earlier {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use configtx::Bundle;
 use configtx::identity::AnyIdentity;
-use protos::block::{is_config_block, last_config};
+use protos::block::is_config_block;
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
@@ -74,7 +74,7 @@ impl Channel {
     ) -> Result<Option<Arc<Bundle>>, NodeError> {
         let connection = self.connect(node).await?;
         let previous = BlockNumber(block.number().0.saturating_sub(1));
-        let named = |block: &SealedBlock| last_config(&block.decode().ok()?).ok();
+        let named = |block: &SealedBlock| block.last_config().ok();
         let number = match named(block) {
             Some(number) if number > previous => named(&self.block(&connection, header(previous)).await?),
             number => number,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use configtx::Bundle;
 use prost::Message as _;
-use protos::{SealedBlock, block};
+use protos::SealedBlock;
 use sdk::{Blocks, Client, ConnectionFile, Options};
 use tokio::time::timeout;
 
@@ -237,7 +237,7 @@ impl Tally {
 
 /// Whether `config` is the last config block before `next`.
 fn is_last_config(config: &SealedBlock, next: &SealedBlock) -> bool {
-    let named = next.decode().ok().and_then(|next| block::last_config(&next).ok());
+    let named = next.last_config().ok();
     let sequence = |block| read_config(block).ok().map(|config| config.sequence().0);
     if named == Some(next.number()) {
         return sequence(config).map(|sequence| sequence + 1) == sequence(next);

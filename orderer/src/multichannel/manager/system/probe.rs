@@ -8,7 +8,6 @@ use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_later_config};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use protos::block::last_config;
 use protos::wire::common::Status;
 use protos::{BlockNumber, Height};
 
@@ -102,8 +101,7 @@ impl Probe {
             }
             Err(error) => return Err(error),
         };
-        let number =
-            last_config(&newest.decode().map_err(SourceError::bad_block)?).map_err(SourceError::bad_block)?;
+        let number = newest.last_config().map_err(SourceError::bad_block)?;
         let address = link.endpoint().address.to_string();
         if number < self.height.next_number() || self.unlisted.lock().get(&address) == Some(&number) {
             return Ok(Finding::NotListed);

@@ -62,7 +62,7 @@ impl ChainEnd {
         let missing =
             || damaged("the ledger has no config block").hint("import a backup of the channel first");
         let newest = ledger.tip()?.ok_or_else(missing)?;
-        let config_block = block::last_config(&newest.decode()?)?;
+        let config_block = newest.last_config()?;
         let config = ledger.get(config_block)?.ok_or_else(missing)?;
         let config = Arc::new(Bundle::from_block(&config.decode()?)?);
         Ok(Self {
@@ -94,7 +94,7 @@ impl ChainEnd {
         };
         let (mut data, mut next) = (Vec::new(), self.ledger.tip()?);
         while let Some(later) = next {
-            let number = block::last_config(&later.decode()?)?.min(later.number());
+            let number = later.last_config()?.min(later.number());
             data.push(read(number)?.bytes().clone());
             next = number.0.checked_sub(1).map(BlockNumber).map(read).transpose()?;
         }
