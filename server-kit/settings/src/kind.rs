@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use configtx::duration::GoDuration;
+
 use crate::file::{self, Raw, Setting};
 use crate::table::Kind;
 
@@ -152,103 +154,17 @@ fn list(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Go duration units. Longer units precede their prefixes.
-const UNITS: [(&str, u64); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60 * 1_000_000_000),
-    ("h", 3_600 * 1_000_000_000),
-];
-
-/// Parses a Go duration such as `5s`, `1m0s`, `2h45m`, `1.5s` or `642ms`. `0` needs no unit.
+/// Parses a Go duration without a sign, such as `5s`, `1m0s`, `2h45m`, `1.5s` or `642ms`. `0` needs no unit.
 fn duration(text: &str) -> Result<Duration, String> {
-    let wrong =
-        || format!("'{text}' is not a valid duration; expected a value such as 5s, 642ms, 1m30s or 2h");
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut rest = text;
-    let mut total: u64 = 0;
-    while !rest.is_empty() {
-        let (part, after) = leading_part(rest).ok_or_else(wrong)?;
-        total = total.checked_add(part).ok_or_else(wrong)?;
-        rest = after;
-    }
-    if text.is_empty() {
-        return Err(wrong());
-    }
-    Ok(Duration::from_nanos(total))
-}
-
-/// Parses the first number with its unit, in nanoseconds.
-fn leading_part(text: &str) -> Option<(u64, &str)> {
-    let number_len = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, rest) = text.split_at(number_len);
-    let unit_len = rest
-        .find(|c: char| c.is_ascii_digit() || c == '.')
-        .unwrap_or(rest.len());
-    let (unit, after) = rest.split_at(unit_len);
-    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit)?;
-    Some((scaled(number, *nanos)?, after))
-}
-
-/// Multiplies a decimal number by `nanos`, truncating to whole nanoseconds.
-fn scaled(number: &str, nanos: u64) -> Option<u64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let mut sum = whole.checked_mul(nanos)?;
-    let mut digit_nanos = nanos;
-    for digit in fraction.chars() {
-        digit_nanos /= 10;
-        sum = sum.checked_add(digit_nanos * u64::from(digit.to_digit(10)?))?;
-    }
-    Some(sum)
+    let parsed = text.parse().ok().filter(|_| !text.starts_with(['+', '-']));
+    parsed.and_then(GoDuration::to_std).ok_or_else(|| {
+        format!("'{text}' is not a valid duration; expected a value such as 5s, 642ms, 1m30s or 2h")
+    })
 }
 
 /// Formats `duration` as Go does, for example `0s`, `642ms`, `5s`, `1m0s` or `2h0m0s`.
 pub fn go_duration(duration: Duration) -> String {
-    let nanos = duration.subsec_nanos();
-    let seconds = duration.as_secs();
-    if seconds == 0 {
-        return below_a_second(nanos);
-    }
-    let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
-    let last = format!("{}{}s", seconds % 60, fraction(u64::from(nanos), 9));
-    match (hours, minutes) {
-        (0, 0) => last,
-        (0, minutes) => format!("{minutes}m{last}"),
-        (hours, minutes) => format!("{hours}h{minutes}m{last}"),
-    }
-}
-
-fn below_a_second(nanos: u32) -> String {
-    match nanos {
-        0 => "0s".to_owned(),
-        1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => format!("{}{}µs", nanos / 1_000, fraction(u64::from(nanos % 1_000), 3)),
-        _ => format!(
-            "{}{}ms",
-            nanos / 1_000_000,
-            fraction(u64::from(nanos % 1_000_000), 6)
-        ),
-    }
-}
-
-/// Formats a fraction with `digits` decimal places, without trailing zeros: 250 with 3 digits becomes `.25`. Returns an
-/// empty string for 0.
-fn fraction(part: u64, digits: usize) -> String {
-    if part == 0 {
-        return String::new();
-    }
-    let padded = format!("{part:0digits$}");
-    format!(".{}", padded.trim_end_matches('0'))
+    GoDuration::from_std(duration).to_string()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::depth::Depth;
 use super::error::{JsonError, Reason, shortened};
 use super::opaque::{FieldView, View};
 use super::text::Json;
-use super::timestamp::Timestamp;
+use super::timestamp;
 use super::{Options, any, base64, number, schema, wire};
 
 #[derive(Clone, Copy, Debug)]
@@ -236,7 +236,7 @@ fn timestamp(kind: MessageDescriptor, json: &Json) -> Result<DynamicMessage, Jso
     let Json::Text(text) = json else {
         return Err(expected("a timestamp string", json));
     };
-    let time = Timestamp::parse(text).ok_or_else(|| Reason::Timestamp(shortened(text)))?;
+    let time = timestamp::parse(text).ok_or_else(|| Reason::Timestamp(shortened(text)))?;
     let mut message = DynamicMessage::new(kind);
     let seconds = message.try_set_field_by_name("seconds", Value::I64(time.seconds));
     let nanos = message.try_set_field_by_name("nanos", Value::I32(time.nanos));

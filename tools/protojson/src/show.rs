@@ -6,13 +6,14 @@ use bytes::Bytes;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value,
 };
+use prost_types::Timestamp;
 
 use super::depth::Depth;
 use super::error::{JsonError, Reason};
 use super::limits::{self, OutputBudget};
 use super::opaque::{FieldView, View};
 use super::text::{self, Json};
-use super::timestamp::Timestamp;
+use super::timestamp;
 use super::{Options, any, base64, schema};
 
 #[derive(Clone, Copy, Debug)]
@@ -219,7 +220,7 @@ fn timestamp(message: &DynamicMessage) -> Result<Json, JsonError> {
         nanos: nanos.as_deref().and_then(Value::as_i32).unwrap_or_default(),
     };
     let Timestamp { seconds, nanos } = time;
-    let text = time.format().ok_or(Reason::Time { seconds, nanos })?;
+    let text = timestamp::format(time).ok_or(Reason::Time { seconds, nanos })?;
     Ok(Json::Text(text))
 }
 

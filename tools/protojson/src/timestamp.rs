@@ -1,58 +1,30 @@
 //! Parses and formats RFC 3339 timestamps for the years 1 to 9999 (`docs/spec/tools.md` §3.2, §3.3).
 
-/// Seconds and nanoseconds since the Unix epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Timestamp {
-    pub(super) seconds: i64,
-    pub(super) nanos: i32,
-}
+use prost_types::Timestamp;
 
-const DAY_SECONDS: i64 = 86_400;
 /// 0001-01-01T00:00:00Z
 const SECONDS_MIN: i64 = -62_135_596_800;
 /// 9999-12-31T23:59:59Z
 const SECONDS_MAX: i64 = 253_402_300_799;
 const NANOS_MAX: i32 = 999_999_999;
 
-impl Timestamp {
-    /// Formats in UTC with 0, 3, 6 or 9 fraction digits. Returns `None` if out of range.
-    pub(super) fn format(self) -> Option<String> {
-        if !in_range(self.seconds) || !(0..=NANOS_MAX).contains(&self.nanos) {
-            return None;
-        }
-        let (year, month, day) = date(self.seconds.div_euclid(DAY_SECONDS));
-        let second = self.seconds.rem_euclid(DAY_SECONDS);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        let fraction = match self.nanos {
-            0 => String::new(),
-            nanos if nanos % 1_000_000 == 0 => format!(".{:03}", nanos / 1_000_000),
-            nanos if nanos % 1_000 == 0 => format!(".{:06}", nanos / 1_000),
-            nanos => format!(".{nanos:09}"),
-        };
-        Some(format!(
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z"
-        ))
-    }
+/// Formats in UTC with 0, 3, 6 or 9 fraction digits. Returns `None` if out of range.
+pub(super) fn format(time: Timestamp) -> Option<String> {
+    (in_range(time.seconds) && (0..=NANOS_MAX).contains(&time.nanos)).then(|| time.to_string())
+}
 
-    /// Reads a date, a time with at most 9 fraction digits, and `Z` or an offset.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let mut rest = text;
-        let year = number(&mut rest, 4, "-")?;
-        let month = number(&mut rest, 2, "-")?;
-        let day = number(&mut rest, 2, "T")?;
-        let hour = number(&mut rest, 2, ":")?;
-        let minute = number(&mut rest, 2, ":")?;
-        let second = number(&mut rest, 2, "")?;
-        let nanos = fraction(&mut rest)?;
-        let offset = offset_seconds(rest)?;
-        let plausible = (1..=12).contains(&month) && (1..=month_days(year, month)).contains(&day);
-        if !plausible || hour > 23 || minute > 59 || second > 59 {
-            return None;
-        }
-        let of_day = hour * 3600 + minute * 60 + second;
-        let seconds = days(year, month, day) * DAY_SECONDS + of_day - offset;
-        in_range(seconds).then_some(Self { seconds, nanos })
-    }
+/// Reads a date, a time with at most 9 fraction digits, and `Z` or an offset. The parser of `Timestamp` also accepts
+/// other forms.
+pub(super) fn parse(text: &str) -> Option<Timestamp> {
+    let mut rest = text;
+    let year = number(&mut rest, 4, "-")?;
+    let mut field = |then| u8::try_from(number(&mut rest, 2, then)?).ok();
+    let (month, day) = (field("-")?, field("T")?);
+    let (hour, minute, second) = (field(":")?, field(":")?, field("")?);
+    let nanos = fraction(&mut rest)?;
+    let local = Timestamp::date_time(year, month, day, hour, minute, second).ok()?;
+    let seconds = local.seconds - offset_seconds(rest)?;
+    in_range(seconds).then_some(Timestamp { seconds, nanos })
 }
 
 fn in_range(seconds: i64) -> bool {
@@ -102,46 +74,12 @@ fn offset_seconds(text: &str) -> Option<i64> {
     }
 }
 
-fn month_days(year: i64, month: i64) -> i64 {
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 if leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// Returns the number of days from 1970-01-01 to a date. The calculation starts each year in March, so that a leap day
-/// is the last day of its year.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let of_year = (153 * month + 2) / 5 + day - 1;
-    365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + of_year - 719_468
-}
-
-/// Returns the date for a number of days since 1970-01-01.
-fn date(days_since_1970: i64) -> (i64, i64, i64) {
-    let days = days_since_1970 + 719_468;
-    let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let year = era * 400 + year_of_era + i64::from(month >= 10);
-    (year, if month < 10 { month + 3 } else { month - 9 }, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn seconds(text: &str) -> Option<i64> {
-        Timestamp::parse(text).map(|time| time.seconds)
+        parse(text).map(|time| time.seconds)
     }
 
     #[test]
@@ -157,9 +95,9 @@ mod tests {
                 seconds: at,
                 nanos: 0,
             };
-            assert_eq!(time.format().as_deref(), Some(text));
+            assert_eq!(format(time).as_deref(), Some(text));
         }
-        let outside = |seconds, nanos| Timestamp { seconds, nanos }.format();
+        let outside = |seconds, nanos| format(Timestamp { seconds, nanos });
         assert_eq!(outside(SECONDS_MIN - 1, 0), None);
         assert_eq!(outside(SECONDS_MAX + 1, 0), None);
         assert_eq!(outside(0, -1), None);
@@ -169,23 +107,22 @@ mod tests {
 
     #[test]
     fn every_day_of_four_centuries_has_one_date() {
-        let first = days(1900, 1, 1);
-        for day in first..first + 146_097 {
-            let (year, month, of_month) = date(day);
-            assert_eq!(days(year, month, of_month), day);
-            assert!((1..=month_days(year, month)).contains(&of_month));
+        let first = seconds("1900-01-01T00:00:00Z").unwrap();
+        for day in 0..146_097 {
+            let time = Timestamp {
+                seconds: first + day * 86_400,
+                nanos: 0,
+            };
+            assert_eq!(parse(&format(time).unwrap()), Some(time));
         }
     }
 
     #[test]
     fn fractions_use_minimal_digit_groups() {
-        let text = |nanos| Timestamp { seconds: 0, nanos }.format().unwrap();
+        let text = |nanos| format(Timestamp { seconds: 0, nanos }).unwrap();
         assert_eq!(text(500_000_000), "1970-01-01T00:00:00.500Z");
         assert_eq!(text(500), "1970-01-01T00:00:00.000000500Z");
-        assert_eq!(
-            Timestamp::parse("1970-01-01T00:00:00.25Z").unwrap().nanos,
-            250_000_000
-        );
+        assert_eq!(parse("1970-01-01T00:00:00.25Z").unwrap().nanos, 250_000_000);
     }
 
     #[test]
