@@ -202,10 +202,7 @@ fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Fail
             ))?;
         }
         Command::ManPages { folder } => {
-            cli::manual::write_pages(convention::command::<CommandLine>(), &folder).map_err(|error| {
-                let message = format!("cannot write to the directory {}: {error}", folder.display());
-                Failure::new(message).hint("choose a writable directory")
-            })?;
+            cli::manual::write_pages(convention::command::<CommandLine>(), &folder)?;
         }
     }
     Ok(ExitCode::SUCCESS)

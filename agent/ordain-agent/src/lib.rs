@@ -267,8 +267,7 @@ fn execute(command: Command, agent: &AgentArgs, rules: &Rules) -> Result<(), Fai
         Command::Completions { shell } => {
             output::lines(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
-        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
-            .map_err(|error| Failure::file(&folder, &error)),
+        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder),
     }
 }
 

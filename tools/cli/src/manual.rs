@@ -9,6 +9,8 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 
+use crate::Failure;
+
 /// Replacements applied to the output of `clap_mangen`. They disable hyphenation and justification, because users copy
 /// commands from the pages, and they give the text after the options the conventional heading.
 const REPLACEMENTS: [(&str, &str); 2] = [
@@ -26,8 +28,7 @@ pub fn completions(mut program: Command, shell: Shell) -> String {
 
 /// Writes man pages for `program` and each of its visible commands, such as `ordain-config-fetch.1`, into `folder`.
 /// Creates the folder if necessary.
-pub fn write_pages(program: Command, folder: &Path) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
+pub fn write_pages(program: Command, folder: &Path) -> Result<(), Failure> {
     let source = format!(
         "{} {}",
         program.get_name(),
@@ -35,7 +36,11 @@ pub fn write_pages(program: Command, folder: &Path) -> io::Result<()> {
     );
     let mut program = program.disable_help_subcommand(true);
     program.build();
-    write_tree(&program, &source, folder)
+    let written = fs::create_dir_all(folder).and_then(|()| write_tree(&program, &source, folder));
+    written.map_err(|error| {
+        let message = format!("cannot write to the directory {}: {error}", folder.display());
+        Failure::new(message).hint("choose a writable directory")
+    })
 }
 
 fn write_tree(command: &Command, source: &str, folder: &Path) -> io::Result<()> {

@@ -196,11 +196,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Completions { shell } => {
             output::lines(cli::manual::completions(convention::command::<Cli>(), shell).trim_end())
         }
-        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder)
-            .map_err(|error| {
-                let message = format!("cannot write to the directory {}: {error}", folder.display());
-                Failure::new(message).hint("choose a writable directory")
-            }),
+        Command::ManPages { folder } => cli::manual::write_pages(convention::command::<Cli>(), &folder),
     }
 }
 

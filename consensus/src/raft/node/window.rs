@@ -16,7 +16,7 @@ use protos::wire::common::{Block, BlockHeader};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use crate::wal::{Checkpoint, EntryKind, HardState, LogEntry, VoterChange};
+use crate::wal::{Checkpoint, HardState, LogEntry, VoterChange};
 
 /// Index and term of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Window {
             },
             ..Self::default()
         };
-        window.append(entries.into_iter().map(raft_entry).collect());
+        window.append(entries.into_iter().map(Entry::from).collect());
         window
     }
 
@@ -208,19 +208,6 @@ fn conf_state(voters: &[u64]) -> ConfState {
     let mut state = ConfState::default();
     state.set_voters(voters.to_vec());
     state
-}
-
-fn raft_entry(entry: LogEntry) -> Entry {
-    Entry {
-        index: entry.index,
-        term: entry.term,
-        entry_type: match entry.kind {
-            EntryKind::Normal => EntryType::EntryNormal,
-            EntryKind::ConfChange => EntryType::EntryConfChange,
-        },
-        data: entry.data,
-        ..Entry::default()
-    }
 }
 
 impl Storage for Window {

@@ -170,7 +170,7 @@ impl<'a> Batch<'a> {
             first: if bounds.is_empty() { first } else { bounds.first },
             next: first + entries.len() as u64,
         };
-        let entries: Vec<_> = entries.iter().map(entry_for_engine).collect();
+        let entries: Vec<_> = entries.iter().cloned().map(Entry::from).collect();
         Ok(self.items.add_entries::<Format>(channel.log(), &entries)?)
     }
 
@@ -200,15 +200,17 @@ fn name(channel: &ChannelId) -> Vec<u8> {
     [CHANNEL, channel.as_str().as_bytes()].concat()
 }
 
-fn entry_for_engine(entry: &LogEntry) -> Entry {
-    Entry {
-        entry_type: match entry.kind {
-            EntryKind::Normal => EntryType::EntryNormal,
-            EntryKind::ConfChange => EntryType::EntryConfChange,
-        },
-        term: entry.term,
-        index: entry.index,
-        data: entry.data.clone(),
-        ..Entry::default()
+impl From<LogEntry> for Entry {
+    fn from(entry: LogEntry) -> Self {
+        Self {
+            entry_type: match entry.kind {
+                EntryKind::Normal => EntryType::EntryNormal,
+                EntryKind::ConfChange => EntryType::EntryConfChange,
+            },
+            term: entry.term,
+            index: entry.index,
+            data: entry.data,
+            ..Self::default()
+        }
     }
 }
