@@ -6,13 +6,14 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use tempfile::TempDir;
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::TIMEOUT;
+use tests::fixture::wait;
 
 /// The image is sparse, and filling the disk allocates no memory.
 const DISK_BYTES: u64 = 2 << 30;
@@ -168,15 +169,12 @@ impl Disk {
     /// Unmounts the disk, retrying on failure. A child process being spawned by another thread briefly inherits this
     /// process's open files.
     fn unmount(&self) {
-        let started = Instant::now();
-        loop {
-            let unmounted = output(Command::new("umount").arg(self.root()));
-            if unmounted.status.success() {
-                return;
+        wait::retry_blocking(TIMEOUT, || {
+            match output(Command::new("umount").arg(self.root())) {
+                unmounted if unmounted.status.success() => Ok(()),
+                failed => Err(format!("cannot unmount: {failed:?}")),
             }
-            assert!(started.elapsed() < TIMEOUT, "cannot unmount: {unmounted:?}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        });
     }
 }
 

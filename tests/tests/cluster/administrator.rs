@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
@@ -20,6 +19,7 @@ use tempfile::TempDir;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::process::Node;
+use tests::fixture::wait;
 use tests::fixture::{binaries, ports};
 
 use crate::pruned::assert_has;
@@ -218,18 +218,11 @@ impl Consortium {
 
     /// Repeats a command until its standard output satisfies `is_done`.
     async fn until(&self, org: usize, arguments: &str, is_done: impl Fn(&str) -> bool) {
-        let started = Instant::now();
-        loop {
-            let output = self.run(org, arguments);
-            if is_done(&String::from_utf8_lossy(&output.stdout)) {
-                return;
-            }
-            assert!(
-                started.elapsed() < TIMEOUT,
-                "organisation {org}: {arguments}: {output:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        let attempt = async || match self.run(org, arguments) {
+            output if is_done(&String::from_utf8_lossy(&output.stdout)) => Ok(()),
+            output => Err(format!("organisation {org}: {arguments}: {output:?}")),
+        };
+        wait::retry(TIMEOUT, attempt).await;
     }
 
     /// Waits until the organisation's first node has a block.

@@ -23,8 +23,9 @@ use services::account::{Account, AccountKey};
 use services::fold::Code;
 use services::member::Member;
 use tests::fixture::binaries;
+use tests::fixture::wait;
 use tokio::runtime::Runtime;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use anvil::Anvil;
 use voters::{Channel, VOTERS, addresses, byzantine_account, own_folder, vote};
@@ -38,7 +39,6 @@ const REDEMPTIONS: u64 = 200;
 const ACCOUNTS: u64 = 5;
 /// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Reorganisation depths before and after the blocks are confirmed.
 const SHALLOW: u64 = 4;
 const DEEP: u64 = 12;
@@ -73,14 +73,7 @@ fn deposits_and_redemptions_count_once_despite_faults() {
 }
 
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition().await {
-        assert!(
-            Instant::now() < deadline,
-            "timed out after {TIMEOUT:?} waiting for {what}"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
+    wait::until(what, TIMEOUT, condition).await;
 }
 
 fn balance(member: &Member, account: Account) -> u64 {

@@ -7,6 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tests::fixture::binaries;
 use tests::fixture::network::{Network, NetworkSpec};
+use tests::fixture::wait;
 use tokio::runtime::Runtime;
 
 const SECOND: &str = "second";
@@ -62,15 +63,9 @@ impl Setting {
         let mut command = self.ordain(&arguments);
         let bench = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let bench = bench.spawn().expect("ordain should start");
-        self.runtime.block_on(async {
-            let started = async {
-                while self.height().await < BLOCKS_MIN {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-            };
-            let waited = tokio::time::timeout(STEP_TIMEOUT, started).await;
-            waited.expect("the benchmark should start");
-        });
+        let has_started = async || self.height().await >= BLOCKS_MIN;
+        self.runtime
+            .block_on(wait::until("the benchmark", STEP_TIMEOUT, has_started));
         bench
     }
 

@@ -1,10 +1,11 @@
 //! Operator-visible behaviour of BFT channels: REST, readiness and the process log.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::participation::{BlockChoice, ChannelInfo};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::wait;
 
 use super::operations::status_until;
 
@@ -40,11 +41,8 @@ async fn member_status_tracks_join_quorum_and_removal() {
 
     let address = cluster.members[3].addresses().cluster.to_string();
     cluster.configure(0, &["remove-consenter", &address]);
-    let started_at = Instant::now();
-    while info(&cluster, 3).await.consensus_relation != "follower" {
-        assert!(started_at.elapsed() < TIMEOUT, "the node is still a consenter");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_follower = async || info(&cluster, 3).await.consensus_relation == "follower";
+    wait::until("the node to become a follower", TIMEOUT, is_follower).await;
     let newest = cluster
         .admin(3)
         .block(cluster.channel(), BlockChoice::Newest)

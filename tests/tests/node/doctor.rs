@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::participation::BlockChoice;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::wait;
 
 use super::operations::status_until;
 
 /// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -29,21 +29,10 @@ fn ordain_doctor(cluster: &Cluster) -> Output {
 
 /// Repeats a command until it exits with `code`, because nodes need time to connect to each other.
 fn until(code: i32, run: impl Fn() -> Output) -> String {
-    let started_at = Instant::now();
-    loop {
-        let output = run();
-        if output.status.code() == Some(code) {
-            return stdout(&output);
-        }
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "not {code}: {:?}\n{}{}",
-            output.status,
-            stdout(&output),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    wait::retry_blocking(TIMEOUT, || match run() {
+        output if output.status.code() == Some(code) => Ok(stdout(&output)),
+        output => Err(format!("not {code}: {output:?}")),
+    })
 }
 
 fn address(cluster: &Cluster, node: usize) -> String {
@@ -378,15 +367,11 @@ async fn sole_orderer_reports_tls_mismatch_on_every_interface() {
     );
     let next = "next: restore the node's old certificate and key and restart the node";
     cluster.members[0].node.wait_for(&what, TIMEOUT);
-    let started_at = Instant::now();
-    let reason = loop {
+    let reason = wait::retry(TIMEOUT, async || {
         let info = cluster.admin(0).info(cluster.channel()).await;
-        if let Some(reason) = info.expect("the channel").reason {
-            break reason;
-        }
-        assert!(started_at.elapsed() < TIMEOUT, "no reason is given");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    };
+        info.expect("the channel").reason.ok_or("no reason is given")
+    })
+    .await;
     assert!(reason.contains(&what) && reason.contains(next), "{reason}");
     let shown = until(2, || orderer_doctor(&cluster, 0, &[]));
     let found = finding(&shown, "PROBLEM  channel fixture: ");

@@ -14,6 +14,7 @@ use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scraper;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, Rpc, framed};
+use tests::fixture::wait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -140,16 +141,12 @@ async fn excess_connections_are_rejected_and_freed_slots_reused() {
     assert_eq!(metric(&network, refused).await, 1);
 
     drop(second);
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    wait::retry(TIMEOUT, async || {
         let again = RawConnection::open(&network).await;
-        let outcome = again.send(Rpc::Broadcast, call.clone()).await;
-        if outcome.status.code() == Code::Ok {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{outcome:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        let status = again.send(Rpc::Broadcast, call.clone()).await.status;
+        (status.code() == Code::Ok).then_some(()).ok_or(status)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

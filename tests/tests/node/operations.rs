@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use reqwest::Method;
@@ -15,10 +15,10 @@ use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::http::Caller;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::READY;
+use tests::fixture::wait;
 
 /// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 async fn running(settings: &'static str) -> Network {
     let mut network = Network::new(&NetworkSpec {
@@ -353,21 +353,14 @@ pub(crate) fn status_until(connection: &Path, code: i32, text: &str) -> String {
 }
 
 fn until(connection: &Path, command: &str, code: i32, texts: &[&str]) -> String {
-    let started_at = Instant::now();
-    loop {
+    wait::retry_blocking(TIMEOUT, || {
         let output = ordain(connection, &[command]);
         let shown = stdout(&output);
         if output.status.code() == Some(code) && texts.iter().all(|text| shown.contains(text)) {
-            return shown;
+            return Ok(shown);
         }
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "no {texts:?} with {code}: {:?}\n{shown}{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
+        Err(format!("no {texts:?} with {code}: {output:?}"))
+    })
 }
 
 #[tokio::test]

@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tests::fixture::binaries;
+use tests::fixture::wait;
 
 /// Timeout for each step, allowing for a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_mins(5);
-/// Interval between checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The payload that the printed commands order and read back.
 const HELLO_IN_BASE64: &str = "\"aGVsbG8=\"";
@@ -129,17 +128,9 @@ impl Drop for Running {
 }
 
 fn wait_until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    loop {
-        if let Some(found) = poll() {
-            return found;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "timed out after {STEP_TIMEOUT:?} waiting for {what}"
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    wait::retry_blocking(STEP_TIMEOUT, || {
+        poll().ok_or_else(|| format!("waiting for {what}"))
+    })
 }
 
 fn wait_until_port_closes(address: &str) {

@@ -51,6 +51,7 @@ use ordain_agent::api::v1::{
 use sdk::Target;
 use tests::fixture::agent::Agent;
 use tests::fixture::members::{EURO, MEMBERS, Members};
+use tests::fixture::wait;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -138,13 +139,7 @@ async fn api(agent: &Agent) -> Api {
 
 /// Polls a condition that depends on other processes until it is true.
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let held = async {
-        while !holds().await {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let held = timeout(TIMEOUT, held).await;
-    assert!(held.is_ok(), "timed out after {TIMEOUT:?} waiting for {what}");
+    wait::until(what, TIMEOUT, holds).await;
 }
 
 /// Pays continuously, reconnecting as needed, until `is_over` is set.

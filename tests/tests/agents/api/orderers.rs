@@ -66,15 +66,7 @@ async fn keep_transferring(
 }
 
 async fn leader(members: &Members) -> usize {
-    let leads = async {
-        loop {
-            match members.leader().await {
-                Some(leader) => return leader,
-                None => sleep(POLL_INTERVAL).await,
-            }
-        }
-    };
-    timeout(TIMEOUT, leads).await.expect("one of the nodes leads")
+    wait::retry(TIMEOUT, async || members.leader().await.ok_or("no node leads")).await
 }
 
 /// Kills and restarts the leader, and sometimes an agent, while funds are moving.

@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -57,20 +56,13 @@ fn unpack(folder: &Path) -> [Agent; 3] {
 
 /// Waits until a command prints the `expected` value under `key`.
 fn wait_for(agent: &Agent, command: &[&str], key: &str, expected: &Value) {
-    let end = Instant::now() + TIMEOUT;
-    loop {
+    wait::retry_blocking(TIMEOUT, || {
         let output = agent.run(command);
         let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        if found[key] == *expected {
-            return;
-        }
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            Instant::now() < end,
-            "{command:?}: {found}, and not {expected}; {errors}"
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
+        (found[key] == *expected)
+            .then_some(())
+            .ok_or_else(|| format!("{command:?}: no {expected} in {output:?}"))
+    });
 }
 
 /// Returns the payment channels, without the fields that the first release did not show.

@@ -26,6 +26,7 @@ use services::fold::Code;
 use services::member::Member;
 use services::payments::{Opening, PaymentError};
 use tests::fixture::members::{EURO, Members, set_up};
+use tests::fixture::wait;
 
 /// Upper bound for any step of these tests.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -38,12 +39,7 @@ async fn in_time<T>(work: impl Future<Output = T>) -> T {
 }
 
 async fn until(holds: impl Fn() -> bool) {
-    in_time(async {
-        while !holds() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    })
-    .await;
+    wait::until("the condition", TIMEOUT, async || holds()).await;
 }
 
 fn balance(member: &Member) -> u64 {

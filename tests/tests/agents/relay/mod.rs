@@ -38,6 +38,7 @@ use tests::fixture::agent::Agent;
 use tests::fixture::http::Caller;
 use tests::fixture::members::{EURO, Members};
 use tests::fixture::ports;
+use tests::fixture::wait;
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 
@@ -70,13 +71,7 @@ fn windows() -> Windows {
 
 /// Polls a condition that depends on other processes until it is true.
 async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let held = async {
-        while !holds().await {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let held = timeout(TIMEOUT, held).await;
-    assert!(held.is_ok(), "timed out after {TIMEOUT:?} waiting for {what}");
+    wait::until(what, TIMEOUT, holds).await;
 }
 
 /// Sets up the channel's rules and funds the members.

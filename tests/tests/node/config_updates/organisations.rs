@@ -9,6 +9,7 @@ use prost::Message as _;
 use protos::wire::common::Status;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use testca::Authority;
+use tests::fixture::wait;
 
 use super::field::{CHANNEL, Field, Org, TIMEOUT, group, refusal, replay, set_value};
 use super::revocation;
@@ -180,12 +181,6 @@ async fn is_served(field: &Field, org: &Org) -> bool {
 
 /// Waits for the listener to reload its CAs, which happens shortly after the config is applied.
 async fn until(field: &Field, org: &Org, served: bool) {
-    let waiting = async {
-        while is_served(field, org).await != served {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting)
-        .await
-        .expect("the listener should reload its CAs");
+    let is_reloaded = async || is_served(field, org).await == served;
+    wait::until("the listener to reload its CAs", TIMEOUT, is_reloaded).await;
 }
