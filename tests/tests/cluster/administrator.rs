@@ -17,12 +17,10 @@ use protos::wire::common::{Block, Status};
 use sdk::{Client, Receipt};
 use tempfile::TempDir;
 use tests::fixture::cluster::check::TIMEOUT;
-use tests::fixture::cluster::retention::ended_with;
+use tests::fixture::command::{assert_has, ended_with};
 use tests::fixture::process::Node;
 use tests::fixture::wait;
 use tests::fixture::{binaries, ports};
-
-use crate::pruned::assert_has;
 
 #[allow(dead_code, reason = "shared with the tests of the orderer")]
 #[path = "../../../orderer/tests/administrator/generator/mod.rs"]

@@ -7,10 +7,10 @@ use std::time::Duration;
 use client::participation::BlockChoice;
 use client::retention::Retention;
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{assert_has, ended_with};
 
-use crate::pruned::{archive, archiving, assert_has, files, start};
+use crate::pruned::{archive, archiving, files, start};
 
 /// The files of a node's archive whose names contain `part`.
 fn objects(cluster: &Cluster, node: usize, part: &str) -> Vec<PathBuf> {

@@ -14,6 +14,7 @@ use tests::fixture::cluster::byzantine::ByzantineStream;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 const MEMBERS: usize = 4;
 /// Number of acknowledgements that demonstrates progress.
@@ -216,11 +217,7 @@ pub(crate) fn ledger(cluster: &Cluster, node: usize, arguments: &[&str]) -> Stri
         .env("FABRIC_CFG_PATH", cluster.members[node].folder())
         .output()
         .expect("orderer should run");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    ended_with(0, &output);
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 

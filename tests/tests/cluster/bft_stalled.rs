@@ -6,8 +6,8 @@ use consensus::wal::{EntryKind, LogEntry, LogWrite, Wal as _};
 use prost::Message as _;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, ViewMetadata};
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 /// The view that the members have left. The first member leads the next view.
 const VIEW: u64 = 11;

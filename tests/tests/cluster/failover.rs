@@ -9,6 +9,7 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use client::ConnectionFile;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{stderr, stdout};
 
 const COMMITTED: &str = "broadcast --acknowledge committed";
 
@@ -34,14 +35,10 @@ fn ordain(connection: &Path, arguments: &str) -> Output {
     child.wait_with_output().expect("ordain ends")
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 /// Runs `ordain`, asserts success and returns its standard error.
 fn succeed(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
-    let errors = text(&output.stderr);
+    let errors = stderr(&output);
     assert!(output.status.success(), "{arguments}: {errors}");
     assert!(!output.stdout.is_empty(), "{arguments}: {errors}");
     errors
@@ -50,7 +47,7 @@ fn succeed(connection: &Path, arguments: &str) -> String {
 /// Runs `ordain`, asserts failure and returns its standard error.
 fn fail(connection: &Path, arguments: &str) -> String {
     let output = ordain(connection, arguments);
-    let errors = text(&output.stderr);
+    let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{arguments}: {errors}");
     errors
 }
@@ -88,12 +85,11 @@ impl Follower {
 
     fn end(mut self) -> String {
         self.child.kill().expect("the child process should be killable");
-        text(
+        stderr(
             &self
                 .child
                 .wait_with_output()
-                .expect("the operation should finish")
-                .stderr,
+                .expect("the operation should finish"),
         )
     }
 }
@@ -141,8 +137,8 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     let (mut follower, mut next) = (Follower::start(&connection), 0);
     let submit = || {
         let output = ordain(&connection, COMMITTED);
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        text(&output.stdout).trim().to_owned()
+        assert!(output.status.success(), "{}", stderr(&output));
+        stdout(&output).trim().to_owned()
     };
     follower.expect(&submit(), &mut next);
     cluster.launch(&[0]);

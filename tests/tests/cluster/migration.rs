@@ -12,6 +12,7 @@ use protos::block::{SLOT_SIGNATURES, metadata};
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 const MEMBERS: usize = 4;
 const QUORUM: usize = 3;
@@ -52,12 +53,7 @@ pub(crate) fn migrate(cluster: &Cluster, through: usize) {
     arguments.extend(["--msp-id", ORDERER_MSP, "--msp", &admin]);
     arguments.extend(identities.iter().map(String::as_str));
     let output = cluster.ordain(&arguments);
-    assert!(
-        output.status.success(),
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
+    ended_with(0, &output);
 }
 
 /// Switches the channel to BFT in maintenance mode, by submitting updates through one node.

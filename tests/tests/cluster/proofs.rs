@@ -8,12 +8,12 @@ use protos::envelope::Opened;
 use protos::wire::common::{Envelope, HeaderType, Payload};
 use serde_json::Value;
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{assert_has, ended_with};
 
 use crate::bft_fabric::start_as;
 use crate::migration::{migrate, raft_cluster};
-use crate::pruned::{archiving, assert_has, start};
+use crate::pruned::{archiving, start};
 
 /// Commits a transaction and returns its id.
 async fn commit(cluster: &Cluster, data: &'static str) -> String {

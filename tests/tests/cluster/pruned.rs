@@ -14,8 +14,8 @@ use tests::fixture::binaries;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{assert_has, ended_with};
 
 const THREE: [usize; 3] = [0, 1, 2];
 const RETAIN: &str = "4 blocks";
@@ -54,11 +54,6 @@ async fn assert_has_a_gap(cluster: &Cluster, node: usize) {
         matches!(error, DeliverError::Refused { status } if status == Status::NotFound as i32),
         "{error}"
     );
-}
-
-#[track_caller]
-pub(crate) fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "no {part:?} in:\n{text}");
 }
 
 fn read(cluster: &Cluster, file: &str) -> Vec<u8> {

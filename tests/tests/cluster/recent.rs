@@ -7,9 +7,9 @@ use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use client::participation::BlockChoice;
 use protos::wire::common::Status;
 use protos::{BlockNumber, SealedBlock};
-use tests::fixture::binaries;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ordain_command;
 use tests::oracle::Oracle;
 
 /// The number of a block that is neither a config block nor the predecessor of a config block.
@@ -27,12 +27,9 @@ async fn with_history(spec: ClusterSpec, oracle: &Oracle) -> Cluster {
 }
 
 fn join_command(cluster: &Cluster, node: usize, how: &[&str]) -> Command {
-    let mut command = Command::new(binaries::ordain());
-    command
-        .args(["channel", "join", "--block", "genesis.block"])
-        .args(how);
-    command.arg("-c").arg(cluster.connection_file(node));
-    command.current_dir(cluster.folder());
+    let join = ["channel", "join", "--block", "genesis.block"];
+    let mut command = ordain_command(&cluster.connection_file(node), &join);
+    command.args(how).current_dir(cluster.folder());
     command
 }
 
@@ -86,17 +83,14 @@ async fn assert_orders_without(cluster: &mut Cluster, node: usize, stopped: &[us
 /// Returns the warnings printed by `ordain config add-consenter`.
 fn warning(cluster: &Cluster, node: usize, more: &[&str]) -> String {
     let member = &cluster.members[node];
-    let mut command = Command::new(binaries::ordain());
     let address = member.addresses().cluster.to_string();
+    let add = ["config", "add-consenter", &address, "--dry-run"];
+    let mut command = ordain_command(&cluster.connection_file(0), &add);
     command
-        .args(["config", "add-consenter", &address, "--dry-run"])
-        .args(more);
-    command.arg("--tls-cert").arg(member.tls_files().certificate);
-    let output = command
-        .arg("-c")
-        .arg(cluster.connection_file(0))
-        .output()
-        .expect("the process should run");
+        .args(more)
+        .arg("--tls-cert")
+        .arg(member.tls_files().certificate);
+    let output = command.output().expect("the process should run");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -2,7 +2,6 @@
 //! first installed on every node. Then, for one node at a time, the channel config is updated and the node is
 //! restarted.
 
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,9 +11,9 @@ use prost::Message as _;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::{ConfigMetadata, Consenter};
 use protos::wire::orderer::ConsensusType;
-use tests::fixture::binaries;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{assert_has, ordain, stdout};
 use tests::oracle::Oracle;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -153,14 +152,9 @@ pub(crate) async fn premature_majority_restart_advises_restoring_old_files() {
         cluster.members[node].install(&cluster.second_tls_files(node));
         cluster.members[node].node.start();
     }
-    let doctor = Command::new(binaries::ordain())
-        .args(["doctor", "-c"])
-        .arg(cluster.connection_file_of("all", &ALL))
-        .output()
-        .expect("ordain should run");
-    let stdout = String::from_utf8_lossy(&doctor.stdout).into_owned();
+    let doctor = ordain(&cluster.connection_file_of("all", &ALL), &["doctor"]);
     let advice = "next: first restore the old certificates and keys on a majority of the nodes";
-    assert!(stdout.contains(advice), "{stdout}");
+    assert_has(&stdout(&doctor), advice);
     cluster.stop(&[1]);
     for (file, name) in [(&old[0].1.certificate, "crt"), (&old[0].1.key, "key")] {
         std::fs::copy(kept.join(format!("1.{name}")), file).expect("the old file");

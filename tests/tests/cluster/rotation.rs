@@ -11,6 +11,7 @@ use tests::fixture::binaries;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ordain_command;
 use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scrape;
 
@@ -27,9 +28,7 @@ fn reloading(spec: ClusterSpec) -> ClusterSpec {
 
 /// Builds an `ordain` command with a connection file that lists all nodes.
 fn ordain(cluster: &Cluster, arguments: &[&str]) -> Command {
-    let mut command = Command::new(binaries::ordain());
-    let connection = cluster.connection_file_of("all", &cluster.all());
-    command.args(arguments).arg("-c").arg(connection);
+    let mut command = ordain_command(&cluster.connection_file_of("all", &cluster.all()), arguments);
     command.current_dir(cluster.folder());
     command
 }

@@ -10,8 +10,7 @@ use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::member::Member;
 use tests::fixture::cluster::relay::Relay;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
-
-use crate::pruned::assert_has;
+use tests::fixture::command::assert_has;
 
 /// Each envelope fills a small segment, so each block needs a new file.
 const LOAD: LoadSpec = LoadSpec {

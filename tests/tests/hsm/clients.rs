@@ -8,10 +8,10 @@ use tests::fixture::agent::Agent;
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::assert_has;
 use tests::fixture::http::Caller;
 use tests::fixture::members::{EURO, Members, set_up};
 
-use crate::assert_contains;
 use crate::softhsm::{PIN, SoftHsm};
 
 /// The administrator, the client and the node share one token.
@@ -45,7 +45,7 @@ async fn ordain_signs_updates_and_envelopes_with_token_keys() {
     let output = broadcast();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
-    assert_contains(&stderr, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
+    assert_has(&stderr, "pkcs11.yaml: token \"ForOrdain\" rejected the PIN");
     assert!(!stderr.contains(PIN), "{stderr}");
 }
 
@@ -63,7 +63,7 @@ async fn agent_keeps_unsigned_message_across_kill() {
     bank.wait_until_ready();
     let balance = |bank: &Agent| String::from_utf8(bank.run(&["balance", "--json"]).stdout).unwrap();
     bank.succeed(&["asset", "issue", EURO, "7000000"]);
-    assert_contains(&balance(&bank), "7000000");
+    assert_has(&balance(&bank), "7000000");
 
     let operations: Address = bank.operations().to_string().parse().unwrap();
     let caller = Caller::plain(&operations);
@@ -77,7 +77,7 @@ async fn agent_keeps_unsigned_message_across_kill() {
         .await;
         let (status, body) = caller.get("/readyz").await.unwrap();
         assert_eq!(status, 503, "{body}");
-        assert_contains(&body, "HSM signing failed");
+        assert_has(&body, "HSM signing failed");
         if is_killed {
             bank.kill();
             hsm.plug_in();

@@ -18,8 +18,3 @@ mod ordering;
 mod page;
 mod softhsm;
 mod start;
-
-#[track_caller]
-fn assert_contains(text: &str, expected: &str) {
-    assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
-}

@@ -11,11 +11,11 @@ use tests::fixture::clients::{read_chain, until};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::assert_has;
 use tests::fixture::http::Caller;
 use tests::fixture::metrics::Scrape;
 use tests::fixture::network::{Network, NetworkSpec};
 
-use crate::assert_contains;
 use crate::softhsm::{PIN, SoftHsm};
 
 const FAILS: &str = "signing is suspended until the HSM recovers";
@@ -75,12 +75,12 @@ async fn leader_loses_its_token(spec: ClusterSpec) -> Cluster {
 
     let (status, body) = get(&cluster, leader, "/readyz?verbose").await;
     assert_eq!(status, 503, "{body}");
-    assert_contains(&body, "hsm_failing");
-    assert_contains(&body, "ForOrdain");
+    assert_has(&body, "hsm_failing");
+    assert_has(&body, "ForOrdain");
     assert!(metric(&cluster, leader, "ordain_hsm_failing").await > 0.0);
     let envelope = cluster.signer().transaction(Bytes::from_static(b"refused")).bytes;
     let refusal = cluster.submit(leader, envelope).await.unwrap_err().unavailable();
-    assert_contains(&refusal, "intake is paused: HSM signing failed");
+    assert_has(&refusal, "intake is paused: HSM signing failed");
     cluster.leader_other_than(leader).await;
     load.wait_for_progress(50).await;
 
@@ -183,7 +183,7 @@ async fn hanging_token_fails_until_it_responds_again() {
     load.wait_for_progress(10).await;
     fs::write(tokens[0].path("hang"), "").unwrap();
     until_logged(&cluster, 0, FAILS).await;
-    assert_contains(
+    assert_has(
         &get(&cluster, 0, "/readyz?verbose").await.1,
         "did not respond within 10s",
     );
@@ -242,7 +242,7 @@ async fn every_consensus_type_resumes_once_sessions_are_free() {
         load.wait_for_progress(10).await;
         fs::write(tokens[0].path("sessions"), "0").unwrap();
         until_logged(&cluster, 0, FAILS).await;
-        assert_contains(
+        assert_has(
             &get(&cluster, 0, "/readyz?verbose").await.1,
             "has no free session",
         );

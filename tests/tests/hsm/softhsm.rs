@@ -7,6 +7,7 @@ use std::process::Command;
 use configtx::identity::Certificate;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
+use tests::fixture::command::succeed;
 use tests::fixture::process::Node;
 use tests::fixture::variables;
 
@@ -153,11 +154,4 @@ pub(crate) fn ski(msp: &Path) -> String {
 
 fn only_file(folder: &Path) -> PathBuf {
     fs::read_dir(folder).unwrap().next().unwrap().unwrap().path()
-}
-
-fn succeed(command: &mut Command) {
-    let output = command
-        .output()
-        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {output:?}");
 }

@@ -8,9 +8,9 @@ use std::{fs, thread};
 use client::crypto::KeyType;
 use tests::fixture::binaries;
 use tests::fixture::cluster::check::TIMEOUT;
+use tests::fixture::command::assert_has;
 use tests::fixture::network::{Network, NetworkSpec};
 
-use crate::assert_contains;
 use crate::softhsm::{LABEL, PIN, SoftHsm, ski};
 
 const SIGNED: &str = "General.BCCSP.PKCS11: token \"ForOrdain\" created a signature in ";
@@ -60,7 +60,7 @@ fn missing_library_fails_startup_despite_key_file() {
         .node
         .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_LIBRARY", &missing);
     let expected = format!("General.BCCSP.PKCS11: cannot load the PKCS#11 library {missing}");
-    assert_contains(&refusal(&mut network), &expected);
+    assert_has(&refusal(&mut network), &expected);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn unknown_label_fails_startup_and_lists_labels() {
         .node
         .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_LABEL", "other");
     let expected = "has no token with the label \"other\"; available tokens: [\"ForOrdain\"]";
-    assert_contains(&refusal(&mut network), expected);
+    assert_has(&refusal(&mut network), expected);
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn bad_pin_fails_startup_and_is_not_printed() {
         .node
         .set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", &format!("{PIN}7"));
     let expected = "rejected the PIN (C_Login returned CKR_PIN_INCORRECT)";
-    assert_contains(&refusal(&mut network), expected);
+    assert_has(&refusal(&mut network), expected);
     network.node.set_variable("ORDERER_GENERAL_BCCSP_PKCS11_PIN", "");
-    assert_contains(&refusal(&mut network), "requires a login; set Pin");
+    assert_has(&refusal(&mut network), "requires a login; set Pin");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn missing_key_error_names_library_label_and_id() {
     let (hsm, mut network, msp) = node();
     let printed = refusal(&mut network);
     for expected in ["has no private key", hsm.library(), LABEL, &ski(&msp)] {
-        assert_contains(&printed, expected);
+        assert_has(&printed, expected);
     }
 }
 
@@ -115,12 +115,12 @@ fn missing_key_error_names_library_label_and_id() {
 fn key_is_found_by_alt_id_or_key_ids() {
     let (hsm, network, msp) = node();
     hsm.take_key_as(&msp, &hex::encode("node-1"), &["--no-public-key"]);
-    assert_contains(&check(&hsm, &network, &[]), "has no private key");
+    assert_has(&check(&hsm, &network, &[]), "has no private key");
     let alt_id = ("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "node-1");
-    assert_contains(&check(&hsm, &network, &[alt_id]), SIGNED);
+    assert_has(&check(&hsm, &network, &[alt_id]), SIGNED);
     let listed = format!("[{{SKI: {}, ID: node-1}}]", ski(&msp));
     let key_ids = ("ORDERER_GENERAL_BCCSP_PKCS11_KEYIDS", listed.as_str());
-    assert_contains(&check(&hsm, &network, &[key_ids]), SIGNED);
+    assert_has(&check(&hsm, &network, &[key_ids]), SIGNED);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn key_id_is_accepted_in_hexadecimal() {
     let (hsm, network, msp) = node();
     hsm.take_key_as(&msp, "a1b2", &["--no-public-key"]);
     for id in ["a1b2", "0xA1B2", "a1:b2", "%a1%b2"] {
-        assert_contains(
+        assert_has(
             &check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", id)]),
             SIGNED,
         );
@@ -143,7 +143,7 @@ fn keys_sharing_an_id_are_distinguished() {
     }
     for msp in [&msp, &other_msp] {
         let folder = ("ORDERER_GENERAL_LOCALMSPDIR", msp.to_str().unwrap());
-        assert_contains(&check(&hsm, &network, &[folder]), SIGNED);
+        assert_has(&check(&hsm, &network, &[folder]), SIGNED);
     }
 }
 
@@ -152,7 +152,7 @@ fn label_of_two_tokens_is_reported_as_ambiguous() {
     let (hsm, network, msp) = node();
     hsm.take_key(&msp);
     hsm.make_token(PIN);
-    assert_contains(&check(&hsm, &network, &[]), "Label is ambiguous");
+    assert_has(&check(&hsm, &network, &[]), "Label is ambiguous");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn key_is_found_by_public_point_with_pin_file() {
         ("ORDERER_GENERAL_BCCSP_PKCS11_PIN", ""),
         ("ORDERER_GENERAL_BCCSP_PKCS11_PIN_FILE", &file),
     ];
-    assert_contains(&check(&hsm, &network, &from_file), SIGNED);
+    assert_has(&check(&hsm, &network, &from_file), SIGNED);
 }
 
 #[test]
@@ -179,12 +179,12 @@ fn p384_key_signs_only_for_its_certificate() {
         fs::copy(vector.join(file), folder.join(file)).unwrap();
     }
     hsm.take_key_as(msp.as_ref(), &hex::encode("large"), &[]);
-    assert_contains(
+    assert_has(
         &check(&hsm, &network, &[("ORDERER_GENERAL_LOCALMSPDIR", &msp)]),
         SIGNED,
     );
     let other = check(&hsm, &network, &[("ORDERER_GENERAL_BCCSP_PKCS11_ALTID", "large")]);
-    assert_contains(&other, "signed with a key that does not match the certificate");
+    assert_has(&other, "signed with a key that does not match the certificate");
 }
 
 /// Servers rely on the registered spawner to supervise the signing threads.

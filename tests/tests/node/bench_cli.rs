@@ -6,6 +6,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tests::fixture::binaries;
+use tests::fixture::command::{stderr, stdout};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::wait;
 use tokio::runtime::Runtime;
@@ -75,14 +76,10 @@ impl Setting {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 /// Parses the output, which must be exactly one line of JSON.
 fn json(output: &Output) -> Value {
-    let stdout = text(&output.stdout);
-    assert_eq!(stdout.lines().count(), 1, "{stdout}{}", text(&output.stderr));
+    let stdout = stdout(output);
+    assert_eq!(stdout.lines().count(), 1, "{stdout}{}", stderr(output));
     serde_json::from_str(&stdout).expect("a line of JSON")
 }
 
@@ -94,7 +91,7 @@ fn two_channel_load_is_delivered_once_and_reread() {
         setting.network.channel()
     );
     let output = setting.run(&format!("bench -n 3001 --acknowledge committed {both}"));
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     let report = json(&output);
     assert_eq!(report["ok"], true, "{report}");
     for key in ["envelopes", "sent", "acknowledged", "delivered"] {
@@ -104,18 +101,18 @@ fn two_channel_load_is_delivered_once_and_reread() {
     assert!(
         output.stderr.is_empty(),
         "piped output contains a progress bar: {}",
-        text(&output.stderr)
+        stderr(&output)
     );
 
     let output = setting.run(&format!("bench --read {both}"));
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     let report = json(&output);
     assert_eq!(report["verified"], true, "{report}");
     // Each genesis block holds one entry.
     assert_eq!(report["envelopes"], 3001 + 2, "{report}");
 
     let output = setting.run("channel list");
-    let lines = text(&output.stdout);
+    let lines = stdout(&output);
     assert!(lines.contains(SECOND) && lines.contains("active"), "{lines}");
     let output = setting.run("channel list --json");
     let names: Vec<_> = json(&output)["channels"]
@@ -134,7 +131,7 @@ fn stream_per_envelope_bench_reports_node_cpu_time() {
     let output = setting.run(&format!(
         "bench -n 1000 --one-by-one --connections 2 --in-flight 8 --pid {node} --json"
     ));
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     let report = json(&output);
     assert_eq!(
         (&report["ok"], &report["one_by_one"]),
@@ -150,7 +147,7 @@ fn stream_per_envelope_bench_reports_node_cpu_time() {
     );
 
     let output = setting.run("bench -n 10 --pid 4294967295");
-    let errors = text(&output.stderr);
+    let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(2), "{errors}");
     assert!(
         errors.contains("no process") && errors.contains("next: "),
@@ -162,7 +159,7 @@ fn stream_per_envelope_bench_reports_node_cpu_time() {
 fn unknown_channel_exits_with_1_before_signing() {
     let setting = Setting::new();
     let output = setting.run("bench --channel third");
-    let errors = text(&output.stderr);
+    let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(errors.contains("third") && errors.contains("next: "), "{errors}");
     assert!(output.stdout.is_empty());
@@ -175,7 +172,7 @@ fn ctrl_c_stops_bench_with_partial_report() {
     let id = i32::try_from(bench.id()).ok().and_then(Pid::from_raw);
     kill_process(id.expect("a process id"), Signal::INT).expect("the child process should accept signals");
     let output = bench.wait_with_output().expect("the operation should finish");
-    assert_eq!(output.status.code(), Some(130), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(130), "{}", stderr(&output));
     let report = json(&output);
     assert_eq!(
         (&report["ok"], &report["interrupted"]),
@@ -194,7 +191,7 @@ fn node_crash_during_bench_exits_with_1_and_reason() {
     let bench = setting.start_long_bench("2s");
     setting.network.node.kill();
     let output = bench.wait_with_output().expect("the operation should finish");
-    let errors = text(&output.stderr);
+    let errors = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(errors.contains(r#""next":""#), "{errors}");
     let report = json(&output);

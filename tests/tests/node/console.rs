@@ -2,14 +2,13 @@
 //! test also covers Hyperledger Fabric's orderer (v2.5 or v3).
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use bytes::Bytes;
 use client::crypto::KeyType;
 use serde_json::Value;
-use tests::fixture::binaries;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ordain_command;
 use tests::fixture::console::Page;
 
 async fn start(program: &Program) -> Cluster {
@@ -76,9 +75,7 @@ async fn console_shows_cluster_and_blocks_despite_leader_kill() {
             "{shown}"
         );
 
-        let found = Command::new(binaries::ordain())
-            .args(["find", &id, "--json", "-c"])
-            .arg(&connection)
+        let found = ordain_command(&connection, &["find", &id, "--json"])
             .arg("--cache")
             .arg(&cache)
             .output()

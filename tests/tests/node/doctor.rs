@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::participation::BlockChoice;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{ordain, stdout};
 use tests::fixture::wait;
 
 use super::operations::status_until;
@@ -14,17 +15,8 @@ use super::operations::status_until;
 /// Timeout for any step, allowing for a busy machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-fn stdout(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 fn ordain_doctor(cluster: &Cluster) -> Output {
-    let connection = cluster.connection_file_of("all", &cluster.all());
-    Command::new(binaries::ordain())
-        .args(["doctor", "-c"])
-        .arg(connection)
-        .output()
-        .expect("ordain should run")
+    ordain(&cluster.connection_file_of("all", &cluster.all()), &["doctor"])
 }
 
 /// Repeats a command until it exits with `code`, because nodes need time to connect to each other.

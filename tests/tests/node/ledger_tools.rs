@@ -17,6 +17,7 @@ use serde_json::Value;
 use tests::fixture::binaries;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{ended_with, ordain, printed};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
 
@@ -45,19 +46,8 @@ fn ledger_command(folder: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-fn text(output: &Output) -> String {
-    let both = [&output.stdout[..], &output.stderr].concat();
-    String::from_utf8_lossy(&both).into_owned()
-}
-
-/// Asserts the exit code of a command and returns its output.
-fn ended(output: &Output, code: i32) -> String {
-    assert_eq!(output.status.code(), Some(code), "{}", text(output));
-    text(output)
-}
-
 fn report(output: &Output, code: i32) -> Value {
-    ended(output, code);
+    ended_with(code, output);
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
@@ -138,18 +128,18 @@ fn running_nodes_folder_can_be_verified_and_copied() {
     );
     let seen = checked["channels"][0]["height"].as_u64().expect("a number");
     assert_eq!(seen, runtime().block_on(height(&network)));
-    let printed = ended(&ledger(&folder, &["verify"]), 0);
+    let printed = ended_with(0, &ledger(&folder, &["verify"]));
     assert!(
         printed.contains("a node is running on") && printed.contains("no problems found"),
         "{printed}"
     );
     let copy = folder.join("copy");
-    let printed = ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
+    let printed = ended_with(0, &ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]));
     assert!(
         printed.contains(&format!("blocks 0 to {} ", seen - 1)),
         "{printed}"
     );
-    let printed = ended(&ledger(&folder, &["import", path(&copy)]), 1);
+    let printed = ended_with(1, &ledger(&folder, &["import", path(&copy)]));
     assert!(
         printed.contains("in use") && printed.contains("stop the node"),
         "{printed}"
@@ -195,7 +185,7 @@ fn channel_resumes_after_export_and_import() {
     fs::rename(network.data_folder(), folder.join("before")).expect("moved");
     fs::write(folder.join("genesis"), protos_bytes(&network)).expect("a file");
     let genesis = folder.join("genesis");
-    let printed = ended(&ledger(&folder, &["import", path(&folder.join("part"))]), 1);
+    let printed = ended_with(1, &ledger(&folder, &["import", path(&folder.join("part"))]));
     assert!(printed.contains("block 0"), "{printed}");
     let imported = report(
         &ledger(
@@ -210,7 +200,7 @@ fn channel_resumes_after_export_and_import() {
         ),
         0,
     );
-    ended(&ledger(&folder, &["verify"]), 0);
+    ended_with(0, &ledger(&folder, &["verify"]));
     network.node.start();
     runtime().block_on(async {
         assert_eq!(Some(height(&network).await), imported["height"].as_u64());
@@ -230,7 +220,7 @@ fn copy_of_another_network_fails_genesis_check() {
     let folder = network.node.folder().to_owned();
     let copy = folder.join("copy");
     stop(&mut network);
-    ended(&ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]), 0);
+    ended_with(0, &ledger(&folder, &["export", CHANNEL, "-o", path(&copy)]));
     let other = Network::new(&NetworkSpec::default());
     let other = other.node.folder().join("genesis");
     fs::write(&other, protos_bytes(&Network::new(&NetworkSpec::default()))).expect("a file");
@@ -243,7 +233,7 @@ fn copy_of_another_network_fails_genesis_check() {
         "--location",
         path(&target),
     ];
-    let printed = ended(&ledger(&folder, &arguments), 2);
+    let printed = ended_with(2, &ledger(&folder, &arguments));
     assert!(printed.contains("does not match --genesis"), "{printed}");
     assert_eq!(fs::read_dir(target.join("chains")).expect("a folder").count(), 0);
 }
@@ -271,11 +261,11 @@ fn killed_import_of_large_blocks_is_atomic() {
     let import =
         |target: &Path| ledger_command(&folder, &["import", path(&copy), "--location", path(target)]);
     let started_at = Instant::now();
-    ended(
+    ended_with(
+        0,
         &import(&folder.join("whole"))
             .output()
             .expect("orderer should run"),
-        0,
     );
     let elapsed = started_at.elapsed();
     let (mut whole, mut nothing) = (0, 0);
@@ -289,7 +279,7 @@ fn killed_import_of_large_blocks_is_atomic() {
             whole += 1;
         } else {
             nothing += 1;
-            ended(&import(&target).output().expect("orderer should run"), 0);
+            ended_with(0, &import(&target).output().expect("orderer should run"));
         }
         let checked = report(
             &ledger(&folder, &["verify", "--location", path(&target), "--json"]),
@@ -312,12 +302,7 @@ fn online_backup_is_verified_resumable_and_importable() {
     let folder = network.node.folder().to_owned();
     let connection = network.connection_file();
     let copy = folder.join("copy.blocks");
-    let backup = || {
-        Command::new(binaries::ordain())
-            .args(["backup", "--json", "-c", path(&connection), "-o", path(&copy)])
-            .output()
-            .expect("ordain should run")
-    };
+    let backup = || ordain(&connection, &["backup", "--json", "-o", path(&copy)]);
     let first = report(&backup(), 0);
     assert_eq!(first["added"], first["height"]);
     runtime().block_on(order(&network, &[1000; 25]));
@@ -331,12 +316,12 @@ fn online_backup_is_verified_resumable_and_importable() {
     fs::write(&copy, &whole[..whole.len() - 100]).expect("cut");
     let again = backup();
     assert_eq!(report(&again, 0)["added"], 1);
-    assert!(text(&again).contains("removed"), "{}", text(&again));
+    assert!(printed(&again).contains("removed"), "{}", printed(&again));
     assert_eq!(fs::read(&copy).expect("the copy"), whole);
     let target = folder.join("target");
-    ended(
-        &ledger(&folder, &["import", path(&copy), "--location", path(&target)]),
+    ended_with(
         0,
+        &ledger(&folder, &["import", path(&copy), "--location", path(&target)]),
     );
     let checked = report(
         &ledger(&folder, &["verify", "--location", path(&target), "--json"]),
@@ -345,11 +330,8 @@ fn online_backup_is_verified_resumable_and_importable() {
     assert_eq!(checked["channels"][0]["height"].as_u64(), Some(height));
     // A backup of another channel is never extended.
     let other = started(&NetworkSpec::default(), &[10; 25]);
-    let refused = Command::new(binaries::ordain())
-        .args(["backup", "-c", path(&other.connection_file()), "-o", path(&copy)])
-        .output()
-        .expect("ordain should run");
-    assert_eq!(refused.status.code(), Some(1), "{}", text(&refused));
+    let refused = ordain(&other.connection_file(), &["backup", "-o", path(&copy)]);
+    assert_eq!(refused.status.code(), Some(1), "{}", printed(&refused));
     assert_eq!(fs::read(&copy).expect("the copy"), whole);
 }
 
@@ -378,9 +360,9 @@ fn fabric_data_folders_are_rejected_and_left_unchanged() {
         "{printed}"
     );
     let folder = network.node.folder().to_owned();
-    let printed = ended(&ledger(&folder, &["verify"]), 1);
+    let printed = ended_with(1, &ledger(&folder, &["verify"]));
     assert!(printed.contains("orderer ledger import --fabric"), "{printed}");
-    let printed = ended(&ledger(&folder, &["import", "--fabric", path(&data)]), 1);
+    let printed = ended_with(1, &ledger(&folder, &["import", "--fabric", path(&data)]));
     assert!(printed.contains("a different FileLedger.Location"), "{printed}");
     assert_eq!(folder_contents(&data), before);
 }
@@ -395,7 +377,7 @@ fn pending_fabric_join_is_reported_for_rejoining() {
     }
     fs::write(reference.join("index/CURRENT"), b"MANIFEST-000001\n").expect("written");
     let import = ["import", "--fabric", path(&reference)];
-    let printed = ended(&ledger(&folder, &import), 1);
+    let printed = ended_with(1, &ledger(&folder, &import));
     assert!(
         printed.contains("is not a Fabric orderer data directory"),
         "{printed}"
@@ -408,7 +390,7 @@ fn pending_fabric_join_is_reported_for_rejoining() {
     }
     let before = folder_contents(&reference);
     for more in [&["--dry-run"][..], &["--json"], &["--channel", "noted"], &[]] {
-        let printed = ended(&ledger(&folder, &[&import[..], more].concat()), 0);
+        let printed = ended_with(0, &ledger(&folder, &[&import[..], more].concat()));
         for name in ["noted", "begun"] {
             let file = reference.join(format!("pendingops/join/{name}.join"));
             let is_named = printed.contains(&format!("ordain channel join --block {}", file.display()));
@@ -472,7 +454,7 @@ fn invalid_operations_exit_with_code_1() {
             .current_dir(folder.path())
             .output()
             .expect("orderer should run");
-        let printed = ended(&output, 1);
+        let printed = ended_with(1, &output);
         assert!(printed.contains(expected), "{arguments:?}: {printed}");
     }
 }
@@ -484,9 +466,9 @@ fn as_reference(cluster: &Cluster, node: usize) -> PathBuf {
     let chain = reference.join("chains").join(CHANNEL);
     fs::create_dir_all(&chain).expect("made");
     let file = chain.join("blockfile_000000");
-    ended(
-        &ledger(member.folder(), &["export", CHANNEL, "-o", path(&file)]),
+    ended_with(
         0,
+        &ledger(member.folder(), &["export", CHANNEL, "-o", path(&file)]),
     );
     fs::create_dir(member.folder().join("before")).expect("made");
     for part in ["data", "wal", "snap"] {
@@ -522,7 +504,7 @@ fn three_members_migrate_together_from_fabric_folders() {
         let before = folder_contents(&reference);
         let folder = cluster.members[node].folder().to_owned();
         let fabric = ["import", "--fabric", path(&reference)];
-        let printed = ended(&ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()), 0);
+        let printed = ended_with(0, &ledger(&folder, &[&fabric[..], &["--dry-run"]].concat()));
         let (_, token) = printed
             .split_once("--all-stopped-at ")
             .expect("the output should contain the common stop token");
@@ -532,26 +514,26 @@ fn three_members_migrate_together_from_fabric_folders() {
             "{printed}"
         );
         // The import is rejected without `--all-stopped-at`, or with a different block.
-        let printed = ended(&ledger(&folder, &fabric), 1);
+        let printed = ended_with(1, &ledger(&folder, &fabric));
         assert!(
             printed.contains("--all-stopped-at") && printed.contains("the channel was not imported"),
             "{printed}"
         );
         let other = token.replace(&format!("@{height}@"), &format!("@{}@", height + 1));
-        ended(
-            &ledger(&folder, &[&fabric[..], &["--all-stopped-at", &other]].concat()),
+        ended_with(
             1,
+            &ledger(&folder, &[&fabric[..], &["--all-stopped-at", &other]].concat()),
         );
-        ended(
-            &ledger(&folder, &[&fabric[..], &["--all-stopped-at", &token]].concat()),
+        ended_with(
             0,
+            &ledger(&folder, &[&fabric[..], &["--all-stopped-at", &token]].concat()),
         );
         assert_eq!(
             folder_contents(&reference),
             before,
             "the original is left as it was"
         );
-        ended(&ledger(&folder, &["verify"]), 0);
+        ended_with(0, &ledger(&folder, &["verify"]));
         words.push(token);
     }
     assert_eq!(words[0], words[1], "the members should agree");
@@ -583,11 +565,11 @@ fn member_migrated_alone_votes_after_being_readded() {
     end(&mut cluster.members[2].node);
     let reference = as_reference(&cluster, 2);
     let folder = cluster.members[2].folder().to_owned();
-    ended(
-        &ledger(&folder, &["import", "--fabric", path(&reference), "--others-run"]),
+    ended_with(
         0,
+        &ledger(&folder, &["import", "--fabric", path(&reference), "--others-run"]),
     );
-    let printed = ended(&ledger(&folder, &["verify"]), 0);
+    let printed = ended_with(0, &ledger(&folder, &["verify"]));
     assert!(printed.contains("has no raft log for the channel"), "{printed}");
     runtime.block_on(async {
         cluster.orders(&[0, 1], &oracle).await;

@@ -3,15 +3,14 @@
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 use std::time::Duration;
 
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use reqwest::Method;
 use serde_json::Value;
-use tests::fixture::binaries;
 use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{ordain, stdout};
 use tests::fixture::http::Caller;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::READY;
@@ -315,19 +314,6 @@ async fn broken_channel_fails_readiness_but_not_liveness() {
         verbose["certificates"][0]["days_left"].as_i64().is_some(),
         "{verbose}"
     );
-}
-
-fn ordain(connection: &Path, arguments: &[&str]) -> Output {
-    Command::new(binaries::ordain())
-        .args(arguments)
-        .arg("-c")
-        .arg(connection)
-        .output()
-        .expect("ordain should run")
-}
-
-fn stdout(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[tokio::test]

@@ -2,21 +2,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use testca::{Authority, Pair};
-use tests::fixture::binaries;
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::{ordain, printed};
 
 fn status(cluster: &Cluster) -> String {
-    let output = Command::new(binaries::ordain())
-        .args(["status", "--once", "-c"])
-        .arg(cluster.connection_file(0))
-        .output()
-        .expect("ordain should run");
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    printed(&ordain(&cluster.connection_file(0), &["status", "--once"]))
 }
 
 /// Replaces `file` and reloads it. The status must report `fault`, and new clients must still be served.

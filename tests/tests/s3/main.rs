@@ -11,8 +11,8 @@ use bytes::Bytes;
 use client::deliver::{DeliverStream, Position, Resume, Seek};
 use server::{Fault, Relay, Server, archiving_at};
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 use tests::fixture::{memory, variables};
 use tests::oracle::Oracle;
 

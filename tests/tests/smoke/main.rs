@@ -7,8 +7,8 @@ use std::fs;
 use serde_json::Value;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 /// Number of acknowledgements that demonstrates progress.
 const PROGRESS_ACKS: usize = 100;

@@ -7,8 +7,8 @@ use prost::Message as _;
 use protos::wire::common::Block;
 use protos::{SealedBlock, block_file};
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 use crate::nodes::{
     FENCE, assert_ledger_tool, channel, extend_known_chain, fabric_chain, fabric_files, hand_back,

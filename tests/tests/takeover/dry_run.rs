@@ -9,8 +9,8 @@ use bytes::Bytes;
 use client::msp_folder;
 use protos::{block, block_file};
 use tests::fixture::cluster::check::oracle;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 use crate::nodes::{
     FENCE, assert_ledger_tool, edit_settings, fabric_files, files_below, hand_back, order_block, take_over,

@@ -14,8 +14,8 @@ use protos::ChannelId;
 use protos::block::Hash;
 use tempfile::TempDir;
 use tests::fixture::cluster::check::TIMEOUT;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 use tests::fixture::process::READY;
 use tests::fixture::{binaries, variables};
 

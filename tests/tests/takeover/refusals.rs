@@ -7,8 +7,8 @@ use std::path::Path;
 use bytes::Bytes;
 use client::broadcast::Acknowledge;
 use client::genesis::ConsensusKind;
-use tests::fixture::cluster::retention::ended_with;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 use crate::nodes::{
     FENCE, assert_ledger_tool, channel, copy_folder, edit_settings, fabric_files, files_below, hand_back,

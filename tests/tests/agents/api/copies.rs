@@ -1,18 +1,11 @@
 //! A stale copy of an agent's folder that replaces the original or runs alongside it.
 
-use std::path::Path;
-use std::process::Command;
-
 use ordain_agent::api::v1::{GetStatusRequest, ReadPaymentsRequest};
 use serde_json::Value;
+use tests::fixture::command::copy;
 use tokio::runtime::Runtime;
 
 use super::*;
-
-pub(super) fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp starts").success());
-}
 
 /// Starts the agents of all members and opens a payment channel between north and south.
 fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {

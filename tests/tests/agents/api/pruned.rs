@@ -1,8 +1,6 @@
 //! Agents on a channel whose only orderer has pruned the old blocks.
 
-use std::process::Command;
-
-use tests::fixture::binaries;
+use tests::fixture::command::{ended_with, ordain};
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -28,21 +26,8 @@ fn prune(members: &Members, bank: &Agent) {
     for _ in 0..6 {
         bank.succeed(&["asset", "issue", EURO, "1"]);
     }
-    let mut command = Command::new(binaries::ordain());
-    command.args([
-        "channel",
-        "prune",
-        "members",
-        "--older-than",
-        "0s",
-        "--last-copy",
-        "-c",
-    ]);
-    let output = command
-        .arg(members.connection())
-        .output()
-        .expect("the process should start");
-    assert!(output.status.success(), "{output:?}");
+    let prune = ["channel", "prune", "members", "--older-than", "0s", "--last-copy"];
+    ended_with(0, &ordain(&members.connection(), &prune));
 }
 
 /// Runs a command and returns its stdout and stderr.

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use tests::fixture::command::ended_with;
 use tests::fixture::ports;
 use tests::fixture::process::Node;
 
@@ -104,11 +105,7 @@ fn agents_resume_from_folders_of_first_release() {
     let pay_invoice = |bank: &Agent, name: &str| {
         let invoice = invoices[name].as_str().expect("an invoice");
         let output = bank.run(&["payment", "send", "--invoice", invoice]);
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        ended_with(0, &output);
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let receipt = invoices["its receipt"].as_str().expect("a receipt");

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use tests::fixture::command::copy;
 use tests::fixture::variables;
 
-use super::copies::copy;
 use super::swaps::{CHANNELS, Market, OFFER, has_unbound_guard, listed, restart, words};
 use super::*;
 

@@ -10,6 +10,7 @@ use configtx::encode::encode_config_update;
 use prost::Message as _;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 use tests::fixture::binaries;
+use tests::fixture::command::ended_with;
 
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 
@@ -164,11 +165,7 @@ async fn ordain_channel_update_submits_an_update() {
         command.output().expect("ordain should run")
     };
     let first = tokio::task::block_in_place(ordain);
-    assert!(
-        first.status.success(),
-        "{}",
-        String::from_utf8_lossy(&first.stderr)
-    );
+    ended_with(0, &first);
     until_batch(&field, 4).await;
     let second = tokio::task::block_in_place(ordain);
     assert!(!second.status.success());

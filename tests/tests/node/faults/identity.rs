@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
 use client::deliver::{Position, Seek};
@@ -10,8 +9,8 @@ use client::envelope::EnvelopeSigner;
 use client::participation::{AdminError, IDENTITY_REFUSED};
 use prost::Message as _;
 use protos::wire::common::{Block, Status};
-use tests::fixture::binaries;
 use tests::fixture::bystander::Bystander;
+use tests::fixture::command::ordain;
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running};
@@ -85,9 +84,7 @@ async fn only_an_unacceptable_block_signer_gets_a_warning() {
         "{info:?}"
     );
     for command in ["status", "doctor"] {
-        let mut ordain = Command::new(binaries::ordain());
-        ordain.args([command, "-c"]).arg(network.connection_file());
-        let output = ordain.output().expect("ordain should start");
+        let output = ordain(&network.connection_file(), &[command]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(!output.status.success() && text.contains("OtherMSP"), "{text}");
     }

@@ -4,19 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tests::fixture::command::succeed;
 use tests::fixture::{binaries, page};
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-fn succeed(command: &mut Command) {
-    let output = command.output().expect("the process should start");
-    let (printed, errors) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert!(output.status.success(), "{command:?}\n{printed}{errors}");
 }
 
 /// Fetches the crates and the tool that packaging needs.
