@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::broadcast::{self, Acknowledge, BroadcastOptions};
+use client::broadcast::Acknowledge;
 use client::envelope::EnvelopeSigner;
 use client::genesis::BatchSpec;
 use client::load::{self, LoadSpec, Progress};
@@ -26,6 +26,7 @@ use configtx::validator::propose_config_update;
 use prost::Message as _;
 use protos::wire::common::{ConfigSignature, ConfigUpdateEnvelope, HeaderType, SignatureHeader};
 use protos::wire::orderer::BatchTimeout;
+use tests::fixture::clients::commit;
 use tests::fixture::cpu;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::variables::number;
@@ -134,11 +135,7 @@ async fn update_for_ever(network: &Network, updates: &mut u32) {
         let update = next_update(&bundle, &admin);
         let (nonce, now) = ([7; 24], SystemTime::now());
         let envelope = signer.sign(HeaderType::ConfigUpdate, update.clone(), nonce, now);
-        let options = BroadcastOptions {
-            acknowledge: Some(Acknowledge::Committed),
-            ..BroadcastOptions::default()
-        };
-        let ordered = broadcast::submit_all(&connection, options, [envelope.bytes]).await;
+        let ordered = commit(&connection, [envelope.bytes]).await;
         ordered.expect("an update that is ordered");
         bundle = propose_config_update(&bundle, update)
             .expect("an update that applies")

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
+use client::broadcast::BroadcastError;
 use client::tls::ClientTls;
 use client::{Address, Target};
 use configtx::Bundle;
@@ -16,6 +16,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{Block, Status};
 use sdk::{Client, Receipt};
 use tempfile::TempDir;
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::command::{assert_has, ended_with};
 use tests::fixture::process::Node;
@@ -201,11 +202,7 @@ impl Consortium {
             tls: Some(ClientTls::new(&ca, None).expect("TLS settings")),
         };
         let connection = target.connect().await.expect("a connection");
-        let options = BroadcastOptions {
-            acknowledge: Some(Acknowledge::Committed),
-            ..BroadcastOptions::default()
-        };
-        match submit_all(&connection, options, [update]).await {
+        match commit(&connection, [update]).await {
             Ok(_) => true,
             Err(BroadcastError::Refused { status, .. }) if status != Status::ServiceUnavailable as i32 => {
                 false

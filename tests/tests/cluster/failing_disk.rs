@@ -72,43 +72,23 @@ async fn leader_hands_over(
 }
 
 pub(crate) async fn raft_leader_hands_over_at_its_ledger_quota() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::data_folder,
-        Operation::Write,
-        Errno::DQUOT,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::data_folder, Operation::Write, Errno::DQUOT).await;
 }
 
 pub(crate) async fn raft_leader_hands_over_without_space_for_its_log() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::wal_folder,
-        Operation::Write,
-        Errno::NOSPC,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::wal_folder, Operation::Write, Errno::NOSPC).await;
 }
 
 pub(crate) async fn raft_leader_hands_over_with_a_read_only_ledger() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::data_folder,
-        Operation::Write,
-        Errno::ROFS,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::data_folder, Operation::Write, Errno::ROFS).await;
 }
 
 pub(crate) async fn raft_leader_hands_over_after_an_io_error_in_its_log() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::wal_folder,
-        Operation::Write,
-        Errno::IO,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::wal_folder, Operation::Write, Errno::IO).await;
 }
 
 pub(crate) async fn raft_leader_hands_over_without_inodes() {
@@ -117,63 +97,33 @@ pub(crate) async fn raft_leader_hands_over_without_inodes() {
 }
 
 pub(crate) async fn raft_leader_hands_over_after_a_failed_ledger_sync() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::data_folder,
-        Operation::Sync,
-        Errno::IO,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::data_folder, Operation::Sync, Errno::IO).await;
 }
 
 pub(crate) async fn raft_leader_hands_over_after_a_failed_log_sync() {
-    leader_hands_over(
-        ClusterSpec::with_members(3),
-        Member::wal_folder,
-        Operation::Sync,
-        Errno::IO,
-    )
-    .await;
+    let spec = ClusterSpec::with_members(3);
+    leader_hands_over(spec, Member::wal_folder, Operation::Sync, Errno::IO).await;
 }
 
 pub(crate) async fn bft_leader_hands_over_at_its_ledger_quota() {
-    leader_hands_over(
-        ClusterSpec::bft(4),
-        Member::data_folder,
-        Operation::Write,
-        Errno::DQUOT,
-    )
-    .await;
+    let spec = ClusterSpec::bft(4);
+    leader_hands_over(spec, Member::data_folder, Operation::Write, Errno::DQUOT).await;
 }
 
 pub(crate) async fn bft_leader_hands_over_without_space_for_its_log() {
-    leader_hands_over(
-        ClusterSpec::bft(4),
-        Member::wal_folder,
-        Operation::Write,
-        Errno::NOSPC,
-    )
-    .await;
+    let spec = ClusterSpec::bft(4);
+    leader_hands_over(spec, Member::wal_folder, Operation::Write, Errno::NOSPC).await;
 }
 
 pub(crate) async fn bft_leader_hands_over_with_a_read_only_ledger() {
-    leader_hands_over(
-        ClusterSpec::bft(4),
-        Member::data_folder,
-        Operation::Write,
-        Errno::ROFS,
-    )
-    .await;
+    let spec = ClusterSpec::bft(4);
+    leader_hands_over(spec, Member::data_folder, Operation::Write, Errno::ROFS).await;
 }
 
 pub(crate) async fn bft_leader_hands_over_after_an_io_error_in_its_log() {
-    leader_hands_over(
-        ClusterSpec::bft(4),
-        Member::wal_folder,
-        Operation::Write,
-        Errno::IO,
-    )
-    .await;
+    let spec = ClusterSpec::bft(4);
+    leader_hands_over(spec, Member::wal_folder, Operation::Write, Errno::IO).await;
 }
 
 pub(crate) async fn low_disks_do_not_pass_leadership_around() {

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::deliver::{DeliverStream, Position, Resume, Seek};
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::byzantine::ByzantineStream;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -128,11 +128,7 @@ async fn order_large(cluster: &Cluster, node: usize, oracle: &Oracle) {
     let envelope = cluster.signer().transaction(vec![7; LARGE_BYTES].into()).bytes;
     oracle.sent(&envelope);
     let connection = cluster.connect(node).await.expect("a connection");
-    let options = BroadcastOptions {
-        acknowledge: Some(Acknowledge::Committed),
-        ..BroadcastOptions::default()
-    };
-    let submitted = tokio::time::timeout(TIMEOUT, submit_all(&connection, options, [envelope.clone()])).await;
+    let submitted = tokio::time::timeout(TIMEOUT, commit(&connection, [envelope.clone()])).await;
     submitted.expect("a response").expect("a committed envelope");
     oracle.acknowledged(&envelope);
 }

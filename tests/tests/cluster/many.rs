@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use futures::StreamExt as _;
 use protos::ChannelId;
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::memory;
@@ -67,11 +67,7 @@ async fn all_order(cluster: &Cluster, node: usize) {
             let started_at = Instant::now();
             loop {
                 let envelope = signer.transaction(Bytes::from_static(b"one each")).bytes;
-                let options = BroadcastOptions {
-                    acknowledge: Some(Acknowledge::Committed),
-                    ..BroadcastOptions::default()
-                };
-                match submit_all(&connection, options, [envelope]).await {
+                match commit(&connection, [envelope]).await {
                     Ok(_) => return,
                     Err(error) => assert!(started_at.elapsed() < TIMEOUT, "{}: {error}", signer.channel()),
                 }

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use client::broadcast::Acknowledge;
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -188,12 +189,8 @@ async fn is_ordered_within_the_wait(cluster: &mut Cluster, oracle: &Oracle) {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"in time")).bytes;
     oracle.sent(&envelope);
     let connection = cluster.connect(0).await.expect("the connection should succeed");
-    let options = BroadcastOptions {
-        acknowledge: Some(Acknowledge::Committed),
-        ..BroadcastOptions::default()
-    };
     let waiting = [envelope.clone()];
-    let waiting = tokio::spawn(async move { submit_all(&connection, options, waiting).await });
+    let waiting = tokio::spawn(async move { commit(&connection, waiting).await });
     cluster.launch(&[1, 2]);
     let ordered = tokio::time::timeout(TIMEOUT, waiting)
         .await

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::member::Member;
@@ -125,11 +126,7 @@ async fn orders_despite_leaked_connections(spec: ClusterSpec) {
             .signer()
             .transaction(vec![7; LOAD.data_bytes].into())
             .bytes;
-        let options = BroadcastOptions {
-            acknowledge: Some(Acknowledge::Committed),
-            ..BroadcastOptions::default()
-        };
-        submit_all(&leaked[0], options, [envelope]).await.ok()
+        commit(&leaked[0], [envelope]).await.ok()
     };
     for _ in 0..3 {
         cluster.wait_for_some("a committed envelope", &committed).await;

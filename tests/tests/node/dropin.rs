@@ -8,11 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use client::Address;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
+use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
 use protos::SealedBlock;
+use tests::fixture::clients::commit;
 use tests::fixture::cpu::CpuTimes;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::Node;
@@ -24,14 +25,6 @@ const LONG_AGO: Duration = Duration::from_hours(11 * 365 * 24);
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
-
-async fn submit(network: &Network, envelopes: Vec<Bytes>) -> Result<u64, BroadcastError> {
-    let options = BroadcastOptions {
-        acknowledge: Some(Acknowledge::Committed),
-        ..BroadcastOptions::default()
-    };
-    submit_all(&network.connect().await, options, envelopes).await
-}
 
 async fn chain(network: &Network, signer: EnvelopeSigner) -> Vec<SealedBlock> {
     let seek = Seek::range(Position::Oldest, Position::Newest);
@@ -151,7 +144,7 @@ async fn expired_signer_is_accepted_without_expiry_checks() {
     network.join().await;
     let expired = network.expired_signer();
     let envelope = expired.transaction(Bytes::from_static(b"late")).bytes;
-    submit(&network, vec![envelope])
+    commit(&network.connect().await, vec![envelope])
         .await
         .expect("the envelope should be accepted");
     assert_eq!(chain(&network, expired).await.len(), 2);
@@ -164,7 +157,7 @@ async fn resent_envelope_is_ordered_again() {
     network.join().await;
     let envelope = network.signer().transaction(Bytes::from_static(b"again")).bytes;
     for _ in 0..2 {
-        submit(&network, vec![envelope.clone()])
+        commit(&network.connect().await, vec![envelope.clone()])
             .await
             .expect("the envelope should be ordered");
     }

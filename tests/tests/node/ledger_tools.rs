@@ -9,12 +9,12 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::genesis::BatchSpec;
 use consensus::raft::ledger_only::GAP;
 use consensus::raft::read_block_metadata;
 use serde_json::Value;
 use tests::fixture::binaries;
+use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{ended_with, ordain, printed};
@@ -53,16 +53,12 @@ fn report(output: &Output, code: i32) -> Value {
 
 /// Orders envelopes of these sizes at level `committed`.
 async fn order(network: &Network, sizes: &[usize]) {
-    let options = BroadcastOptions {
-        acknowledge: Some(Acknowledge::Committed),
-        ..BroadcastOptions::default()
-    };
     let signer = network.signer();
     let envelopes = sizes
         .iter()
         .map(|size| signer.transaction(Bytes::from(vec![0x5a; *size])).bytes);
     let envelopes: Vec<_> = envelopes.collect();
-    submit_all(&network.connect().await, options, envelopes)
+    commit(&network.connect().await, envelopes)
         .await
         .expect("acknowledged");
 }

@@ -18,18 +18,8 @@ async fn pays_on(books: &Books) {
 #[test]
 fn online_backup_restores_the_agents_funds() {
     let runtime = Runtime::new().expect("the runtime should start");
-    let mut members = Members::new();
-    runtime.block_on(members.start());
-    let mut agents = MEMBERS.map(|name| members.agent(name));
-    agents.iter_mut().for_each(Agent::launch);
-    agents.iter().for_each(Agent::wait_until_ready);
-    let id = runtime.block_on(async {
-        let [bank, north, _] = &agents;
-        begin(&members, bank)
-            .await
-            .expect("the setup and the initial funding should succeed");
-        open(north, "south", [DEPOSIT, 0]).await
-    });
+    let (members, mut agents) = start(&runtime);
+    let id = runtime.block_on(open(&agents[1], "south", [DEPOSIT, 0]));
     let (books, is_over) = (Arc::<Books>::default(), Arc::<AtomicBool>::default());
     let address = agents[1].api().to_owned();
     let paying = runtime.spawn(keep_paying(address, id, Arc::clone(&books), Arc::clone(&is_over)));

@@ -9,18 +9,8 @@ use super::*;
 
 /// Starts the agents of all members and opens a payment channel between north and south.
 fn start(runtime: &Runtime) -> (Members, [Agent; 3], String) {
-    let mut members = Members::new();
-    runtime.block_on(members.start());
-    let mut agents = MEMBERS.map(|name| members.agent(name));
-    agents.iter_mut().for_each(Agent::launch);
-    agents.iter().for_each(Agent::wait_until_ready);
-    let id = runtime.block_on(async {
-        let [bank, north, _] = &agents;
-        begin(&members, bank)
-            .await
-            .expect("the setup and the initial funding should succeed");
-        open(north, "south", [DEPOSIT, 0]).await
-    });
+    let (members, agents) = super::start(runtime);
+    let id = runtime.block_on(open(&agents[1], "south", [DEPOSIT, 0]));
     (members, agents, id)
 }
 

@@ -9,17 +9,6 @@ use tokio::runtime::Runtime;
 
 use super::*;
 
-pub(super) fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
-    let mut members = Members::new();
-    runtime.block_on(members.start());
-    let mut agents = MEMBERS.map(|name| members.agent(name));
-    agents.iter_mut().for_each(Agent::launch);
-    agents.iter().for_each(Agent::wait_until_ready);
-    let started = runtime.block_on(begin(&members, &agents[0]));
-    started.expect("the setup and the initial funding should succeed");
-    (members, agents)
-}
-
 pub(super) fn output(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.run(arguments);
     assert!(output.status.success(), "{output:?}");

@@ -64,16 +64,9 @@ pub(super) async fn close(members: &Members, north: &Agent, ids: &[String; 2]) -
 #[test]
 fn payments_count_once_with_agents_killed_fifty_times() {
     let runtime = Runtime::new().expect("the runtime should start");
-    let mut members = Members::new();
-    runtime.block_on(members.start());
-    let mut agents = MEMBERS.map(|name| members.agent(name));
-    agents.iter_mut().for_each(Agent::launch);
-    agents.iter().for_each(Agent::wait_until_ready);
+    let (members, mut agents) = start(&runtime);
     let ids = runtime.block_on(async {
         let [bank, north, _] = &agents;
-        begin(&members, bank)
-            .await
-            .expect("the setup and the initial funding should succeed");
         let to_south = open(north, "south", [DEPOSIT, 0]).await;
         [to_south, open(bank, "north", [0, DEPOSIT]).await]
     });

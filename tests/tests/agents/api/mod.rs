@@ -52,6 +52,7 @@ use sdk::Target;
 use tests::fixture::agent::Agent;
 use tests::fixture::members::{EURO, MEMBERS, Members};
 use tests::fixture::wait;
+use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -135,6 +136,18 @@ async fn transport(address: &str) -> Option<Channel> {
 /// Connects to a running agent.
 async fn api(agent: &Agent) -> Api {
     connect(agent.api()).await.expect("the agent should be serving")
+}
+
+/// Starts the node and the agents of all members, and funds north.
+fn start(runtime: &Runtime) -> (Members, [Agent; 3]) {
+    let mut members = Members::new();
+    runtime.block_on(members.start());
+    let mut agents = MEMBERS.map(|name| members.agent(name));
+    agents.iter_mut().for_each(Agent::launch);
+    agents.iter().for_each(Agent::wait_until_ready);
+    let started = runtime.block_on(begin(&members, &agents[0]));
+    started.expect("the setup and the initial funding should succeed");
+    (members, agents)
 }
 
 /// Polls a condition that depends on other processes until it is true.

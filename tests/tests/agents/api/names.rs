@@ -8,7 +8,7 @@ use services::store::Store;
 use services::wire::payments::Invoice;
 use tokio::runtime::Runtime;
 
-use super::keys::{output, restart, start, words};
+use super::keys::{output, restart, words};
 use super::swaps::Market;
 use super::*;
 

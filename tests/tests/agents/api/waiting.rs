@@ -33,18 +33,8 @@ async fn until_listed(agent: &Agent, what: &str, holds: impl Fn(&PaymentChannel)
 #[test]
 fn payment_to_unresponsive_partner_reports_its_outcome() {
     let runtime = Runtime::new().expect("the runtime should start");
-    let mut members = Members::new();
-    runtime.block_on(members.start());
-    let mut agents = MEMBERS.map(|name| members.agent(name));
-    agents.iter_mut().for_each(Agent::launch);
-    agents.iter().for_each(Agent::wait_until_ready);
-    runtime.block_on(async {
-        let [bank, north, _] = &agents;
-        begin(&members, bank)
-            .await
-            .expect("the setup and the initial funding should succeed");
-        open(north, "south", [DEPOSIT, 0]).await
-    });
+    let (_members, mut agents) = start(&runtime);
+    runtime.block_on(open(&agents[1], "south", [DEPOSIT, 0]));
     // A command reports progress only after two seconds and before its timeout.
     let send = |amount| ["payment", "send", "south", amount, "--timeout", "6s"];
 

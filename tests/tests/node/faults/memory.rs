@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::genesis::BatchSpec;
 use tests::fixture::bystander::{self, Bystander};
-use tests::fixture::clients::until;
+use tests::fixture::clients::{commit, until};
 use tests::fixture::memory;
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::raw::{RawConnection, RawResponse, RawSender, Rpc, prefix};
@@ -149,11 +148,7 @@ fn send_large(network: &Network) -> JoinHandle<Vec<Bytes>> {
             .into_iter()
             .zip(envelopes.clone())
             .map(async |(connection, envelope)| {
-                let options = BroadcastOptions {
-                    acknowledge: Some(Acknowledge::Committed),
-                    ..BroadcastOptions::default()
-                };
-                let responded = submit_all(&connection, options, [envelope]).await;
+                let responded = commit(&connection, [envelope]).await;
                 assert_eq!(responded.expect("the envelope should be ordered"), 1);
             });
         futures::future::join_all(sending).await;

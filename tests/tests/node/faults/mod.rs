@@ -24,11 +24,12 @@ mod wire;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
+use client::broadcast::BroadcastError;
 use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use client::envelope::EnvelopeSigner;
 use protos::SealedBlock;
 use protos::wire::common::Status;
+use tests::fixture::clients::commit;
 use tests::fixture::network::{Network, NetworkSpec};
 
 /// Timeout for any step, allowing for a busy machine.
@@ -44,11 +45,7 @@ async fn running(spec: &NetworkSpec) -> Network {
 
 /// Submits one envelope at level `committed` and waits for the response.
 async fn submit(network: &Network, envelope: Bytes) -> Result<u64, BroadcastError> {
-    let options = BroadcastOptions {
-        acknowledge: Some(Acknowledge::Committed),
-        ..BroadcastOptions::default()
-    };
-    submit_all(&network.connect().await, options, [envelope]).await
+    commit(&network.connect().await, [envelope]).await
 }
 
 /// Panics unless `envelope` is refused with this status and a text that contains `text`.
