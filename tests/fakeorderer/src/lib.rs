@@ -31,7 +31,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use codec::RawCodec;
-pub use signed_chain::SignedChain;
+pub use signed_chain::{SignedChain, recorded, unsigned_envelope};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {

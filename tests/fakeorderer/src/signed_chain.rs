@@ -79,7 +79,8 @@ impl SignedChain {
     /// Appends `count` blocks, each containing one envelope with this data.
     #[must_use]
     pub fn with_data(mut self, count: usize, data: &'static str) -> Self {
-        let entry = envelope(HeaderType::EndorserTransaction, data.into()).encode_to_vec();
+        let entry =
+            unsigned_envelope(HeaderType::EndorserTransaction, Self::CHANNEL, data.into()).encode_to_vec();
         (0..count).for_each(|_| self.append(entry.clone().into()));
         self
     }
@@ -139,7 +140,7 @@ impl SignedChain {
         self.last_config = BlockNumber(self.blocks.len() as u64);
         self.append(config_entry(
             config,
-            Some(envelope(HeaderType::ConfigUpdate, signed)),
+            Some(unsigned_envelope(HeaderType::ConfigUpdate, Self::CHANNEL, signed)),
         ));
     }
 
@@ -195,6 +196,16 @@ impl SignedChain {
     }
 }
 
+/// Loads the blocks that Fabric's first orderer wrote in `folder` of the test vectors, such as `ecdsa/chain/bft-four`.
+pub fn recorded(folder: &str) -> Vec<SealedBlock> {
+    let folder = vectors().with_file_name(folder);
+    let read = |number: u32| std::fs::read(folder.join(format!("o1-{number:03}.block"))).ok();
+    let blocks = (0..).map_while(read);
+    blocks
+        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
+        .collect()
+}
+
 fn genesis(config: Config) -> SealedBlock {
     let mut genesis = block::next(BlockNumber::GENESIS, &[0; 32], vec![config_entry(config, None)]);
     genesis.header.as_mut().unwrap().previous_hash = Bytes::new();
@@ -238,15 +249,19 @@ fn config_entry(config: Config, last_update: Option<Envelope>) -> Bytes {
         config: Some(config),
         last_update,
     };
-    let entry = envelope(HeaderType::Config, config.encode_to_vec().into());
+    let entry = unsigned_envelope(
+        HeaderType::Config,
+        SignedChain::CHANNEL,
+        config.encode_to_vec().into(),
+    );
     entry.encode_to_vec().into()
 }
 
 /// Builds an envelope with a placeholder signature, which block readers do not verify.
-fn envelope(kind: HeaderType, data: Bytes) -> Envelope {
+pub fn unsigned_envelope(kind: HeaderType, channel: &str, data: Bytes) -> Envelope {
     let header = ChannelHeader {
         r#type: kind as i32,
-        channel_id: SignedChain::CHANNEL.to_owned(),
+        channel_id: channel.to_owned(),
         ..ChannelHeader::default()
     };
     let header = Header {

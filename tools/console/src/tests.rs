@@ -1,7 +1,6 @@
 //! Tests the whole API in-process, against chains recorded from Fabric orderers.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -24,12 +23,8 @@ use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn recorded(channel: &str, count: u64) -> Vec<SealedBlock> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
-    let read = |number| std::fs::read(folder.join(format!("{channel}/o1-00{number}.block"))).unwrap();
-    (0..count)
-        .map(|number| SealedBlock::from_bytes(read(number).into()).unwrap())
-        .collect()
+fn recorded(channel: &str, count: usize) -> Vec<SealedBlock> {
+    fakeorderer::recorded(&format!("ecdsa/chain/{channel}"))[..count].to_vec()
 }
 
 fn options(folder: &TempDir, channel: &str, address: &str) -> Options {

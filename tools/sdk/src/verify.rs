@@ -122,19 +122,11 @@ impl ChainVerifier {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::path::Path;
-
     use super::*;
 
     /// Loads blocks recorded from Fabric orderers, including config blocks.
     fn chain(name: &str) -> Vec<SealedBlock> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
-        let read = |number| fs::read(folder.join(format!("{name}/o1-{number:03}.block")));
-        let blocks = (0..).map_while(|number: u32| read(number).ok());
-        blocks
-            .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
-            .collect()
+        fakeorderer::recorded(&format!("ecdsa/chain/{name}"))
     }
 
     #[test]

@@ -3,7 +3,7 @@
 mod common;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -517,12 +517,7 @@ async fn save_cursor_fails_without_cursor_file() {
 
 /// Loads a signed chain recorded from Fabric orderers, including config blocks.
 fn signed_chain() -> Vec<SealedBlock> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain/raft-three");
-    let read = |number: u32| std::fs::read(folder.join(format!("o1-{number:03}.block"))).ok();
-    let blocks = (0..).map_while(read);
-    blocks
-        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
-        .collect()
+    fakeorderer::recorded("ecdsa/chain/raft-three")
 }
 
 /// Creates a client that trusts `genesis`.

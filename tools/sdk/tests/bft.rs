@@ -36,13 +36,7 @@ fn chain() -> Vec<SealedBlock> {
 }
 
 fn chain_of(channel: &str) -> Vec<SealedBlock> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain");
-    let folder = folder.join(channel);
-    let read = |number: u32| std::fs::read(folder.join(format!("o1-{number:03}.block"))).ok();
-    let blocks = (0..).map_while(read);
-    blocks
-        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
-        .collect()
+    fakeorderer::recorded(&format!("ecdsa/chain/{channel}"))
 }
 
 /// Returns a copy of the block with only two consenters' signatures, one fewer than required.

@@ -31,11 +31,7 @@ async fn connect(address: SocketAddr) -> BlockReader {
 
 /// Loads blocks recorded from Fabric orderers.
 fn recorded() -> Vec<SealedBlock> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/chain/raft-three");
-    let read = |number| std::fs::read(folder.join(format!("o1-00{number}.block"))).unwrap();
-    (0..5)
-        .map(|number| SealedBlock::from_bytes(read(number).into()).unwrap())
-        .collect()
+    fakeorderer::recorded("ecdsa/chain/raft-three")
 }
 
 fn indexed(blocks: &[SealedBlock]) -> Vec<IndexedBlock> {

@@ -1,6 +1,6 @@
 //! Adding and removing members, and migrating from and to other consensus types.
 
-use super::forging::view_change;
+use super::forging::{assert_no_fork_after_other_proposal, view_change};
 use super::world::*;
 
 #[test]
@@ -19,10 +19,10 @@ fn removed_member_stops_and_others_continue() {
 
 #[test]
 fn removed_member_cannot_vote_in_new_view() {
-    use protos::wire::smartbftprotos::{Commit, NewView, PrePrepare, Prepare, Proposal, ViewData};
+    use protos::wire::smartbftprotos::{NewView, Proposal, ViewData};
 
     use crate::bft::signature::sign_view_data;
-    use crate::bft::testing::{TestKeys, genesis, sign};
+    use crate::bft::testing::{TestKeys, genesis};
 
     let mut world = World::running(1..=5);
     world.next_config = Some(config(1..=4));
@@ -70,45 +70,7 @@ fn removed_member_cannot_vote_in_new_view() {
     }
     world.run();
 
-    // Member 2 proposes a different block 2 and votes for it.
-    let entry = request("other").submission.envelope.into_entry();
-    let proposal = build(&world.core(4).expected(), vec![entry]);
-    let (view, seq) = (1, 2);
-    let messages = [
-        Content::PrePrepare(PrePrepare {
-            view,
-            seq,
-            proposal: Some(proposal.clone()),
-            prev_commit_signatures: Vec::new(),
-        }),
-        Content::Prepare(Prepare {
-            view,
-            seq,
-            digest: digest(&proposal),
-            assist: false,
-        }),
-        Content::Commit(Commit {
-            view,
-            seq,
-            digest: digest(&proposal),
-            signature: Some(sign(&proposal, 2)),
-            assist: false,
-        }),
-    ];
-    for message in messages {
-        world.forge(2, 3, message.clone());
-        world.forge(2, 4, message);
-    }
-    world.ticks(SECOND);
-
-    let decided = world.node(1).blocks[2].header.clone();
-    for id in [3, 4] {
-        let block = world.node(id).blocks.get(2);
-        assert!(
-            block.is_none_or(|block| block.header == decided),
-            "members 1 and {id} have written different blocks 2"
-        );
-    }
+    assert_no_fork_after_other_proposal(&mut world, 2);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use protos::wire::smartbftprotos::{
 use super::world::*;
 use crate::bft::proposal::{ExpectedBlock, view_metadata};
 use crate::bft::signature::{sign_block, sign_view_data};
-use crate::bft::testing::TestKeys;
+use crate::bft::testing::{TestKeys, sign};
 use crate::wal::{EntryKind, LogEntry};
 
 pub(super) fn view_change(next_view: u64) -> Content {
@@ -60,6 +60,47 @@ pub(super) fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit 
         digest: digest(proposal),
         signature: sign_block(proposal, ConsenterId(signer), nonce, &TestKeys(signer)),
         assist: false,
+    }
+}
+
+/// Makes member 2, the leader of view 1, propose another block `seq` to members 3 and 4 and vote for it. Neither may
+/// write a block that differs from that of member 1.
+pub(super) fn assert_no_fork_after_other_proposal(world: &mut World, seq: u64) {
+    let entry = request("other").submission.envelope.into_entry();
+    let proposal = build(&world.core(4).expected(), vec![entry]);
+    let view = 1;
+    let messages = [
+        Content::PrePrepare(PrePrepare {
+            view,
+            seq,
+            ..pre_prepare(&proposal)
+        }),
+        Content::Prepare(Prepare {
+            seq,
+            ..prepare(&proposal, view)
+        }),
+        Content::Commit(Commit {
+            view,
+            seq,
+            digest: digest(&proposal),
+            signature: Some(sign(&proposal, 2)),
+            assist: false,
+        }),
+    ];
+    for message in messages {
+        world.forge(2, 3, message.clone());
+        world.forge(2, 4, message);
+    }
+    world.ticks(SECOND);
+
+    let index = usize::try_from(seq).unwrap();
+    let decided = world.node(1).blocks[index].header.clone();
+    for id in [3, 4] {
+        let block = world.node(id).blocks.get(index);
+        assert!(
+            block.is_none_or(|block| block.header == decided),
+            "members 1 and {id} have written different blocks {seq}"
+        );
     }
 }
 

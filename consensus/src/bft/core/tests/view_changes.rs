@@ -1,8 +1,8 @@
 //! View changes after unresponsive or Byzantine leaders.
 
-use protos::wire::smartbftprotos::{HeartBeat, PrePrepare, Prepare};
+use protos::wire::smartbftprotos::{HeartBeat, Prepare};
 
-use super::forging::{pre_prepare, prepare, view_change};
+use super::forging::{assert_no_fork_after_other_proposal, pre_prepare, prepare, view_change};
 use super::world::*;
 
 #[test]
@@ -132,10 +132,10 @@ fn next_view_finishes_proposal_decided_by_one_member() {
 
 #[test]
 fn view_data_from_other_channel_is_rejected() {
-    use protos::wire::smartbftprotos::{Commit, NewView, ViewData};
+    use protos::wire::smartbftprotos::{NewView, ViewData};
 
     use crate::bft::signature::sign_view_data;
-    use crate::bft::testing::{TestKeys, sign};
+    use crate::bft::testing::TestKeys;
 
     // The same four nodes, with the same keys, serve a shorter channel, which changes to view 1.
     let mut other = World::running(1..=4);
@@ -179,45 +179,7 @@ fn view_data_from_other_channel_is_rejected() {
     world.run();
     world.loses = |_, _, _| false;
 
-    // Member 2 proposes a different block 3 and votes for it.
-    let entry = request("other").submission.envelope.into_entry();
-    let proposal = build(&world.core(4).expected(), vec![entry]);
-    let (view, seq) = (1, 3);
-    let messages = [
-        Content::PrePrepare(PrePrepare {
-            view,
-            seq,
-            proposal: Some(proposal.clone()),
-            prev_commit_signatures: Vec::new(),
-        }),
-        Content::Prepare(Prepare {
-            view,
-            seq,
-            digest: digest(&proposal),
-            assist: false,
-        }),
-        Content::Commit(Commit {
-            view,
-            seq,
-            digest: digest(&proposal),
-            signature: Some(sign(&proposal, 2)),
-            assist: false,
-        }),
-    ];
-    for message in messages {
-        world.forge(2, 3, message.clone());
-        world.forge(2, 4, message);
-    }
-    world.ticks(SECOND);
-
-    let decided = world.node(1).blocks[3].header.clone();
-    for id in [3, 4] {
-        let block = world.node(id).blocks.get(3);
-        assert!(
-            block.is_none_or(|block| block.header == decided),
-            "members 1 and {id} have written different blocks 3"
-        );
-    }
+    assert_no_fork_after_other_proposal(&mut world, 3);
 }
 
 #[test]

@@ -39,12 +39,7 @@ fn channel() -> ChannelId {
 
 /// A chain from three Fabric orderers, with config blocks and normal blocks.
 fn chain() -> Vec<SealedBlock> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ecdsa/chain/raft-three");
-    let read = |number| fs::read(folder.join(format!("o1-{number:03}.block")));
-    let blocks = (0..).map_while(|number: u32| read(number).ok());
-    blocks
-        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
-        .collect()
+    fakeorderer::recorded("ecdsa/chain/raft-three")
 }
 
 /// A data folder inside a temporary folder.

@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use configtx::identity::SigningIdentity;
 use fakeorderer::SignedChain;
+use fakeorderer::recorded;
 use prost::Message as _;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{BlockHeader, ConfigEnvelope, Envelope, HeaderType, Payload, SignatureHeader};
@@ -62,15 +63,6 @@ pub(super) fn raft(port: u16) -> SignedChain {
 pub(super) fn with(mut chain: SignedChain, entry: Bytes) -> SignedChain {
     chain.append(entry);
     chain
-}
-
-/// Loads a chain that Fabric wrote.
-pub(super) fn recorded(folder: &str) -> Vec<SealedBlock> {
-    let read = |number: u32| std::fs::read(vectors().join(format!("{folder}/o1-{number:03}.block"))).ok();
-    (0..)
-        .map_while(read)
-        .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
-        .collect()
 }
 
 /// Returns an unsigned proof of the first entry of block 1.

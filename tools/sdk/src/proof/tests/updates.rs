@@ -4,10 +4,11 @@ use bytes::Bytes;
 use configtx::compute_update::compute_update;
 use configtx::identity::SigningIdentity;
 use configtx::update::Update;
+use fakeorderer::unsigned_envelope;
 use prost::Message;
 use protos::wire::common::{
-    ChannelHeader, ConfigEnvelope, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope,
-    ConfigValue, Envelope, Header, HeaderType, Payload, SignatureHeader,
+    ConfigEnvelope, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, ConfigValue,
+    HeaderType, SignatureHeader,
 };
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use protos::{BlockNumber, block};
@@ -158,13 +159,13 @@ fn append(
     config.sequence = last.bundle.sequence().0 + 1;
     let content = ConfigEnvelope {
         config: Some(config),
-        last_update: Some(envelope(
+        last_update: Some(unsigned_envelope(
             HeaderType::ConfigUpdate,
             &update.channel_id,
             signed(&update, signers),
         )),
     };
-    let entry = envelope(
+    let entry = unsigned_envelope(
         HeaderType::Config,
         &update.channel_id,
         content.encode_to_vec().into(),
@@ -200,24 +201,4 @@ fn signed(update: &ConfigUpdate, signers: &[SigningIdentity]) -> Bytes {
         config_update: update.into(),
     };
     signed.encode_to_vec().into()
-}
-
-fn envelope(kind: HeaderType, channel: &str, data: Bytes) -> Envelope {
-    let header = ChannelHeader {
-        r#type: kind as i32,
-        channel_id: channel.to_owned(),
-        ..ChannelHeader::default()
-    };
-    let header = Header {
-        channel_header: header.encode_to_vec().into(),
-        signature_header: Bytes::new(),
-    };
-    let payload = Payload {
-        header: Some(header),
-        data,
-    };
-    Envelope {
-        payload: payload.encode_to_vec().into(),
-        signature: Bytes::from_static(b"placeholder"),
-    }
 }
