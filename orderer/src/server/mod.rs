@@ -62,6 +62,7 @@ mod write_monitor;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use cli::Failure;
 use ledger::LedgerFactory;
 use supervisor::TaskFailure;
 
@@ -118,8 +119,8 @@ pub enum RunError {
     #[error(transparent)]
     Foreign(#[from] ForeignError),
     /// A takeover or a hand-back was refused, or has failed.
-    #[error("{0}")]
-    Conversion(String),
+    #[error("{0:#}")]
+    Conversion(Failure),
     #[error(
         "the volume's conversion was interrupted; start the node again with the same settings to complete it"
     )]
@@ -157,7 +158,7 @@ impl RunError {
 }
 
 /// Performs the takeover or the hand-back that the settings request.
-type Convert = fn(&Config) -> Result<(), String>;
+type Convert = fn(&Config) -> Result<(), Failure>;
 
 /// Runs the node until a signal stops it or a background task fails. The operations listener can reconfigure `loggers`.
 pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, convert: Convert) -> Result<(), RunError> {

@@ -79,7 +79,8 @@ impl FabricVolume {
         }
     }
 
-    /// The owner is recorded before Ordain writes any block, log or fence.
+    /// Fails if Ordain has written a block, a log or the fence. It records the owner before any of these, so the record
+    /// must then have been lost.
     fn check_untouched(&self) -> Result<(), OwnerError> {
         let folders = [
             self.location.join(FENCE),

@@ -18,10 +18,12 @@ use crate::quorum::reports::own_address;
 
 /// How long a node may delay a command for the sake of a warning.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Nodes prune the oldest blocks first, but keep single ones for verification, so a run of headers is requested.
+/// The number of consecutive headers that a node must serve. One header proves nothing, because nodes keep single
+/// pruned blocks for verification.
 const HEADERS_MAX: u64 = 1000;
 
-/// Nodes that do not respond, or whose ledgers end before the blocks do, are in neither list.
+/// The nodes that have the blocks, and those that have pruned them. Nodes that do not respond, or whose ledgers end
+/// before the blocks do, are in neither list.
 #[derive(Default)]
 pub(crate) struct Copies {
     pub(crate) holders: Vec<String>,

@@ -55,15 +55,15 @@ impl ChannelTask {
             Command::PeerMessage(message) => Some(requests(&message.kind)),
             _ => None,
         });
-        let shown = incoming_requests
+        let revealed = incoming_requests
             .flatten()
-            .filter_map(|request| self.shown(request));
-        let keeping = join_all(shown.map(|preimage| self.payments.store_preimage(preimage)));
+            .filter_map(|request| self.new_preimage(request));
+        let storing = join_all(revealed.map(|preimage| self.payments.store_preimage(preimage)));
         // The guards of the incoming payment channels may be offline for a long time.
-        let Some(kept) = self.handle.closing.run_until_cancelled(keeping).await else {
+        let Some(stored) = self.handle.closing.run_until_cancelled(storing).await else {
             return false;
         };
-        for error in kept.into_iter().filter_map(Result::err) {
+        for error in stored.into_iter().filter_map(Result::err) {
             tracing::error!("cannot store a preimage, so its lock is not settled: {error}");
         }
         // Checking expiries requires the current beat. The preimages are stored first, because revealing a preimage
@@ -72,8 +72,8 @@ impl ChannelTask {
         matches!(current.await, Some(Ok(_)))
     }
 
-    /// Returns the preimage with which the partner settles an outgoing lock.
-    fn shown(&self, request: &Request) -> Option<Preimage> {
+    /// Returns the preimage with which the partner settles an outgoing lock, unless it is already stored.
+    fn new_preimage(&self, request: &Request) -> Option<Preimage> {
         let Some(Change::SettleLock(settle)) = &request.change else {
             return None;
         };
@@ -88,9 +88,13 @@ impl ChannelTask {
 
     /// Handles the commands. If they involve locks, no other payment channel can agree to changes for the same hashes
     /// in the meantime.
-    pub(super) fn act(&mut self, commands: &mut Vec<Command>, hashes: &BTreeSet<Hash>) -> Effects {
+    pub(super) fn handle_with_locks(
+        &mut self,
+        commands: &mut Vec<Command>,
+        hashes: &BTreeSet<Hash>,
+    ) -> Effects {
         if hashes.is_empty() {
-            return self.take(commands, &PairContext::default());
+            return self.handle_commands(commands, &PairContext::default());
         }
         let payments = self.payments.clone();
         let mut registry = payments.0.locks.hold();
@@ -112,7 +116,7 @@ impl ChannelTask {
             *about = known;
             preimage.is_ok()
         });
-        let effects = self.take(commands, &context);
+        let effects = self.handle_commands(commands, &context);
         let may_count = worst(effects.locks_before.clone(), &self.pair.locks());
         registry.set(&self.id, self.is_usable(), may_count);
         effects

@@ -250,7 +250,7 @@ impl ChannelTask {
         if !hashes.is_empty() && !self.prepare(commands).await {
             hashes.clear(); // this refuses all lock changes
         }
-        let mut effects = self.act(commands, &hashes);
+        let mut effects = self.handle_with_locks(commands, &hashes);
         // Never send unstored results. The partner retries, and a restart resumes from disk.
         if let Err(error) = self.persist(&mut effects).await {
             tracing::error!("payment channel {}: {error}", hex::encode(&self.id));
@@ -260,7 +260,7 @@ impl ChannelTask {
     }
 
     /// Handles the commands in order. Their effects are not stored or sent yet.
-    fn take(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
+    fn handle_commands(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
         let mut effects = Effects {
             locks_before: self.pair.locks(),
             ..Effects::default()

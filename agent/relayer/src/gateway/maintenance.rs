@@ -340,8 +340,8 @@ impl Shared {
             supplier.is_trusted() && exists && !unavailable_suppliers.contains(&supplier.account)
         });
         let is_paused = |supplier: &Arc<Supplier>| supplier.weight().is_none();
-        let (paused, well): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
-        let mut chosen = if well.is_empty() { paused } else { well };
+        let (paused, active): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_paused);
+        let mut chosen = if active.is_empty() { paused } else { active };
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(self.settings.suppliers_max);
         Ok(chosen)

@@ -45,7 +45,8 @@ pub(crate) async fn detect(nodes: Vec<Target>, admins: Vec<AdminClient>) {
     tokio::join!(join_all(nodes), join_all(admins));
 }
 
-/// The requests continue in the background, because the node may be starting.
+/// Waits for the first response of `listener`, for at most [`TIMEOUT`] over all calls. The requests continue in the
+/// background, because the node may be starting.
 async fn wait_once<C, F>(listener: String, client: C, request: fn(C) -> F)
 where
     C: Clone + Send + 'static,

@@ -153,7 +153,7 @@ impl MemberChannels {
     async fn selected(login: &Login, msp_id: &str, named: &[ChannelId]) -> Self {
         let system = SystemChannel::find(&login.file).await;
         let mut channels = named.to_vec();
-        // New channels copy their MSPs from it.
+        // The system channel is always included, because new channels copy their MSPs from it.
         if let SystemChannel::Named(system) = &system {
             channels.push(system.clone());
         }
@@ -185,7 +185,7 @@ impl MemberChannels {
         Ok(())
     }
 
-    /// A consortium indicates that the network has a system channel.
+    /// Whether a config names a consortium, which indicates that the network has a system channel.
     fn has_consortium(&self) -> bool {
         self.configs
             .iter()
@@ -239,17 +239,19 @@ enum Response {
     Served,
     /// The node denies the access outside maintenance mode.
     Refused,
-    /// This includes a node that lacks the channel, which may continue on other nodes.
+    /// The response proves nothing. A node that lacks the channel counts here, because others may still run it.
     Unknown,
 }
 
-/// A single node must not be able to keep a revocation out of its channel.
+/// Whether most endpoints refuse the member and none serves it. A majority is required so that a single node cannot
+/// keep a revocation out of its channel.
 fn shows_departure(responses: &[Response]) -> bool {
     let refusals = responses.iter().filter(|one| **one == Response::Refused);
     !responses.contains(&Response::Served) && 2 * refusals.count() > responses.len()
 }
 
-/// Only the refusal of an identity that the channel has accepted shows a change. The channel may have missed a new CA.
+/// Whether `config` accepts `identity`. A refusal shows a removal only in that case, because the channel may never have
+/// received a new CA.
 fn accepts(config: &Bundle, identity: &IdentityFiles) -> bool {
     identity.load().is_ok_and(|own| {
         config
@@ -258,7 +260,8 @@ fn accepts(config: &Bundle, identity: &IdentityFiles) -> bool {
     })
 }
 
-/// Starts from the config on the operator's `nodes`, or else the saved one. Either may end before the member's removal.
+/// Whether the member has been removed from the channel. Starts from the config on the operator's `nodes`, or else the
+/// saved one. Both may predate the removal, so their endpoints are asked too.
 async fn has_left(file: &ConnectionFile, msp_id: &str, nodes: &[AdminClient]) -> Option<bool> {
     let config = match newest_on_nodes(&file.channel_id().ok()?, nodes).await {
         Some(config) if !config.msps().contains(msp_id) => return Some(true),
@@ -268,7 +271,8 @@ async fn has_left(file: &ConnectionFile, msp_id: &str, nodes: &[AdminClient]) ->
     is_refused(file, msp_id, &config).await
 }
 
-/// Asks the endpoints in `config`, as the member's administrator if possible, because a user may be revoked.
+/// Whether the endpoints in `config` refuse the member. Asks as its administrator if possible, because a user may be
+/// revoked.
 async fn is_refused(file: &ConnectionFile, msp_id: &str, config: &Bundle) -> Option<bool> {
     let mut identities = associated(file, None).into_iter().chain([file.identity.clone()]);
     let identity = identities.find(|one| one.msp_id == msp_id && accepts(config, one))?;

@@ -78,7 +78,8 @@ impl Directory {
         })
     }
 
-    /// `config fetch --refresh` adds the same entries beside forwarded ports, but only a move changes the node's settings.
+    /// Infers a move that has no record, if the node's settings have the port of `address`. The connection file is not
+    /// enough, because `config fetch --refresh` adds the same entries beside forwarded ports.
     fn inferred_move(&self, name: &str, address: &Address) -> Option<Move> {
         if !self.listens_on(name, address.port()) {
             return None;

@@ -42,17 +42,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Performs the conversion that the node's settings request, if any. Performs blocking I/O, and may be abandoned at
 /// any point.
-pub(crate) fn at_startup(config: &Config) -> Result<(), String> {
+pub(crate) fn at_startup(config: &Config) -> Result<(), Failure> {
     let Some(fabric) = &config.fabric else {
         return Ok(());
     };
     let converter = Converter::new(config, fabric, Caller::Node);
-    let result = match fabric.conversion {
+    match fabric.conversion {
         None => Ok(()),
         Some(Conversion::TakeOver) => converter.take_over(),
         Some(Conversion::HandBack) => converter.hand_back(fabric.version, false),
-    };
-    result.map_err(|failure| format!("{failure:#}"))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -50,7 +50,8 @@ impl Run {
         self.conclude(scope)
     }
 
-    /// Scripts read the result of this update. Returns false if only other channels can have the organisation.
+    /// Revokes in the first channel, and prints the result that scripts read. Returns false if this channel lacks the
+    /// organisation and the other channels remain to be tried.
     async fn revoke_in_first(&mut self, channel: &ChannelId, scope: Scope) -> Result<bool, Failure> {
         let mut login = self.login.clone();
         login.file = login.file.for_channel(channel.as_str());
@@ -179,7 +180,8 @@ impl Run {
     }
 }
 
-/// Any member can copy a CA, so this failure must not come before the update.
+/// Reports the organisations that share the CA. Call it only after the update, because any member could otherwise block
+/// a revocation by copying the CA.
 fn shared_ca(accepting: &[String]) -> Failure {
     Failure::new(format!(
         "the revocation is submitted, but organisations with the same CA still accept revoked certificates: {}",

@@ -10,9 +10,10 @@ use tokio::sync::watch;
 
 /// Enough for two silent name servers at 5 s each, with the several search domains of a Kubernetes pod.
 const LOOKUP_TIMEOUT: Duration = Duration::from_mins(1);
-/// Longer than the pauses between a caller's attempts.
+/// How long a result is remembered: longer than the delays between a caller's attempts.
 const RETENTION: Duration = Duration::from_mins(10);
-/// Other organisations choose the names. Further ones are looked up without being remembered.
+/// The number of names that are remembered, limited because other organisations choose them. Further names are looked
+/// up each time.
 const NAMES_MAX: usize = 4096;
 const ADDRESSES_MAX: usize = 32;
 
@@ -69,7 +70,7 @@ impl Lookup {
         if self.is_running() { &self.previous } else { &[] }
     }
 
-    /// A runtime that shuts down drops the sender without a result.
+    /// Whether a result is still to come. None comes after the runtime has shut down, which drops the sender.
     fn is_running(&self) -> bool {
         self.result.has_changed().is_ok() && self.result.borrow().is_none()
     }
