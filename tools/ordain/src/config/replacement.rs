@@ -9,7 +9,7 @@ use super::votes::{require_enough_consenters, require_quorum};
 use crate::Failure;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
-use crate::membership::Watch;
+use crate::membership::{Transition, Watch};
 use crate::quorum::reports::Role;
 use crate::send::SendArgs;
 
@@ -32,8 +32,12 @@ pub(super) async fn prepare(
     // Raft nodes check their quorum before any other change of the consenters.
     let is_bft = current.orderer().is_bft();
     if is_bft || new_address(current, next).is_some() {
-        require_enough_consenters(current, next)?;
-        Box::pin(require_quorum(&session.file, (current, next), send.wait_max)).await?;
+        let transition = Transition {
+            before: current,
+            after: next,
+        };
+        require_enough_consenters(transition)?;
+        Box::pin(require_quorum(&session.file, transition, send.wait_max)).await?;
     }
     let Some((old, new)) = changed_entry(current, next) else {
         return Ok(None);

@@ -14,6 +14,7 @@ use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
+use crate::membership::Transition;
 use crate::quorum::NoQuorum;
 use crate::quorum::change::{Absent, Change, lacks_blocks, proven_height};
 use crate::survey::{Survey, height_by_deliver};
@@ -24,30 +25,32 @@ const QUORUM: &str = "a quorum of the new consenters";
 const REPAIR: &str =
     "start the inactive consenters first, or remove them with ordain config update-member --remove";
 
-/// Fails if the update from `old` to `new` gives a node another address, although the others could never form a quorum.
-pub(super) fn require_enough_consenters(old: &Bundle, new: &Bundle) -> Result<(), Failure> {
-    let is_vacated = |entry: &Consenter| !entries(new).iter().any(|other| is_at_same_address(other, entry));
-    match only_in(old, new)
-        .into_iter()
-        .find(is_vacated)
-        .zip(change(old, new))
-    {
+/// Fails if the update gives a node another address, although the others could never form a quorum.
+pub(super) fn require_enough_consenters(transition: Transition<'_>) -> Result<(), Failure> {
+    let Transition { before, after } = transition;
+    let is_vacated = |entry: &Consenter| {
+        !entries(after)
+            .iter()
+            .any(|other| is_at_same_address(other, entry))
+    };
+    let vacated = only_in(before, after).into_iter().find(is_vacated);
+    match vacated.zip(change(transition)) {
         Some((node, change)) => refuse_dependence(&change, &node),
         None => Ok(()),
     }
 }
 
-/// For the review of a plan, whose later steps can depend on nodes that do not vote yet. Fails if the consenters that stay
-/// as they are in `new` are reported as inactive, for `wait_max` or else now.
+/// Fails if the reports show that the unchanged consenters lack a quorum, after waiting for `wait_max` if it is set.
+/// Missing evidence is accepted, because the later steps of a plan can depend on nodes that do not vote yet.
 pub(super) async fn require_active(
     file: &ConnectionFile,
-    (old, new): (&Bundle, &Bundle),
+    transition: Transition<'_>,
     wait_max: Option<Duration>,
 ) -> Result<(), Failure> {
-    let Some(change) = change(old, new) else {
+    let Some(change) = change(transition) else {
         return Ok(());
     };
-    let survey = Survey::new(file, new.channel_id()).await;
+    let survey = Survey::new(file, transition.after.channel_id()).await;
     let check = async || match change.check(&survey.reports().await) {
         Ok(()) | Err(NoQuorum::Unconfirmed { .. }) => Ok(()),
         Err(refusal) => Err(refusal.to_string()),
@@ -59,16 +62,20 @@ pub(super) async fn require_active(
     checked.map_err(|failure| failure.hint(REPAIR))
 }
 
-/// Before an update is sent, waits for evidence that the consenters that stay as they are in `new` form a quorum.
+/// Before an update is sent, waits for evidence that the unchanged consenters form a quorum.
 pub(super) async fn require_quorum(
     file: &ConnectionFile,
-    (old, new): (&Bundle, &Bundle),
+    transition: Transition<'_>,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let Some(change) = change(old, new) else {
+    let Some(change) = change(transition) else {
         return Ok(());
     };
-    let waited = wait_for(QUORUM, timeout, async || check_quorum(file, old, &change).await).await;
+    let check = async || {
+        let checked = check_quorum(file, transition.before, &change).await;
+        checked.map_err(|failure| failure.to_string())
+    };
+    let waited = wait_for(QUORUM, timeout, check).await;
     waited.map_err(|failure| failure.hint(REPAIR))
 }
 
@@ -76,13 +83,14 @@ pub(super) async fn require_quorum(
 /// all such nodes, because a repeated command does not know which one an earlier run has added.
 pub(super) async fn require_connected(
     file: &ConnectionFile,
-    (old, new): (&Bundle, &Bundle),
+    transition: Transition<'_>,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let Some(change) = change(old, new).filter(|change| entries(new).len() < change.consenters) else {
+    let is_removal = |change: &Change| entries(transition.after).len() < change.consenters;
+    let Some(change) = change(transition).filter(is_removal) else {
         return Ok(());
     };
-    let survey = Survey::new(file, new.channel_id()).await;
+    let survey = Survey::new(file, transition.after.channel_id()).await;
     let check = async || {
         let reports = survey.reports().await;
         let checked = reports
@@ -134,13 +142,14 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
         let context = format!("the move would stop channel {}", config.channel_id());
         refuse_dependence(&change, own).map_err(|failure| failure.context(&context))?;
         let checked = Box::pin(check_quorum(file, config, &change)).await;
-        checked.map_err(|cause| Failure::new(cause).context(&context).hint(REPAIR))?;
+        checked.map_err(|failure| failure.context(&context).hint(REPAIR))?;
     }
     Ok(())
 }
 
 /// Returns `None` if the consenters or their votes stay as they are, and for a migration, which has its own checks.
-fn change(old: &Bundle, new: &Bundle) -> Option<Change> {
+fn change(transition: Transition<'_>) -> Option<Change> {
+    let (old, new) = (transition.before, transition.after);
     let (before, mut kept, arriving) = (entries(old), entries(new), only_in(new, old));
     let count = kept.len();
     // A Raft node does not count the member whose certificate an update renews.
@@ -178,15 +187,13 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
 }
 
 /// Dials the consenters if the reports neither confirm nor deny the quorum.
-async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), String> {
+async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), Failure> {
     let channel = current.channel_id();
     let mut inactive = match change.check(&Survey::new(file, channel).await.reports().await) {
         Err(NoQuorum::Unconfirmed { inactive, .. }) => inactive,
-        verdict => return verdict.map_err(|refusal| refusal.to_string()),
+        verdict => return Ok(verdict?),
     };
-    let running = running(file, current)
-        .await
-        .map_err(|failure| failure.to_string())?;
+    let running = running(file, current).await?;
     inactive.extend(
         Box::pin(lagging(file, current, &running))
             .await
@@ -202,7 +209,7 @@ async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) 
             warn_once(channel, &[warning]);
             Ok(())
         }
-        verdict => verdict.map_err(|refusal| refusal.to_string()),
+        verdict => Ok(verdict?),
     }
 }
 

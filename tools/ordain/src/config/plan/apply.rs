@@ -50,28 +50,22 @@ pub(super) async fn apply(
     if sequence.applied(&current) > step.index {
         return Ok(Outcome::Applied(None));
     }
+    let transition = Transition {
+        before: &current,
+        after: &step.after,
+    };
     let is_same_type = current.orderer().consensus_type.kind == step.after.orderer().consensus_type.kind;
     if let Some(node) = arrivals.replacement() {
         replacement::wait_before_step(node, &session, &current, how.send).await?;
     } else if is_same_type {
-        if let Some(node) = await_consenters(&session, login, (&current, &step.after), timeout).await? {
+        if let Some(node) = await_consenters(&session, login, transition, timeout).await? {
             return Ok(Outcome::LeftToOperator(node));
         }
         arrivals.wait_before_step(&current, &step.after, timeout).await?;
     }
     // The config and the nodes may have changed since the plan was checked.
-    Box::pin(votes::require_quorum(
-        &session.file,
-        (&current, &step.after),
-        timeout,
-    ))
-    .await?;
-    Box::pin(votes::require_connected(
-        &session.file,
-        (&current, &step.after),
-        timeout,
-    ))
-    .await?;
+    Box::pin(votes::require_quorum(&session.file, transition, timeout)).await?;
+    Box::pin(votes::require_connected(&session.file, transition, timeout)).await?;
     Box::pin(how.preflight.check(&current, update, Access::Session(&session))).await?;
     bft_nodes::require_ready(&session, &current, &step.after).await?;
     let mut send = how.send.clone();
@@ -80,10 +74,6 @@ pub(super) async fn apply(
     }
     let observer = observer(login, &step.after).filter(|_| !send.no_wait);
     send.no_wait |= observer.is_some();
-    let transition = Transition {
-        before: &current,
-        after: &step.after,
-    };
     let added = Box::pin(transition.watch(&session, &send)).await?;
     let ordered = send.send(&session, current.sequence(), update).await?;
     if let Some(observer) = observer {
@@ -111,11 +101,11 @@ async fn open_after(sequence: &Sequence, steps: usize, login: &Login) -> Result<
 async fn await_consenters(
     session: &Session,
     login: &Login,
-    (current, new): (&Bundle, &Bundle),
+    transition: Transition<'_>,
     timeout: Duration,
 ) -> Result<Option<String>, Failure> {
-    let before: Vec<_> = entries(current).iter().map(address).collect();
-    for entry in entries(new) {
+    let before: Vec<_> = entries(transition.before).iter().map(address).collect();
+    for entry in entries(transition.after) {
         let added = address(&entry);
         if includes(&before, &added) {
             continue;
@@ -125,7 +115,10 @@ async fn await_consenters(
             return Ok(Some(added));
         };
         // The others send a moved node no blocks until they know its address.
-        if entries(current).iter().any(|old| is_same_node(old, &entry)) {
+        if entries(transition.before)
+            .iter()
+            .any(|old| is_same_node(old, &entry))
+        {
             continue;
         }
         joining::follow(&admin, session).await?;

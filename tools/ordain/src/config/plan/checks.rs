@@ -105,7 +105,7 @@ impl Checks<'_> {
         usage: Usage,
         session: Option<&Session>,
     ) -> Result<(), Failure> {
-        votes::require_enough_consenters(&step.before, &step.after)?;
+        votes::require_enough_consenters(step.transition())?;
         let access = session.map_or(Access::None, Access::Session);
         self.preflight
             .check_as(usage, &step.before, update, access)
@@ -126,7 +126,7 @@ impl Checks<'_> {
 
     async fn require_ready(&self, step: &Step, session: &Session) -> Result<(), Failure> {
         bft_nodes::require_ready(session, &step.before, &step.after).await?;
-        votes::require_active(&session.file, (&step.before, &step.after), self.wait_max).await
+        votes::require_active(&session.file, step.transition(), self.wait_max).await
     }
 }
 

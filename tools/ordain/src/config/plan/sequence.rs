@@ -17,6 +17,7 @@ use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 use crate::config::{maintenance, preflight, task};
 use crate::lookup::history::find_config;
 use crate::lookup::session::Session;
+use crate::membership::Transition;
 use crate::{Failure, consenters};
 
 /// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
@@ -32,6 +33,15 @@ pub(super) struct Step {
     pub(super) index: usize,
     pub(super) before: Arc<Bundle>,
     pub(super) after: Arc<Bundle>,
+}
+
+impl Step {
+    pub(super) fn transition(&self) -> Transition<'_> {
+        Transition {
+            before: &self.before,
+            after: &self.after,
+        }
+    }
 }
 
 impl Sequence {

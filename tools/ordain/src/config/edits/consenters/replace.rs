@@ -21,7 +21,7 @@ use crate::consenters::is_same_node;
 use crate::lookup::history::find_config;
 use crate::lookup::member_channels::unchanged_channels;
 use crate::lookup::session::{Login, Session};
-use crate::membership::Watch;
+use crate::membership::{Transition, Watch};
 use crate::warnings::warn;
 use crate::{Failure, output, peers};
 
@@ -176,7 +176,11 @@ impl Nodes {
         if let Some(step) = step.filter(|_| how.submits()) {
             wait_before_step(&new, session, current, &how.send).await?;
             let next = preflight::new_config(current, self.step(current.config().clone(), step)?)?;
-            require_connected(&session.file, (current, &next), time_limit).await?;
+            let transition = Transition {
+                before: current,
+                after: &next,
+            };
+            require_connected(&session.file, transition, time_limit).await?;
         }
         how.change(session, |config| match step {
             Some(step) => self.step(config, step),
