@@ -166,7 +166,8 @@ fn channel_resumes_after_export_and_import() {
     let exported = Command::new("sh")
         .arg("-c")
         .arg(format!(
-            "'{0}' ledger export {CHANNEL} -o - | cat > copy && '{0}' ledger export {CHANNEL} --from 1 --to 2 -o part --json",
+            "'{0}' ledger export {CHANNEL} -o - | cat > copy && '{0}' ledger export {CHANNEL} --from 1 \
+             --to 2 -o part --json",
             binaries::orderer().display()
         ))
         .env("FABRIC_CFG_PATH", &folder)

@@ -316,7 +316,8 @@ pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failur
     let genesis = connection.genesis.as_ref().ok_or_else(|| {
         Failure::new("the connection file does not specify a genesis block, which identifies the channel")
             .hint(
-                "add \"genesis\": \"FILE\" to the connection file; download the block with ordain channel fetch NAME 0",
+                "add \"genesis\": \"FILE\" to the connection file; download the block with ordain \
+                 channel fetch NAME 0",
             )
     })?;
     let bytes = input::file::read(genesis).map_err(|error| Failure::file(genesis, &error))?;

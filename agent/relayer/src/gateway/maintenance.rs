@@ -269,13 +269,13 @@ impl Shared {
         if suppliers.is_empty() {
             let others = self.offering().map_err(failed)?;
             if others.iter().any(|supplier| supplier.base().is_none()) {
-                return Err("the service is offered at a loopback address; next: set Relay.Gateway.CallsLoopback if this \
-                     is intended"
+                return Err("the service is offered at a loopback address; next: set \
+                     Relay.Gateway.CallsLoopback if this is intended"
                     .to_owned());
             }
             return Err(
-                "no allowed supplier of the service is accepting requests; next: try again in a few seconds, \
-                 or list its suppliers (`ordain-agent relay service list`)"
+                "no allowed supplier of the service is accepting requests; next: try again in a few \
+                 seconds, or list its suppliers (`ordain-agent relay service list`)"
                     .to_owned(),
             );
         }

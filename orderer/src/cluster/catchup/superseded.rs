@@ -28,9 +28,9 @@ pub(super) async fn find(link: &Link, ledger: &dyn Appender) -> Option<WriteErro
     is_proven.then(|| WriteError {
         number: ledger.tip().next(),
         reason: format!(
-            "the channel has two histories (a fork): the administrators replaced its consenters in a forced \
-             recovery, which is block {number} on {}; next: stop all nodes of the old history, including this \
-             one (docs/operating/emergencies.md)",
+            "the channel has two histories (a fork): the administrators replaced its consenters in a \
+             forced recovery, which is block {number} on {}; next: stop all nodes of the old history, \
+             including this one (docs/operating/emergencies.md)",
             link.endpoint().address
         ),
     })

@@ -261,9 +261,14 @@ impl ChainSupport {
     /// Like [`ordering`](Self::ordering), but also fails if this node could not sign an envelope's block.
     pub(super) fn accepting(&self) -> Result<(Arc<dyn Chain>, Arc<Rules>), ProcessError> {
         let ordering = self.ordering()?;
-        self.may_sign().then_some(ordering).ok_or_else(|| ProcessError::Unavailable {
-            reason: format!("{IDENTITY_REFUSED}; use another node, or see docs/operating/recover.md#a-refused-identity"),
-        })
+        self.may_sign()
+            .then_some(ordering)
+            .ok_or_else(|| ProcessError::Unavailable {
+                reason: format!(
+                    "{IDENTITY_REFUSED}; use another node, or see \
+                     docs/operating/recover.md#a-refused-identity"
+                ),
+            })
     }
 
     /// Returns the chain that accepts envelopes, and the current rules. During a change of consensus type, submitted

@@ -268,7 +268,8 @@ impl ChannelRetention {
             if state.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 (state.warned, state.is_turn_requested) = (Some(Instant::now()), true);
                 let channel = self.reader.channel();
-                tracing::warn!(target: LOGGER, "channel {channel}: cannot read block {first} from the archive: {error}");
+                tracing::warn!(target: LOGGER, "channel {channel}: cannot read block {first} from the \
+                     archive: {error}");
             }
             Vec::new()
         })

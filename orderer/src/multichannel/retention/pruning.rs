@@ -187,8 +187,8 @@ impl Pruning {
         let missing = tip.map_or(BlockNumber::GENESIS, |tip| tip.block.number().next());
         (report.first > missing).then(|| {
             format!(
-                "without these blocks, this volume cannot be handed back to Fabric, whose files lack the blocks from \
-                 {missing} on; FileLedger.Archive would keep them"
+                "without these blocks, this volume cannot be handed back to Fabric, whose files lack the \
+                 blocks from {missing} on; FileLedger.Archive would keep them"
             )
         })
     }

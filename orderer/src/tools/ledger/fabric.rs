@@ -111,8 +111,10 @@ impl Source {
         let is_reference = ledger::foreign::find(&found.location).is_ok_and(|file| file.is_some());
         if !is_reference || (found.channels.is_empty() && found.joins.is_empty()) {
             let what = format!("{location} is not a Fabric orderer data directory, or contains no channels");
-            return Err(Failure::new(what)
-                .hint("specify the Fabric orderer's FileLedger.Location, which contains the directories `chains` and `index`"));
+            return Err(Failure::new(what).hint(
+                "specify the Fabric orderer's FileLedger.Location, which contains the directories \
+                 `chains` and `index`",
+            ));
         }
         let wanted = &arguments.channel;
         let exists = |channel: &&ChannelId| found.channels.contains(channel) || found.joins.contains(channel);
@@ -317,8 +319,8 @@ fn refuse_same(source: &Path, target: &Folder) -> Result<(), Failure> {
             source.display()
         );
         return Err(Failure::new(what).hint(
-            "the import never modifies the source directory: set a different FileLedger.Location for this node, \
-             or use orderer ledger take-over",
+            "the import never modifies the source directory: set a different FileLedger.Location for \
+             this node, or use orderer ledger take-over",
         ));
     }
     Ok(())

@@ -301,9 +301,9 @@ impl<'a> Logs<'a> {
                      members are running; the channel was not imported"
                 );
                 Err(Failure::new(what).hint(format!(
-                    "to keep this node's vote, use orderer ledger take-over instead. If all members are stopped and \
-                     are imported together, pass --all-stopped-at {stopped_at} on each member. With --others-run, \
-                     this node will not vote at first"
+                    "to keep this node's vote, use orderer ledger take-over instead. If all members are \
+                     stopped and are imported together, pass --all-stopped-at {stopped_at} on each \
+                     member. With --others-run, this node will not vote at first"
                 )))
             }
             None => Ok(false),

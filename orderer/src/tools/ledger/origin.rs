@@ -35,8 +35,11 @@ impl Origin {
             );
             return Ok(());
         }
-        Err(Failure::new(format!("{what}, so Ordain could not update it")).hint(
-            "this channel was not imported; submit an update that rewrites that element to a Fabric orderer, and import again",
-        ))
+        Err(
+            Failure::new(format!("{what}, so Ordain could not update it")).hint(
+                "this channel was not imported; submit an update that rewrites that element to a Fabric \
+                 orderer, and import again",
+            ),
+        )
     }
 }

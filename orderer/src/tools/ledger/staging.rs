@@ -136,7 +136,8 @@ impl<'a> ImportWriter<'a> {
     fn put(&mut self, job: &Job, channel: Option<&ChannelId>) -> Result<(), Failure> {
         if let Some(fault) = job.refusal() {
             return Err(damaged(&fault.text).hint(
-                "nothing was imported: the backup file is corrupt or belongs to another channel; use another backup",
+                "nothing was imported: the backup file is corrupt or belongs to another channel; use \
+                 another backup",
             ));
         }
         let channel = channel.ok_or_else(|| damaged("the first block does not specify a channel"))?;

@@ -452,7 +452,8 @@ impl<'a> Check<'a> {
                 self.add(Problem::new("missing-blocks", what, NEXT_KEPT).blocks(first, first));
             }
             self.report.notes.push(format!(
-                "some signatures in blocks {first} to {last} were not checked: a preceding config block is missing"
+                "some signatures in blocks {first} to {last} were not checked: a preceding config block \
+                 is missing"
             ));
         }
         if let Some(first) = self.reading.first_held_back() {

@@ -89,7 +89,8 @@ async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account
 fn buyer(members: &Members) -> (Agent, Caller) {
     let (agent, gateway) = (members.agent("north"), format!("127.0.0.1:{}", ports::free()));
     agent.append_settings(&format!(
-        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, ChallengeAbove: 0}}}}\n"
+        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, \
+         ChallengeAbove: 0}}}}\n"
     ));
     (
         agent,

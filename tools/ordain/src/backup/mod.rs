@@ -218,8 +218,8 @@ impl Nodes {
             "block {common} on this node differs from the block in the backup file"
         ))
         .hint(
-            "the channel has two histories (a fork), the backup belongs to another channel, or one of the blocks \
-             is forged; compare with another node, and start a new backup in a different file",
+            "the channel has two histories (a fork), the backup belongs to another channel, or one of \
+             the blocks is forged; compare with another node, and start a new backup in a different file",
         ))
     }
 

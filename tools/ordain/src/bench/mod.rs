@@ -200,7 +200,8 @@ impl Args {
             Some(pid) if load::cpu_time(pid).is_none() => {
                 let failure = Failure::usage(format!("--pid: there is no process {pid} on this machine"));
                 Err(failure.hint(
-                    "run pgrep orderer to find the node's process id; omit --pid if the node runs on another machine",
+                    "run pgrep orderer to find the node's process id; omit --pid if the node runs on \
+                     another machine",
                 ))
             }
             _ => Ok(()),
@@ -335,7 +336,8 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
             report.failures.join("; ")
         ))
         .hint(
-            "the envelopes may have been lost; once the node is available again, check its blocks with ordain deliver",
+            "the envelopes may have been lost; once the node is available again, check its blocks with \
+             ordain deliver",
         ));
     }
     let failure = Failure::new(format!(
@@ -347,7 +349,8 @@ fn verdict(report: &LoadReport) -> Result<(), Failure> {
             .hint("this should never happen; keep the node's data directory and log for investigation"));
     }
     Err(failure.hint(
-        "the node may have been killed; only --acknowledge committed guarantees that an envelope survives a crash",
+        "the node may have been killed; only --acknowledge committed guarantees that an envelope \
+         survives a crash",
     ))
 }
 

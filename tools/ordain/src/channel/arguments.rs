@@ -77,7 +77,8 @@ impl AdminArgs {
         let file = connection_file(self.connection.as_deref(), self.admin.as_slice());
         file.map_err(|failure| match &self.connection {
             Some(path) if !path.exists() && is_channel_name(path) => failure.hint(
-                "in this command, -c specifies a connection file; pass the channel as an argument or with --channelID",
+                "in this command, -c specifies a connection file; pass the channel as an argument or \
+                 with --channelID",
             ),
             _ => failure,
         })

@@ -100,8 +100,10 @@ fn select(
              {needed} of {node_count} nodes report it",
             config.block.number()
         ))
-        .hint("start more nodes, or fetch the block from a trusted node with ordain channel fetch CHANNEL config, \
-             and pass it with --block")),
+        .hint(
+            "start more nodes, or fetch the block from a trusted node with ordain channel fetch CHANNEL \
+             config, and pass it with --block",
+        )),
     }
 }
 

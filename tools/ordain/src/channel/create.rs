@@ -190,8 +190,12 @@ async fn agreed_config(nodes: &[Node], source: &ChannelId, timeout: Duration) ->
     }
     let config = config_in_block(first)?;
     if is_in_maintenance(&config) {
-        return Err(Failure::new(format!("channel {source} is in maintenance mode"))
-            .hint("disable maintenance mode with ordain config maintenance off, or specify another channel with --from"));
+        return Err(
+            Failure::new(format!("channel {source} is in maintenance mode")).hint(
+                "disable maintenance mode with ordain config maintenance off, or specify another channel \
+                 with --from",
+            ),
+        );
     }
     Ok(config)
 }

@@ -201,10 +201,18 @@ fn summary(report: &PruneReport, request: PruneRequest) -> String {
 fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
     let newcomers = "new peers, Fabric's orderers, agents and backups";
     (report.from < report.first_block).then(|| match &report.copy {
-        Some(copy) => format!("the pruned blocks will then be served from {copy}: {newcomers} need that copy or a node with the full chain"),
-        None if request.last_copy => format!("no other copy is known: without one, {newcomers} cannot read the channel from the genesis block"),
-        None => format!("the node has no archive and no other orderer serves these blocks, so pruning requires --last-copy; \
-             {newcomers} would be unable to read the channel from the genesis block"),
+        Some(copy) => format!(
+            "the pruned blocks will then be served from {copy}: {newcomers} need that copy or a node \
+             with the full chain"
+        ),
+        None if request.last_copy => format!(
+            "no other copy is known: without one, {newcomers} cannot read the channel from the genesis \
+             block"
+        ),
+        None => format!(
+            "the node has no archive and no other orderer serves these blocks, so pruning requires \
+             --last-copy; {newcomers} would be unable to read the channel from the genesis block"
+        ),
     })
 }
 

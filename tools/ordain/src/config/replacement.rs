@@ -102,7 +102,10 @@ fn lacks_log(old: &Consenter, new: &Consenter) -> Failure {
         address(new),
         address(old)
     ))
-    .hint("remove the consenter (ordain config remove-consenter), and add the node (ordain config add-consenter)")
+    .hint(
+        "remove the consenter (ordain config remove-consenter), and add the node (ordain config \
+         add-consenter)",
+    )
 }
 
 /// Compares the spelling, as the edits of a config do.

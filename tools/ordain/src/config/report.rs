@@ -69,7 +69,8 @@ impl Report {
     /// Fails if signatures are missing. The node would refuse the update too, with a less helpful message.
     pub(super) fn refuse_incomplete(&self) -> Result<(), Failure> {
         self.require_signatures(
-            "--sign-as, or write the update to a file with --output and have others sign it with ordain config sign",
+            "--sign-as, or write the update to a file with --output and have others sign it with ordain \
+             config sign",
         )
     }
 

@@ -102,8 +102,9 @@ pub(super) async fn require_connected(
     let waited = wait_for("the remaining consenters to connect", timeout, check).await;
     waited.map_err(|failure| {
         failure.hint(
-            "let them reach that node (DNS, firewall), or remove that node instead. Fabric's orderers connect only to \
-             their leader; check their route yourself, and use ordain config remove-consenter",
+            "let them reach that node (DNS, firewall), or remove that node instead. Fabric's orderers \
+             connect only to their leader; check their route yourself, and use ordain config \
+             remove-consenter",
         )
     })
 }
@@ -181,8 +182,8 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
         change.quorum
     ))
     .hint(format!(
-        "keep the node at its address, and replace it instead: start a node from ordain network add-node --only-files, \
-         and run ordain config update-member --remove {node}"
+        "keep the node at its address, and replace it instead: start a node from ordain network add-node \
+         --only-files, and run ordain config update-member --remove {node}"
     )))
 }
 

@@ -114,8 +114,8 @@ pub(crate) async fn choose(source: &BlockSource) -> Result<ConnectedOrderer, Fai
         reached.address
     ))
     .hint(
-        "check the channel name with ordain channel list. A node serves a channel only as a consenter, so not \
-         before its organisation is admitted or after it is removed",
+        "check the channel name with ordain channel list. A node serves a channel only as a consenter, \
+         so not before its organisation is admitted or after it is removed",
     ))
 }
 

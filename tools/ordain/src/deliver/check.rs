@@ -17,7 +17,10 @@ fn check_same(known: &SealedBlock, got: &SealedBlock) -> Result<(), Failure> {
         "block {} on this node differs from the genesis file",
         got.number()
     ))
-    .hint("the node serves a different channel with the same name, or the connection file belongs to another network"))
+    .hint(
+        "the node serves a different channel with the same name, or the connection file belongs to \
+         another network",
+    ))
 }
 
 /// Fetches the block before `first`, which must not be block 0.

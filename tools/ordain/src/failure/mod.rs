@@ -245,10 +245,13 @@ fn client_library(error: &sdk::Error) -> Failure {
 fn read(error: &ReadError) -> Failure {
     match error {
         ReadError::Connect(error) => connect(error),
-        ReadError::Deliver { source, channel } => deliver(source).context(format!("cannot read channel {channel}")),
+        ReadError::Deliver { source, channel } => {
+            deliver(source).context(format!("cannot read channel {channel}"))
+        }
         ReadError::Verify { .. } => Failure::new(error).hint(DISTRUST),
         ReadError::OtherGenesis { .. } => Failure::new(error).hint(
-            "the node serves a different channel with the same name, or the connection file belongs to another network",
+            "the node serves a different channel with the same name, or the connection file belongs to \
+             another network",
         ),
     }
 }

@@ -37,21 +37,21 @@ pub(super) fn admin(error: &AdminError) -> Failure {
     let failure = Failure::new(error);
     match error {
         AdminError::Refused { reason, .. } if reason.ends_with(BODY_TOO_LARGE) => failure.hint(
-            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (100 MB by default; \
-             its log shows the current limit): raise the limit in the node's orderer.yaml and restart the \
-             node",
+            "the node rejects requests larger than ChannelParticipation.MaxRequestBodySize (100 MB by \
+             default; its log shows the current limit): raise the limit in the node's orderer.yaml and \
+             restart the node",
         ),
         AdminError::Refused { reason, .. } if is_above_absolute_max(reason) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }
-        AdminError::Transport { reason, .. } if reason.contains("Connection refused") => {
-            failure.hint("start the node; if it is running, check that this is the address of its admin listener")
-        }
+        AdminError::Transport { reason, .. } if reason.contains("Connection refused") => failure
+            .hint("start the node; if it is running, check that this is the address of its admin listener"),
         AdminError::Transport { .. } => failure.hint(unless_certificate_fault(
             error,
             "is this the address of the node's admin listener? If it uses TLS, pass -c with a connection \
-             file that sets admin_tls, or pass --ca, --client-cert and --client-key with certificates issued \
-             by the orderer organisation's TLS CA. A new administrator must be in the node's tls/admins.crt",
+             file that sets admin_tls, or pass --ca, --client-cert and --client-key with certificates \
+             issued by the orderer organisation's TLS CA. A new administrator must be in the node's \
+             tls/admins.crt",
         )),
         AdminError::Refused {
             status: 405, reason, ..
@@ -81,14 +81,17 @@ pub(super) fn broadcast(error: &BroadcastError) -> Failure {
              channel. Usually clients and administrators may write, but peers may not; the role is taken \
              from a lower-case OU in the certificate",
         ),
-        BroadcastError::Refused { .. } if error.is_outcome_unknown() => {
-            failure.hint("the envelope may still be ordered; sending its data again can repeat it, even if ordain find does not show it yet")
-        }
+        BroadcastError::Refused { .. } if error.is_outcome_unknown() => failure.hint(
+            "the envelope may still be ordered; sending its data again can repeat it, even if ordain \
+             find does not show it yet",
+        ),
         BroadcastError::Refused { info, .. } if info.contains(protos::status::IDENTITY_EXPIRED) => {
             failure.hint("renew the identity's certificate, or select another identity with --msp")
         }
-        BroadcastError::Refused { status: 503, .. } => failure
-            .hint("this node cannot order transactions on the channel at the moment: try another node, or retry shortly"),
+        BroadcastError::Refused { status: 503, .. } => failure.hint(
+            "this node cannot order transactions on the channel at the moment: try another node, or \
+             retry shortly",
+        ),
         BroadcastError::Refused { info, .. } if is_above_absolute_max(info) => {
             failure.hint(ABOVE_ABSOLUTE_MAX)
         }

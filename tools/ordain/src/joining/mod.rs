@@ -143,7 +143,8 @@ pub(crate) async fn follow(admin: &AdminClient, session: &Session) -> Result<(),
                     "cannot verify the config of channel {channel}, so your node was not joined"
                 ))
                 .hint(format!(
-                    "save the channel's genesis block as {channel}.block beside the connection file's genesis block"
+                    "save the channel's genesis block as {channel}.block beside the connection file's \
+                     genesis block"
                 )));
             }
             await_response(admin, admin.join(block.bytes().clone()))

@@ -151,8 +151,8 @@ impl Watch {
         let waited = wait_for(&format!("{address} to catch up"), time_limit, is_ready).await;
         waited.map_err(|failure| {
             failure.hint(
-                "start the node, join it to the channel, and repeat the command. If this host cannot reach that \
-                 address, add the node's admin listener to the connection file",
+                "start the node, join it to the channel, and repeat the command. If this host cannot \
+                 reach that address, add the node's admin listener to the connection file",
             )
         })
     }
@@ -242,14 +242,17 @@ impl Watch {
         ) {
             let context = format!("the update is committed, and channel {channel} has stopped");
             return Err(failure.context(&context).hint(format!(
-                "{repair}; the channel then resumes, and no update can be ordered until then. If that is impossible, \
-                 follow docs/operating/nodes.md#a-new-consenter-does-not-vote"
+                "{repair}; the channel then resumes, and no update can be ordered until then. If that is \
+                 impossible, follow docs/operating/nodes.md#a-new-consenter-does-not-vote"
             )));
         }
-        Err(failure.context("the update is committed, but the node counts as a failed member").hint(format!(
-            "{repair}; to go back, run ordain config remove-consenter {address}. A Raft node that lacks the consenter's \
-             log must be removed and added again (docs/operating/recover.md#a-lost-raft-log)"
-        )))
+        Err(failure
+            .context("the update is committed, but the node counts as a failed member")
+            .hint(format!(
+                "{repair}; to go back, run ordain config remove-consenter {address}. A Raft node that \
+                 lacks the consenter's log must be removed and added again \
+                 (docs/operating/recover.md#a-lost-raft-log)"
+            )))
     }
 
     /// Fails if nothing could confirm the node's move from `former`, which `config` still lists.
@@ -275,8 +278,13 @@ impl Watch {
     }
 
     fn unconfirmable(&self, cause: &NoVote, remedy: &str) -> Failure {
-        Failure::new(format!("cannot confirm the node's move to {}: {cause}", self.address)).hint(format!(
-            "{remedy}; or change only this node, pass --no-wait, and check yourself that the other nodes reach it"
+        Failure::new(format!(
+            "cannot confirm the node's move to {}: {cause}",
+            self.address
+        ))
+        .hint(format!(
+            "{remedy}; or change only this node, pass --no-wait, and check yourself that the other nodes \
+             reach it"
         ))
     }
 
@@ -296,14 +304,17 @@ impl Watch {
         } else {
             Callers::Needed
         };
-        self.wait_until_reached(callers, time_limit).await.map_err(|failure| {
-            failure.hint(format!(
-                "check that the other nodes can reach {address} (DNS, firewall), and repeat the command. To go back, run \
-                 ordain network add-node --move {address} --address {former}, run the node there, and run ordain config \
-                 update-member --add {former}. If you have not used --move, run ordain config replace-consenter {address} \
-                 {former} instead"
-            ))
-        })
+        self.wait_until_reached(callers, time_limit)
+            .await
+            .map_err(|failure| {
+                failure.hint(format!(
+                    "check that the other nodes can reach {address} (DNS, firewall), and repeat the \
+                     command. To go back, run ordain network add-node --move {address} --address \
+                     {former}, run the node there, and run ordain config update-member --add {former}. \
+                     If you have not used --move, run ordain config replace-consenter {address} {former} \
+                     instead"
+                ))
+            })
     }
 
     async fn wait_until_reached(&self, callers: Callers, time_limit: Duration) -> Result<(), Failure> {

@@ -115,9 +115,13 @@ impl Join {
         };
         let (genesis, connection) = (genesis_file(&directory.root), connection_file(&directory.root));
         if genesis.exists() && read_block(&genesis)?.hash() != block.hash() {
-            return Err(Failure::new(format!("{} already holds another genesis block", genesis.display())).hint(
-                "create a further channel with ordain channel create --plan; to abandon the first channel, run \
-                 ordain channel remove and delete that file",
+            return Err(Failure::new(format!(
+                "{} already holds another genesis block",
+                genesis.display()
+            ))
+            .hint(
+                "create a further channel with ordain channel create --plan; to abandon the first \
+                 channel, run ordain channel remove and delete that file",
             ));
         }
         let config = config_in_block(&block)?;
@@ -194,7 +198,10 @@ impl Join {
                 self.block.display(),
                 difference.trim_end()
             ))
-            .hint("use the agreed member files, --channel, --consensus and version of ordain; if you did, reject the block"));
+            .hint(
+                "use the agreed member files, --channel, --consensus and version of ordain; if you did, \
+                 reject the block",
+            ));
         }
         describe(given, &members)?;
         Ok(given.clone())
@@ -238,8 +245,10 @@ impl Terms {
 
     fn block(&self, members: &[Member]) -> Result<SealedBlock, Failure> {
         let block = assemble(&self.channel, self.consensus.into(), batch(), members).map_err(|error| {
-            Failure::new(format!("cannot assemble channel {}: {error}", self.channel))
-                .hint("get a current member file from each organisation; each needs its own MSP id, CAs and addresses")
+            Failure::new(format!("cannot assemble channel {}: {error}", self.channel)).hint(
+                "get a current member file from each organisation; each needs its own MSP id, CAs and \
+                 addresses",
+            )
         })?;
         Ok(SealedBlock::seal(&block)?)
     }
@@ -267,8 +276,13 @@ fn verify_hash(given: &SealedBlock, hash: &Hash, msp_id: &str) -> Result<SealedB
     }
     let config = config_in_block(given).map_err(|failure| failure.hint(advice))?;
     if config.msps().contains(msp_id) {
-        return Err(Failure::new(format!("{msp_id} is a founder of this channel, and must verify its content"))
-            .hint("pass the other founders' member files instead of --hash; to join again later, run ordain channel join"));
+        return Err(Failure::new(format!(
+            "{msp_id} is a founder of this channel, and must verify its content"
+        ))
+        .hint(
+            "pass the other founders' member files instead of --hash; to join again later, run ordain \
+             channel join",
+        ));
     }
     // The hash does not cover the metadata.
     let mut block = given.decode()?;

@@ -51,10 +51,13 @@ fn restore(link: &Path, root: &Path, target: &Path) -> Result<(), Failure> {
     if link.exists() {
         if let Some(file) = first_difference(link, &original)? {
             let (link, original) = (link.display(), original.display());
-            return Err(Failure::new(format!("{link} must be a link to {original}, but is a copy in which {} differs", file.display()))
+            return Err(Failure::new(format!(
+                "{link} must be a link to {original}, but is a copy in which {} differs",
+                file.display()
+            ))
             .hint(format!(
-                "put the current files into {original}, delete {link}, and repeat the command. Copy this directory only \
-                 with tar, rsync -a or git"
+                "put the current files into {original}, delete {link}, and repeat the command. Copy this \
+                 directory only with tar, rsync -a or git"
             )));
         }
         fs::remove_dir_all(link).map_err(failed)?;

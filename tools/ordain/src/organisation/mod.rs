@@ -187,9 +187,13 @@ impl Directory {
         if self.paths.node_msp(name).exists() {
             return without_certificates(node);
         }
-        Failure::new(format!("the directory {} of the node {node} is missing", self.node_folder(name).display())).hint(format!(
-            "copy it back from the node's machine, without its data; to give up the node, run ordain config update-member \
-             --remove {node}"
+        Failure::new(format!(
+            "the directory {} of the node {node} is missing",
+            self.node_folder(name).display()
+        ))
+        .hint(format!(
+            "copy it back from the node's machine, without its data; to give up the node, run ordain \
+             config update-member --remove {node}"
         ))
     }
 

@@ -104,10 +104,12 @@ impl SendArgs {
         match find(SEARCH_TIMEOUT.min(self.wait_max)).await {
             Ok(Ok(ordered)) => Ok(Some(ordered)),
             Ok(Err(overtaken @ WaitError::Overtaken { .. })) => Err(overtaken.into()),
-            _ => Err(Failure::new(format!("the update is not confirmed: {reason}")).hint(
-                "the update may still be ordered; run ordain config fetch to check whether it has taken effect. \
-                 It cannot be applied twice",
-            )),
+            _ => Err(
+                Failure::new(format!("the update is not confirmed: {reason}")).hint(
+                    "the update may still be ordered; run ordain config fetch to check whether it has \
+                     taken effect. It cannot be applied twice",
+                ),
+            ),
         }
     }
 }

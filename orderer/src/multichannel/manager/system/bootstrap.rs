@@ -77,7 +77,10 @@ impl Manager {
         let opened = index.and_then(|index| self.open_one(stored.remove(index)?));
         self.insert(&opened.unwrap_or_else(|| {
             self.lost.lock().insert(name.clone());
-            let reason = format!("the system channel's blocks are missing{NEXT}run ordain channel join with its newest config block");
+            let reason = format!(
+                "the system channel's blocks are missing{NEXT}run ordain channel join with its newest \
+                 config block"
+            );
             ChainSupport::quarantined(name, &self.node, &reason)
         }));
         self.share_system_config();

@@ -139,9 +139,10 @@ async fn add_missing(
         }
         let Some(enrolment) = require_running(&nodes, &entry, current)?.enrolment() else {
             let unknown = format!("cannot get the enrolment certificate of consenter {at} from its node");
-            return Err(
-                Failure::new(unknown).hint(format!("{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE; on a new channel, submitting one envelope also suffices"))
-            );
+            return Err(Failure::new(unknown).hint(format!(
+                "{LIST_ADMIN}, or pass --identity {at}=MSPID:FILE; on a new channel, submitting one \
+                 envelope also suffices"
+            )));
         };
         identities.push((at, enrolment.clone()));
     }

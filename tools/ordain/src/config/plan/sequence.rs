@@ -123,8 +123,8 @@ impl Sequence {
             let name = self.name(index);
             let config = update.applied_to(&before).map_err(|error| {
                 Failure::new(format!("{name} does not apply to the channel's config: {error}")).hint(
-                    "the config has changed since the plan was written; repeat the command that wrote it, which \
-                     plans only the remaining steps",
+                    "the config has changed since the plan was written; repeat the command that wrote \
+                     it, which plans only the remaining steps",
                 )
             })?;
             if !steps.is_empty() && !depends_on_changes(update, &start, &root(&before))? {

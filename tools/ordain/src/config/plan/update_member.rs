@@ -317,7 +317,12 @@ fn check_names(
     }
     missing = missing.or(unknown(removed, &known));
     missing.map_or(Ok(()), |name| {
-        Err(Failure::new(format!("{} has no node at {name}", member.msp_id)).hint("check the address; without a member file, the connection file must list a new node with its admin address"))
+        Err(
+            Failure::new(format!("{} has no node at {name}", member.msp_id)).hint(
+                "check the address; without a member file, the connection file must list a new node with \
+                 its admin address",
+            ),
+        )
     })
 }
 

@@ -163,18 +163,23 @@ impl Run {
         }
         if !self.failed.is_empty() {
             let names: Vec<_> = self.failed.iter().map(|(channel, _)| channel.as_str()).collect();
-            return Err(Failure::new(format!("the revocation failed in {}", names.join(", "))).hint(
-                "resolve the warnings above and run the command again, or write an update for others to sign with \
-                 --channel and --output",
-            ));
+            return Err(
+                Failure::new(format!("the revocation failed in {}", names.join(", "))).hint(
+                    "resolve the warnings above and run the command again, or write an update for others \
+                     to sign with --channel and --output",
+                ),
+            );
         }
         if self.how.submits() && !self.accepting.is_empty() {
             return Err(shared_ca(&self.accepting));
         }
         if scope.must_be_complete && !self.gaps.is_empty() {
-            return Err(Failure::new("the revocation is submitted, but may be incomplete").hint(
-                "resolve the warnings above and run the command again, or select the channels with --channels",
-            ));
+            return Err(
+                Failure::new("the revocation is submitted, but may be incomplete").hint(
+                    "resolve the warnings above and run the command again, or select the channels with \
+                     --channels",
+                ),
+            );
         }
         Ok(())
     }
@@ -184,8 +189,12 @@ impl Run {
 /// a revocation by copying the CA.
 fn shared_ca(accepting: &[String]) -> Failure {
     Failure::new(format!(
-        "the revocation is submitted, but organisations with the same CA still accept revoked certificates: {}",
+        "the revocation is submitted, but organisations with the same CA still accept revoked \
+         certificates: {}",
         accepting.join(", ")
     ))
-    .hint("have each run ordain config revoke --crl with your lists, which are saved in msp/crls, or remove it with ordain config remove-member")
+    .hint(
+        "have each run ordain config revoke --crl with your lists, which are saved in msp/crls, or \
+         remove it with ordain config remove-member",
+    )
 }

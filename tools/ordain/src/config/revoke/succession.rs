@@ -153,7 +153,8 @@ fn keys_elsewhere(directory: &Directory, names: &[String]) -> Failure {
         names.join(" and ")
     ))
     .hint(format!(
-        "add --output FILE, which also saves the list in {}, and have the successor pass that list to ordain config revoke --crl",
+        "add --output FILE, which also saves the list in {}, and have the successor pass that list to \
+         ordain config revoke --crl",
         directory.paths.msp().join("crls").display()
     ))
 }

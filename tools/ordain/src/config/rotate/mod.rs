@@ -152,8 +152,8 @@ fn require_signatures(is_signed: bool) -> Result<(), Failure> {
     }
     Err(
         Failure::new("signatures are missing, so nothing was submitted").hint(
-            "add the signatures with --sign-as, or write the updates to a directory with --output DIR and have \
-             others sign them",
+            "add the signatures with --sign-as, or write the updates to a directory with --output DIR \
+             and have others sign them",
         ),
     )
 }

@@ -14,8 +14,9 @@ use crate::{Failure, files, output};
 pub(super) fn renew(crypto: &Path, paths: &[PathBuf]) -> Result<Vec<Renewal>, Failure> {
     let mut renewal = CaRenewal::open(crypto, SystemTime::now()).ok_or_else(|| {
         Failure::new(format!("{} contains no root CA with its key", crypto.display())).hint(
-            "put offline keys back as ca/priv_sk and tlsca/priv_sk, use --crypto to specify that directory, or ask the CA's operator to reissue the certificates with \
-             the same keys and start dates",
+            "put offline keys back as ca/priv_sk and tlsca/priv_sk, use --crypto to specify that \
+             directory, or ask the CA's operator to reissue the certificates with the same keys and \
+             start dates",
         )
     })?;
     let mut issued = Vec::new();

@@ -259,8 +259,9 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
     let failure = Failure::new(format!("{}: {error}", file.display()));
     match error {
         RenewalError::NoAuthority { .. } | RenewalError::Crypto(CryptoError::NoFile { .. }) => failure.hint(
-            "use --crypto to specify the directory with that CA and its key; with your own CA, write requests \
-             with ordain crypto renew --csr; with Fabric CA, see docs/operating/migrate-routine.md#renew-certificates",
+            "use --crypto to specify the directory with that CA and its key; with your own CA, write \
+             requests with ordain crypto renew --csr; with Fabric CA, see \
+             docs/operating/migrate-routine.md#renew-certificates",
         ),
         RenewalError::Authority | RenewalError::AuthorityExpires { .. } => failure.hint(
             "renew the CAs together with their certificates: run ordain crypto renew --ca DIR with the \
