@@ -105,7 +105,7 @@ fn one_plan_replaces_a_node_without_an_ordain_directory() {
     }
     let config = network.config();
     let expected = [nodes[1].as_str(), &nodes[2], &new];
-    assert_eq!(Vec::from_iter(entries(&config).iter().map(address)), expected);
+    assert_eq!(entries(&config).iter().map(address).collect::<Vec<_>>(), expected);
     assert_eq!(config.channel().orderer_addresses, expected);
     network.assert_prints(&format!("{update} --yes"), "nothing to change");
 }

@@ -48,7 +48,7 @@ pub(super) async fn member(
     let mut nodes = Vec::new();
     for ((node, _), response) in listed.iter().zip(join_all(requests).await) {
         let is_consenter =
-            |config: &Arc<Bundle>| includes(&Vec::from_iter(entries(config).iter().map(address)), node);
+            |config: &Arc<Bundle>| includes(&entries(config).iter().map(address).collect::<Vec<_>>(), node);
         match response {
             Ok(Some(keys)) => {
                 // One operator may run the nodes of several organisations.
