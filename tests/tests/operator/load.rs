@@ -13,7 +13,7 @@ use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::recorder::{Recorder, push};
-use tests::history::{Block, Outcome, Read, Write};
+use tests::history::{Block, Outcome, Read, Violation, Write};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -100,11 +100,23 @@ impl Network {
             });
             longest = std::cmp::max_by_key(longest, chain, Vec::len);
         }
-        let violations = recorder.history().check(&longest);
+        let mut violations = recorder.history().check(&longest);
+        violations.retain(|violation| !self.is_repeated_by_fabric(violation));
         assert!(
             violations.is_empty(),
             "the history of {name} is wrong: {violations:?}"
         );
+    }
+
+    /// A Fabric member keeps the envelopes of a block that it commits during a view change, and orders them again
+    /// (`docs/spec/bft.md`, "Late copies"). Only Fabric logs this line.
+    fn is_repeated_by_fabric(&self, violation: &Violation) -> bool {
+        let Violation::Duplicate { first, .. } = violation else {
+            return false;
+        };
+        let line = format!("with latest sequence {first} has committed a decision");
+        let mut nodes = self.nodes.iter().chain(&self.retired);
+        nodes.any(|node| node.process.stderr().contains(&line))
     }
 
     fn chain_of(&self, node: usize, channel: &str) -> Result<Vec<Block>, String> {
