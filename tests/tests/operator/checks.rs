@@ -119,9 +119,23 @@ impl Network {
             .iter()
             .map(|(channel, user)| self.start_client(*channel, *user, &self.users[*user].directory))
             .collect();
-        for ((channel, _), (submission, job)) in writers.into_iter().zip(jobs) {
-            let output = job.finish();
-            self.shell.record(&output);
+        let has_fabric_nodes = !self.nodes_with(Program::Fabric).is_empty();
+        for ((channel, user), client) in writers.into_iter().zip(jobs) {
+            let mut first = Some(client);
+            let (submission, output) = self.until(|network| {
+                let (submission, job) = first
+                    .take()
+                    .unwrap_or_else(|| network.start_client(channel, user, &network.users[user].directory));
+                let output = job.finish();
+                network.shell.record(&output);
+                // A Fabric follower refuses envelopes between its leader's crash and the election.
+                let is_unavailable =
+                    !output.status.success() && output.stderr.contains("SERVICE_UNAVAILABLE");
+                if has_fabric_nodes && is_unavailable {
+                    return Err(output.describe());
+                }
+                Ok((submission, output))
+            });
             assert!(
                 output.status.success(),
                 "a writer cannot submit: {}",
