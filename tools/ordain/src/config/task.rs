@@ -164,7 +164,7 @@ impl Submission<'_> {
             ))
             .await?;
             if replacement.is_none() {
-                added = Box::pin(transition.watch(session, self.send)).await?;
+                added = Box::pin(self.send.watch_added(session, transition)).await?;
             }
         }
         report.submitted = true;

@@ -16,7 +16,6 @@ use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
 use crate::quorum::reports::{Report, Role};
 use crate::quorum::vote::{NoVote, orders_with, votes};
-use crate::send::SendArgs;
 use crate::survey::Survey;
 use crate::{Failure, output};
 
@@ -46,12 +45,12 @@ impl Transition<'_> {
         self.before.orderer().consensus_type.kind != self.after.orderer().consensus_type.kind
     }
 
-    /// Looks for the nodes that the update is about to add.
-    pub(crate) async fn watch(self, session: &Session, send: &SendArgs) -> Result<Vec<Watch>, Failure> {
+    /// Looks for the nodes that the update is about to add. `is_running` tells that the command has already seen them.
+    pub(crate) async fn watch(self, session: &Session, is_running: bool) -> Result<Vec<Watch>, Failure> {
         let mut nodes = Vec::new();
-        for added in self.added().iter().filter(|_| !send.no_wait) {
+        for added in self.added() {
             let node = Watch::new(session, self.after, added.parse()?).await?;
-            nodes.push(node.before_addition(self.after, send.adds_running_node).await);
+            nodes.push(node.before_addition(self.after, is_running).await);
         }
         Ok(nodes)
     }

@@ -74,7 +74,7 @@ pub(super) async fn apply(
     }
     let observer = observer(login, &step.after).filter(|_| !send.no_wait);
     send.no_wait |= observer.is_some();
-    let added = Box::pin(transition.watch(&session, &send)).await?;
+    let added = Box::pin(send.watch_added(&session, transition)).await?;
     let ordered = send.send(&session, current.sequence(), update).await?;
     if let Some(observer) = observer {
         let is_applied = async || open_after(sequence, step.index + 1, &observer).await;
