@@ -25,7 +25,6 @@ use services::member::Member;
 use tests::fixture::binaries;
 use tests::fixture::wait;
 use tokio::runtime::Runtime;
-use tokio::time::sleep;
 
 use anvil::Anvil;
 use voters::{Channel, VOTERS, addresses, byzantine_account, own_folder, vote};

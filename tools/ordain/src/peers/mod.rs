@@ -226,7 +226,7 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
 pub(crate) fn plan_warning(first: &Bundle, last: &Bundle) -> Option<String> {
     first.application()?;
     let found = match loss(&Addresses::usable(first), &Addresses::usable(last))? {
-        Loss::Endpoints(lost) | Loss::GlobalAddresses(lost) => Loss::Stepwise(lost),
+        Loss::Endpoints(known) | Loss::GlobalAddresses(known) => Loss::Stepwise(known),
         sole @ Loss::SoleConsenter(_) => sole,
         _ => return None,
     };

@@ -36,7 +36,8 @@ impl NoQuorum {
 /// Fails unless `needed` of the `kept` members are active. `None` is a member whose ID no report has.
 ///
 /// A BFT member lists only its own contacts, so a member that it misses may still vote with the others. One view with a
-/// quorum is therefore enough, if it does not rely on a member whose own view lacks one.
+/// quorum is therefore enough, if it does not rely on a member whose own view lacks one. The leader's view cannot be
+/// overruled, because only the members that it hears participate.
 fn remains(reports: &Reports, view: View, kept: &[Option<u64>], needed: usize) -> Result<(), NoQuorum> {
     let has_quorum = |witness: &Report, isolated: &[u64]| {
         let activity = |id| {
@@ -50,7 +51,9 @@ fn remains(reports: &Reports, view: View, kept: &[Option<u64>], needed: usize) -
     let bft = || reports.witnesses().filter(|(_, cluster)| cluster.is_bft());
     let isolated = bft().filter(|(witness, _)| !has_quorum(witness, &[]));
     let isolated: Vec<_> = isolated.map(|(_, cluster)| cluster.id).collect();
-    if bft().any(|(witness, _)| has_quorum(witness, &isolated)) {
+    let is_leader_isolated =
+        bft().any(|(_, cluster)| cluster.id == cluster.leader && isolated.contains(&cluster.id));
+    if !is_leader_isolated && bft().any(|(witness, _)| has_quorum(witness, &isolated)) {
         return Ok(());
     }
     count(reports, |id| reports.activity(view, id), kept, needed)

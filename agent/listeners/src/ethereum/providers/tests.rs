@@ -287,8 +287,8 @@ async fn the_contract_of_another_channel_is_not_read() {
 #[tokio::test]
 async fn provider_error_is_not_reported_as_another_channel() {
     assert_eq!(
-        contract_error("header not found").await,
-        "rejected the request: header not found"
+        contract_error("missing trie node").await,
+        "rejected the request: missing trie node"
     );
     let failure = contract_error("0x").await;
     assert!(
