@@ -19,6 +19,7 @@ use super::LOOKUP_TIMEOUT;
 use super::verified_config::{self, Verdict, with_founders};
 use crate::config_block::{config_in_block, read_block};
 use crate::connect::{ConnectionArgs, Wait, connect_to_read, first_response, is_pinned, lists, tls_for};
+use crate::quorum::change::LAG_TOLERANCE;
 use crate::warnings::warn_once;
 use crate::{Failure, admin_tls};
 
@@ -26,8 +27,6 @@ use crate::{Failure, admin_tls};
 const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which the config is read over a new connection. The node or the connection may have failed during a prompt.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node that lags by fewer blocks than this counts as caught up.
-pub(crate) const LAG_TOLERANCE: u64 = 10;
 
 /// A node's progress in replicating a channel.
 pub(crate) enum Progress {

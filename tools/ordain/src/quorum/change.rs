@@ -3,7 +3,9 @@
 use super::reports::{Activity, Report, Reports, listed, listed_and_connected};
 use super::{NoQuorum, remains};
 use crate::connect::includes;
-use crate::lookup::session::LAG_TOLERANCE;
+
+/// A node that lags by fewer blocks than this counts as caught up.
+pub(crate) const LAG_TOLERANCE: u64 = 10;
 
 /// The kept consenters that do not count, if the others are too few for a quorum.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
