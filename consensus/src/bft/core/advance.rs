@@ -55,7 +55,8 @@ impl BftCore {
             Some(HandoverStep::RequestNextView) if state.is_leader() => {
                 self.shutdown.restart_handover_timeout(ctx);
                 self.views.request_next_view(&self.members, ctx);
-                self.handover.prompt_complaints(state.running, &self.members, ctx);
+                self.handover
+                    .prompt_complaints(state.running, sequence, &self.members, ctx);
             }
             Some(HandoverStep::RequestNextView) => self.views.accept_resignation(&self.members, ctx),
         }

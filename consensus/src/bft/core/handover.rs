@@ -78,21 +78,30 @@ impl Handover {
     /// A Fabric member complains if its leader sends a vote for another view, and handles that vote between two decisions.
     /// The vote cannot count anywhere, because no proposal has sequence 0. A later view also makes the member sync, so
     /// it is used only in view 0, and the successor comes first: the next view cannot start without it.
-    pub(super) fn prompt_complaints(&self, view: u64, members: &Membership, ctx: &mut Step<'_>) {
-        let config = members.config();
-        let successors =
-            (1..=members.others().count() as u64).map(|step| config.leader(view.saturating_add(step)));
-        let (fabric, ordain): (Vec<_>, Vec<_>) =
-            successors.partition(|id| self.peer(*id).runs_ordain == Some(false));
+    ///
+    /// A prompted member stops voting, so none is prompted unless enough active members have confirmed `sequence`.
+    pub(super) fn prompt_complaints(
+        &self,
+        view: u64,
+        sequence: u64,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) {
+        let (config, active) = (members.config(), members.summary(ctx.now).active);
+        let (mut fabric, ordain): (Vec<_>, Vec<_>) = (1..=members.others().count() as u64)
+            .map(|step| config.leader(view.saturating_add(step)))
+            .filter(|id| active.contains(id))
+            .partition(|id| self.peer(*id).runs_ordain == Some(false));
+        fabric.retain(|id| self.peer(*id).finished >= sequence);
         let requests = ordain.len() + 1;
         let missing = config.quorum().saturating_sub(requests + 1);
-        for id in fabric.into_iter().take(missing) {
+        for id in fabric.get(..missing).unwrap_or_default() {
             let vote = Prepare {
                 view: view.checked_sub(1).unwrap_or(1),
                 assist: true,
                 ..Prepare::default()
             };
-            ctx.send(id, Content::Prepare(vote));
+            ctx.send(*id, Content::Prepare(vote));
         }
     }
 

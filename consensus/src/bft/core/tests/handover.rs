@@ -172,6 +172,7 @@ fn sole_ordain_member_prompts_only_its_successor() {
 fn prompts_supply_only_the_missing_requests() {
     for (members, first_fabric, count) in [(4, 3, 0), (7, 5, 0), (7, 4, 1), (7, 2, 3)] {
         let mut world = World::running(1..=members);
+        world.ticks(2 * SECOND);
         mark_as_fabric(&mut world, 1, first_fabric..=members);
         halt(&mut world, 1);
         assert_eq!(
@@ -180,6 +181,41 @@ fn prompts_supply_only_the_missing_requests() {
             "Fabric from {first_fabric} of {members}"
         );
     }
+}
+
+/// Lets the leader resign without stopping, and returns the number of its prompts. None may be sent to member 3.
+fn prompts_without_member_3(mut world: World) -> usize {
+    world.loses = |_, to, content| {
+        let is_prompt = matches!(content, Content::Prepare(vote) if vote.seq == 0);
+        assert!(!is_prompt || to != 3, "member 3 was prompted");
+        false
+    };
+    world.step(1, Event::TransferLeadership);
+    world.ticks(Limits::default().handover_ticks);
+    prompts(&world, 1).len()
+}
+
+#[test]
+fn stopped_member_is_neither_prompted_nor_counted() {
+    for (members, fabric, count) in [(7, vec![2, 3, 4, 5, 6, 7], 3), (4, vec![2, 4], 1)] {
+        let mut world = World::running(1..=members);
+        mark_as_fabric(&mut world, 1, fabric);
+        world.crash(3);
+        world.ticks(8 * SECOND);
+        assert_eq!(prompts_without_member_3(world), count, "{members} members");
+    }
+}
+
+#[test]
+fn no_member_is_prompted_unless_enough_have_confirmed() {
+    let mut world = World::running(1..=7);
+    world.submit(1, request("a"));
+    world.run();
+    mark_as_fabric(&mut world, 1, 2..=7);
+    for id in 3..=7 {
+        world.crash(id);
+    }
+    assert_eq!(prompts_without_member_3(world), 0);
 }
 
 #[test]
