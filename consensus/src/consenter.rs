@@ -7,7 +7,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use protos::block::Hash;
 use protos::wire::common::Block;
-use protos::{ChannelId, ConsenterId};
+use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use crate::chain::Chain;
 use crate::support::ConsenterSupport;
@@ -70,6 +70,11 @@ pub trait Consenter: Send + Sync {
     fn retire_channel(&self, _channel: &ChannelId, _chain: RemovedChain) -> Result<(), String> {
         Ok(())
     }
+
+    /// Lets the consenter copy the blocks that the state of a [retired](Self::retire_channel) channel refers to, before
+    /// the ledger is deleted. It cannot prevent the removal, which may be the remedy for a full disk. Call only after
+    /// the channel's chain has stopped. Performs blocking I/O.
+    fn retain_blocks(&self, _channel: &ChannelId, _read_block: &dyn Fn(BlockNumber) -> Option<Block>) {}
 
     /// Durably deletes the channel's state outside the ledger, so that a channel with the same name starts fresh. State
     /// retained for a [retired](Self::retire_channel) channel is kept. Call only while the channel has no running

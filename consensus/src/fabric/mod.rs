@@ -32,6 +32,7 @@ mod refusal;
 mod tests;
 
 pub use raft::complete_snapshot;
+pub(crate) use raft::with_stored_block;
 pub use refusal::Refusal;
 
 /// The file name suffix of a log file, which belongs in `Consensus.WALDir`.

@@ -45,7 +45,8 @@ pub(super) fn import(files: &dyn LogFiles, end: &LedgerEnd<'_>) -> Result<Option
     if is_ahead(&log, end) && !can_fetch {
         return Err(Refusal::AheadOfLedger);
     }
-    // Fabric does not record which blocks it has fetched, so its ledger cannot prove that an entry is committed.
+    // Treat blocks beyond the commit index as fetched. Fabric does not record which blocks it has fetched, so its
+    // ledger cannot prove that an entry is committed.
     let written = written_index(end)?;
     let pulled = if written > log.hard_state.commit {
         written
@@ -127,7 +128,8 @@ pub(super) fn export(log: &LogState, end: &LedgerEnd<'_>, snapshot_bytes: usize)
         .is_some_and(|identity| identity.pulled < written);
     let mut log = log.clone();
     log.hard_state.commit = log.hard_state.commit.max(if is_from_log { written } else { 0 });
-    // If Fabric replays a whole snapshot interval, it takes a snapshot with the wrong block and voters, or panics.
+    // Leave at most half a snapshot interval to replay. After a whole interval, Fabric takes a snapshot with the wrong
+    // block and voters, or panics.
     log.checkpoint = later_checkpoint(&log, applied_index(&log, end.number()), snapshot_bytes / 2);
     if is_ahead(&log, end) {
         return Err(Refusal::AheadOfLedger);
@@ -158,20 +160,27 @@ pub fn complete_snapshot<E>(
     files: &mut Files,
     read_block: impl FnOnce(BlockNumber) -> Result<Option<Block>, E>,
 ) -> Result<(), E> {
-    let Some(Ok(mut checkpoint)) = raft_files::snapshots(files).next() else {
+    let Some(Ok(checkpoint)) = raft_files::snapshots(files).next() else {
         return Ok(());
     };
-    // The log of a removed channel can belong to another chain with the same name.
-    let header = Block::decode(checkpoint.block).unwrap_or_default().header;
-    if let Some(block) = read_block(checkpoint.block_number)?.filter(|block| block.header == header) {
-        checkpoint.block = block.encode_to_vec().into();
-        files.extend([raft_files::snapshot_file(&checkpoint)]);
-    }
+    let stored = read_block(checkpoint.block_number)?;
+    let completed = stored.and_then(|stored| with_stored_block(checkpoint, &stored));
+    files.extend(completed.as_ref().map(raft_files::snapshot_file));
     Ok(())
 }
 
+/// Replaces the checkpoint's block with the ledger's copy. Returns `None` if `stored` is another block, because the log
+/// of a removed channel can belong to another chain with the same name.
+pub(crate) fn with_stored_block(checkpoint: Checkpoint, stored: &Block) -> Option<Checkpoint> {
+    let header = Block::decode(checkpoint.block.clone()).ok()?.header;
+    (header == stored.header).then(|| Checkpoint {
+        block: stored.encode_to_vec().into(),
+        ..checkpoint
+    })
+}
+
 pub(super) fn inactive_files(log: &LogState, tip: Option<BlockNumber>) -> Files {
-    // Without a ledger, the entries may be the only copy of their blocks.
+    // Keep all entries if there is no ledger, because they may be the only copy of their blocks.
     let checkpoint = tip.and_then(|tip| later_checkpoint(log, applied_index(log, tip), 0));
     files(log, checkpoint.as_ref().or(log.checkpoint.as_ref()))
 }
@@ -179,7 +188,8 @@ pub(super) fn inactive_files(log: &LogState, tip: Option<BlockNumber>) -> Files 
 fn files(log: &LogState, checkpoint: Option<&Checkpoint>) -> Files {
     let base = checkpoint.map_or(0, |checkpoint| checkpoint.index);
     let state = HardState {
-        // Fabric panics if the commit index is below its snapshot, and applies only committed membership changes.
+        // The commit index covers the snapshot and the last membership change. Fabric panics if it is below its
+        // snapshot, and applies only committed changes.
         commit: log.hard_state.commit.max(base).max(log.members.index),
         ..log.hard_state
     };

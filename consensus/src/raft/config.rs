@@ -4,15 +4,16 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protos::ChannelId;
 use protos::wire::common::Block;
+use protos::{BlockNumber, ChannelId};
 
 use super::timing::Timing;
 use super::{chain, opening};
 use crate::chain::Chain;
 use crate::consenter::{Consenter, ConsenterMetadata, HandleChainError, RemovedChain};
+use crate::fabric::with_stored_block;
 use crate::support::ConsenterSupport;
-use crate::wal::{RetiredLogOrigin, SharedWal};
+use crate::wal::{LogError, LogWrite, RetiredLogOrigin, SharedWal};
 
 /// Node-wide Raft settings.
 #[derive(Clone, Debug)]
@@ -35,6 +36,30 @@ pub struct RaftConsenter {
 impl RaftConsenter {
     pub fn new(node: RaftNode) -> Self {
         Self { node }
+    }
+
+    /// Stores the ledger's copy of the checkpoint's block, which a hand-back needs after the ledger is deleted.
+    fn complete_checkpoint(
+        &self,
+        channel: &ChannelId,
+        read_block: &dyn Fn(BlockNumber) -> Option<Block>,
+    ) -> Result<(), LogError> {
+        let log = &self.node.wal.log;
+        let state = log.load(channel)?;
+        let (Some(checkpoint), Some(retired)) = (state.checkpoint, state.retired) else {
+            return Ok(());
+        };
+        let stored = read_block(checkpoint.block_number);
+        let Some(checkpoint) = stored.and_then(|stored| with_stored_block(checkpoint, &stored)) else {
+            return Ok(());
+        };
+        let write = LogWrite {
+            checkpoint: Some(checkpoint),
+            // Repeat the retirement, so that no checkpoint file takes space on a disk that may be full.
+            retires: Some(Box::new(retired)),
+            ..LogWrite::default()
+        };
+        log.write(&[(channel.clone(), write)])
     }
 }
 
@@ -90,6 +115,12 @@ impl Consenter for RaftConsenter {
         retired.map_err(|error| error.to_string())
     }
 
+    fn retain_blocks(&self, channel: &ChannelId, read_block: &dyn Fn(BlockNumber) -> Option<Block>) {
+        if let Err(error) = self.complete_checkpoint(channel, read_block) {
+            tracing::warn!(%channel, %error, "cannot add the consenter IDs to the checkpoint of the removed channel");
+        }
+    }
+
     fn remove_channel(&self, channel: &ChannelId) -> Result<(), String> {
         let removed = self.node.wal.log.remove(channel);
         removed.map_err(|error| error.to_string())
@@ -106,13 +137,13 @@ mod tests {
     use bytes::Bytes;
     use prost::Message as _;
     use protos::wire::etcdraft::BlockMetadata;
-    use protos::{BlockNumber, ConsenterId, block};
+    use protos::{ConsenterId, block};
 
     use super::*;
     use crate::raft::block_metadata::{first_block_metadata, read_block_metadata, wrap};
     use crate::raft::ledger_only::detect_loss;
     use crate::wal::EngineLog;
-    use crate::wal::{EntryKind, Identity, LogEntry, LogWrite, Wal};
+    use crate::wal::{EntryKind, Identity, LogEntry, Wal};
 
     fn consenter(folder: &tempfile::TempDir) -> (RaftConsenter, Arc<dyn Wal>) {
         let log = EngineLog::open(&folder.path().join("wal"), &folder.path().join("snap")).unwrap();

@@ -51,6 +51,7 @@ fn main() -> ExitCode {
         index::index_is_deleted_unless_the_files_are_as_recorded,
         index::index_on_another_mount_is_emptied,
         way_back::snapshot_has_the_ledgers_copy_of_its_block,
+        way_back::snapshot_of_a_removed_channel_has_the_ledgers_block,
         way_back::missing_snapshot_folder_and_unstarted_channel_are_handed_back,
         dry_run::keys_and_unchecked_states_are_named_beside_the_node,
         dry_run::corrupt_block_is_found_in_any_exported_file,

@@ -60,6 +60,16 @@ impl Manager {
         Ok(())
     }
 
+    fn retain_blocks(&self, channel: &ChainSupport) {
+        let read_block = |number| {
+            let reader = channel.view()?.reader();
+            read_retrying(|| reader.get(number)).ok()??.decode().ok()
+        };
+        for consenter in self.node.consenters.consenters() {
+            consenter.retain_blocks(channel.id(), &read_block);
+        }
+    }
+
     pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
@@ -70,10 +80,10 @@ impl Manager {
             &self.node,
             &Health::Removing,
         ));
-        if tokio::time::timeout(RELEASE_TIMEOUT, channel.halt())
+        let has_stopped = tokio::time::timeout(RELEASE_TIMEOUT, channel.halt())
             .await
-            .is_err()
-        {
+            .is_ok();
+        if !has_stopped {
             // The channel may be waiting for disk space, which this removal frees.
             tracing::warn!(target: LOGGER, "channel {name} did not stop in time; removing it anyway");
             channel.abandon_writes();
@@ -82,6 +92,9 @@ impl Manager {
         let removed = tokio::task::spawn_blocking(move || {
             let name = channel.id().clone();
             manager.retire(&channel)?;
+            if has_stopped {
+                manager.retain_blocks(&channel);
+            }
             drop(channel);
             manager.remove_ledger(&name)
         });
