@@ -160,9 +160,10 @@ impl Payments {
         let Ok(handle) = self.handle(id) else {
             return Ok(()); // already closed
         };
+        // Guards get only the preimages of incoming locks, which the backup may lack.
         for preimage in &kept.preimages {
             if let Ok(preimage) = Preimage::try_from(&preimage[..]) {
-                self.learn(preimage).await?;
+                self.learn_incoming(preimage).await?;
             }
         }
         let state: Option<LedgerState> = kept.ledger.as_ref().and_then(|signed| canonical(&signed.body));

@@ -141,8 +141,8 @@ async fn pay(
             ))
         } else if matches!(error, PaymentError::PassedOver(Verdict::Used)) {
             outcomes::refused(failed(
-                "this member has not paid the invoice and cannot pay it, because another payment has used \
-                 its hash; ask the payee whether the amount is still due, and if so for a new invoice",
+                "the invoice cannot be paid, because a payment has already used its hash, possibly this \
+                 member's own before a restore; ask the payee whether the amount is still due",
             ))
         } else {
             payment_error(error)

@@ -45,15 +45,22 @@ impl Payments {
     /// Stores a preimage for as long as it may be needed.
     pub(crate) async fn learn(&self, preimage: Preimage) -> Result<(), StoreError> {
         let hash = hash(&preimage);
-        // Without an incoming lock, the preimage is the receipt for this member's own payment.
         if self.has_incoming(&hash) {
-            let mut writes = self.index_entry(&hash, Duration::ZERO);
-            writes.insert(incoming_key(&hash), Some(Vec::new()));
-            self.0.preimages.learn_with(preimage, writes).await?;
-        } else {
-            let entry = self.index_entry(&hash, RECEIPT_RETENTION);
-            self.0.preimages.store_receipt(preimage, entry).await?;
+            return self.learn_incoming(preimage).await;
         }
+        // Without an incoming lock, the preimage is the receipt for this member's own payment.
+        let entry = self.index_entry(&hash, RECEIPT_RETENTION);
+        self.0.preimages.store_receipt(preimage, entry).await?;
+        self.0.locks.recheck(&hash);
+        Ok(())
+    }
+
+    /// Stores the preimage of an incoming lock, which is no receipt.
+    pub(crate) async fn learn_incoming(&self, preimage: Preimage) -> Result<(), StoreError> {
+        let hash = hash(&preimage);
+        let mut writes = self.index_entry(&hash, Duration::ZERO);
+        writes.insert(incoming_key(&hash), Some(Vec::new()));
+        self.0.preimages.learn_with(preimage, writes).await?;
         self.0.locks.recheck(&hash);
         Ok(())
     }

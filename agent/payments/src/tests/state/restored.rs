@@ -162,6 +162,26 @@ async fn restored_member_claims_lock_with_guards_preimage() {
     bob.tasks.end().await;
 }
 
+#[tokio::test]
+async fn guards_preimage_of_a_later_lock_is_no_receipt() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, backup(&pair))]).await;
+    bob.payments.ready().await;
+    let mut newest = pair.state(5, 5, 10);
+    newest.locks.push(lock(Part::Leader, 5, SECRET, 100));
+    let kept = Watched {
+        params: Some(pair.params.clone()),
+        ledger: Some(pair.sign(LEDGER_STATE, &newest)),
+        preimages: vec![Bytes::copy_from_slice(&SECRET)],
+        ..Watched::default()
+    };
+    bob.payments.found(&pair.id(), kept).await.unwrap();
+    assert!(!bob.payments.may_pay(&crate::preimages::hash(&SECRET)));
+    can_claim(&bob, &pair.id()).await;
+    bob.tasks.end().await;
+}
+
 /// Here Alice is the restored member. Bob's task is blocked, because no guard has accepted her last payment.
 #[tokio::test]
 async fn recall_is_answered_while_guard_is_offline() {
