@@ -21,9 +21,17 @@ pub fn lines(text: &str) -> String {
     })
 }
 
-/// Escapes the control characters that compact JSON may contain, without changing its value.
+/// Like [`lines`], but indents the continuation lines with a tab, so that none looks like a separate message.
+pub fn message(text: &str) -> String {
+    lines(text.trim_end_matches('\n')).replace('\n', "\n\t")
+}
+
+/// Escapes the control characters that JSON's strings may contain, without changing its value or layout.
 pub fn json(json: &str) -> String {
-    replace(json, |control| format!("\\u{:04x}", u32::from(control)))
+    replace(json, |control| match control {
+        '\n' | '\t' => control.to_string(),
+        _ => format!("\\u{:04x}", u32::from(control)),
+    })
 }
 
 fn replace(text: &str, replacement: impl Fn(char) -> String) -> String {
@@ -47,6 +55,7 @@ mod tests {
         let text = "a\n\tb\r\x1b[2J\u{9b}\u{202e}\\ é 支付";
         assert_eq!(line(text), r"a\n\tb\r\u{1b}[2J\u{9b}\u{202e}\ é 支付");
         assert_eq!(lines(text), "a\n\tb\\r\\u{1b}[2J\\u{9b}\\u{202e}\\ é 支付");
+        assert_eq!(message("a\nwarning: b\r\n"), "a\n\twarning: b\\r");
         assert_eq!(line(&line(text)), line(text));
         assert_eq!(json("[\"\u{9b}\u{202e}é\"]"), r#"["\u009b\u202eé"]"#);
     }

@@ -94,7 +94,7 @@ impl Pattern {
         }
         for (name, value) in &entry.fields {
             // Writing to a String cannot fail.
-            let _ = write!(line, " {name}={}", harmless(&field(value)));
+            let _ = write!(line, " {name}={}", input::escape::message(&field(value)));
         }
     }
 
@@ -104,7 +104,7 @@ impl Pattern {
             FormatItem::Time(layout) => layout.write(entry.time, line),
             FormatItem::Id(number) => number.write(entry.number, line),
             FormatItem::Level(text) => text.write(level(entry.level()), line),
-            FormatItem::Message(text) => text.write(&harmless(&entry.message), line),
+            FormatItem::Message(text) => text.write(&input::escape::message(&entry.message), line),
             FormatItem::Module(text) => text.write(&entry.logger(), line),
             FormatItem::ShortFunc(text) => text.write(entry.function(), line),
             FormatItem::Color | FormatItem::Bold | FormatItem::Reset if !self.has_color => {}
@@ -271,10 +271,4 @@ fn field(value: &Value) -> std::borrow::Cow<'_, str> {
         Value::Text(text) if text.is_empty() || text.contains([' ', '"', '=']) => format!("{text:?}").into(),
         other => other.as_str().into(),
     }
-}
-
-/// Escapes control codes and indents continuation lines with a tab, so that no part of a message looks like a separate
-/// entry.
-fn harmless(text: &str) -> String {
-    input::escape::lines(text.trim_end_matches('\n')).replace('\n', "\n\t")
 }

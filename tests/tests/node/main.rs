@@ -18,6 +18,7 @@
 //! | `bench_cli` | `ordain bench` against a real node: two channels, Ctrl-C, a node crash |
 //! | `console` | `ordain console` and `ordain find` over three nodes, whose leader is killed |
 //! | `doctor` | `ordain doctor` and `orderer doctor` with faulty setups |
+//! | `foreign_text` | control characters in other members' envelopes and config updates |
 //! | `renewal_mistakes` | renewed certificates that lack their key or a host name |
 //! | `ledger_tools` | `orderer ledger` and `ordain backup` with running, killed and relocated nodes |
 //! | `dropin`, `log_texts` | single-node behaviour and log texts that tools and scripts rely on |
@@ -41,6 +42,7 @@ mod doctor;
 mod drain;
 mod dropin;
 mod faults;
+mod foreign_text;
 mod input_limits;
 mod kill;
 mod ledger_tools;

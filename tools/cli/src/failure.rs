@@ -166,10 +166,10 @@ impl Failure {
             return ExitCode::from(self.status);
         }
         if !self.is_silent() {
-            note!("{prefix}: {}", self.cause);
+            note!("{prefix}: {}", escape::message(&self.cause));
         }
         if let Some(next) = &self.next {
-            note!("  next: {next}");
+            note!("  next: {}", escape::message(next));
         }
         ExitCode::from(self.status)
     }

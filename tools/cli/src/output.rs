@@ -70,6 +70,11 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
     lines(escape::json(&serde_json::to_string(value)?))
 }
 
+/// Prints JSON that is already formatted.
+pub fn json_text(json: &str) -> Result<(), Failure> {
+    bytes(escape::json(json).as_bytes())
+}
+
 /// Prints rows below their heading, in columns.
 pub fn table<const N: usize>(heading: [&str; N], rows: &[[String; N]]) -> Result<(), Failure> {
     text(table::plain(heading, rows))
@@ -88,7 +93,7 @@ pub fn bytes(content: &[u8]) -> Result<(), Failure> {
 /// Prints warnings to standard error.
 pub fn warn(warnings: &[String]) {
     for warning in warnings {
-        note(format_args!("warning: {warning}"));
+        note(format_args!("warning: {}", escape::message(warning)));
     }
 }
 

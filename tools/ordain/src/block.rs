@@ -48,8 +48,7 @@ impl Args {
             Some(number) => fetch(self.connection, number).await?,
             None => files::read(&self.file)?,
         };
-        self.output
-            .write(to_json(&block.into(), self.lenient)?.as_bytes())
+        self.output.write_json(&to_json(&block.into(), self.lenient)?)
     }
 }
 

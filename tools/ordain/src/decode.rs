@@ -43,7 +43,7 @@ impl Args {
             return output::result(types.join("\n"), &serde_json::json!({"types": types}));
         };
         let text = decoded(&type_name, &self.input.read()?, self.lenient)?;
-        self.output.write(text.as_bytes())
+        self.output.write_json(&text)
     }
 }
 

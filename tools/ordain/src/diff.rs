@@ -54,7 +54,7 @@ impl Args {
             return self.output.write(&update);
         }
         let text = decode::decoded("common.ConfigUpdate", &update, true)?;
-        self.output.write(text.as_bytes())
+        self.output.write_json(&text)
     }
 }
 

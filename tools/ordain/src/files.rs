@@ -56,6 +56,13 @@ impl Output {
         }
     }
 
+    pub(super) fn write_json(&self, json: &str) -> Result<(), Failure> {
+        match &self.output {
+            Some(_) => self.write(json.as_bytes()),
+            None => output::json_text(json),
+        }
+    }
+
     /// Writes binary content. With `--json`, prints the file name or, if there is no output file, the content as
     /// base64.
     pub(super) fn write_binary(&self, content: &[u8]) -> Result<(), Failure> {

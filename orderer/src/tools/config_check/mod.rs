@@ -66,7 +66,7 @@ pub fn run(Command::Check(arguments): &Command, environment: &Environment) -> Ex
     let report = check(environment);
     // Fails if the reader has closed the pipe.
     let _ = if arguments.json {
-        cli::output::bytes(report.json().as_bytes())
+        cli::output::json_text(&report.json())
     } else {
         cli::output::text(report.text())
     };

@@ -11,6 +11,7 @@
 //! | `waiting` | the partner is offline or hangs |
 //! | `keys` | commands are repeated with their keys, or cancelled |
 //! | `names` | partners are renamed; invoices differ from the payer's expectation |
+//! | `foreign_text` | other members' texts contain control characters |
 //! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
 //! | `stored` | the node and the agents resume from data stored by the first release |
 //! | `upgrade` | agents of the last release and of this build pay and guard each other |
@@ -23,6 +24,7 @@
 mod backup;
 mod copies;
 mod doctor;
+mod foreign_text;
 mod full_disk;
 mod keys;
 mod killed;

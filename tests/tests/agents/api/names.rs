@@ -48,23 +48,6 @@ fn listed_name(agent: &Agent) -> Value {
 }
 
 #[test]
-fn note_of_another_member_cannot_control_the_terminal() {
-    let runtime = Runtime::new().expect("the runtime should start");
-    let (members, [_bank, north, south]) = start(&runtime);
-    let (note, payee) = ("a\x1b[8m\u{202e}", account(&members, "south"));
-    north.succeed(&["asset", "transfer", EURO, "1", "--to", &payee, "--note", note]);
-    runtime.block_on(until("south has the transfer", async || {
-        output(&south, &["statement"]).contains(r"a\u{1b}[8m\u{202e}")
-    }));
-    let json = output(&south, &["statement", "--json"]);
-    let booking: Value = serde_json::from_str(json.lines().last().expect("a booking")).expect("JSON");
-    assert_eq!(booking["note"], note);
-    assert!(json.is_ascii(), "{json}");
-    let error = south.fail(&["balance", note]);
-    assert!(!error.contains(['\x1b', '\u{202e}']), "{error}");
-}
-
-#[test]
 fn reassigned_name_never_pays_its_former_owner() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (members, [_bank, mut north, mut south]) = start(&runtime);

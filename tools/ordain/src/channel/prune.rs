@@ -89,7 +89,7 @@ impl Args {
         };
         let mut report = ask(true).await?;
         if let Some(warning) = &report.warning {
-            cli::note!("warning: {warning}");
+            cli::output::warn(std::slice::from_ref(warning));
         }
         let needs_confirmation = request.last_copy || report.warning.is_some();
         if needs_confirmation && !request.dry_run && report.from < report.first_block {
@@ -140,7 +140,8 @@ async fn single_copy_warning(
     file: Option<&ConnectionFile>,
 ) -> Option<String> {
     let blocks = report.from..report.first_block;
-    // The node's archive keeps its own copy, and on BFT the node names several orderers.
+    // Only a single orderer can be the holder. An archive keeps its own copy, and on BFT the node names several
+    // orderers.
     let holder: Address = report
         .copy
         .as_ref()

@@ -73,7 +73,8 @@ impl Args {
                     "written": path.to_string_lossy(),
                 }))?;
             }
-            None => print(&content)?,
+            None if self.format == Format::Protobuf => output::bytes(&content)?,
+            None => output::json_text(&format!("{}\n", String::from_utf8_lossy(&content).trim_end()))?,
         }
         cli::note!(
             "config {} of channel {}, from block {}",
@@ -82,12 +83,5 @@ impl Args {
             fetched.block.number()
         );
         Ok(())
-    }
-}
-
-fn print(content: &[u8]) -> Result<(), Failure> {
-    match std::str::from_utf8(content) {
-        Ok(text) => output::bytes(format!("{}\n", text.trim_end()).as_bytes()),
-        Err(_) => output::bytes(content),
     }
 }

@@ -90,7 +90,7 @@ impl FileArgs {
         output::warn(&described.warnings);
         let text = json::group(&described.group, described.kind);
         let text = text.map_err(|error| Failure::new(format!("organisation {organization}: {error}")))?;
-        output::bytes(text.as_bytes())
+        output::json_text(&text)
     }
 
     fn read(&self) -> Result<ConfigtxFile, Failure> {
@@ -111,5 +111,5 @@ impl FileArgs {
 /// Prints a block file as JSON, as `ordain block` does.
 pub(super) fn inspect(block: &Path) -> Result<(), Failure> {
     let text = decode::decoded("common.Block", &files::read(block)?, false)?;
-    output::bytes(text.as_bytes())
+    output::json_text(&text)
 }
