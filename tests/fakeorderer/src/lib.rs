@@ -374,8 +374,8 @@ impl tonic::server::StreamingService<Bytes> for Deliver {
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
         let orderer = self.0.clone();
         Box::pin(async move {
-            let message = request.into_inner().message().await?.unwrap();
-            let opened = Opened::open(message).unwrap();
+            let message = request.into_inner().message().await?;
+            let opened = Opened::open(message.ok_or_else(|| Status::cancelled("no request"))?).unwrap();
             let channel = opened.channel_header.channel_id.clone();
             orderer.seeks.lock().push(opened.channel_header);
             let seek = SeekInfo::decode(opened.data).unwrap();
