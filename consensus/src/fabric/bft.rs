@@ -97,7 +97,8 @@ fn fabric_records(replay: &Replay, last: &ViewMetadata) -> Vec<Record> {
         let next_view = replay.current - 1;
         records.push(Record::ViewChange { next_view });
     } else if replay.running == last.view_id {
-        // Fabric would count the view's decisions from 0 again, but it ignores a last record that precedes its ledger.
+        // End with a record that precedes the ledger, which Fabric ignores. It would otherwise count the view's
+        // decisions from 0 again.
         records.push(new_view(last.latest_sequence.saturating_sub(1)));
     }
     records

@@ -96,7 +96,7 @@ fn read_snapshot(files: &dyn LogFiles, name: &str) -> Result<Option<Checkpoint>,
     if members != conf_state(&voters) {
         return Err(Refusal::Unsupported("learners or a joint configuration"));
     }
-    // The log's arithmetic assumes that indexes never overflow.
+    // Refuse huge indexes, because the log's arithmetic assumes that indexes never overflow.
     if metadata.index == 0 || metadata.index > u64::MAX / 2 {
         return Err(Refusal::Unsupported("a snapshot with an invalid index"));
     }
@@ -217,7 +217,8 @@ impl Replay {
         self.has_conflict = checkpoint
             .as_ref()
             .is_some_and(|checkpoint| checkpoint.term != entry.term);
-        // A snapshot that Fabric takes while it replays its log can contain an older block than its entry.
+        // Prefer the entry's block, because a snapshot that Fabric takes while it replays its log can contain an older
+        // one.
         if let (Some(checkpoint), Some(number), false) = (checkpoint, block_of(&entry), self.has_conflict) {
             (checkpoint.block_number, checkpoint.block) = (number, entry.data);
         }

@@ -64,7 +64,7 @@ fn system_channel_creates_channels_after_a_round_trip() {
     }
 }
 
-/// Without the manifest, commands treat the directory like that of an operator from Fabric.
+/// Without the manifest, commands treat the directory as if it came from Fabric.
 const DROP_MANIFEST: &str = "rm crypto/organisations.json";
 
 #[test]

@@ -45,7 +45,7 @@ impl Copies {
         let info = async |admin: &AdminClient| timeout(TIMEOUT, admin.info(channel)).await.ok()?.ok();
         let admins = responsive_listeners(file).await;
         let mut copies = Self::default();
-        // The excluded node may have another address in the file.
+        // Identify nodes by their consenter address, because the excluded node may have another address in the file.
         let reports = join_all(excluded.map(&info)).await;
         let mut seen: Vec<_> = reports.iter().flatten().filter_map(consenter_address).collect();
         let reports = join_all(admins.iter().map(|(_, admin)| info(admin))).await;

@@ -33,11 +33,11 @@ impl Failover {
         if since.is_none_or(|since| now < since + LOST_TICKS) {
             return false;
         }
-        // A leader that was never heard may still be starting.
+        // Only a leader that has been heard can fall silent, because any other may still be starting.
         let has_fallen_silent =
             members.is_seen_since(state.leader, 0) && !members.is_seen_since(state.leader, now - 1);
         let config = members.config();
-        // A frozen member keeps its connections, so it is never reported as lost.
+        // A reachable member must also be active, because a frozen member keeps its connections.
         let active = members.summary(now).active;
         let is_reachable = |id: &ConsenterId| active.contains(id) && !self.lost_since.contains_key(id);
         has_fallen_silent

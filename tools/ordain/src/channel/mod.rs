@@ -277,7 +277,7 @@ async fn warn_about_last_copy(
     info: &ChannelInfo,
     file: Option<&ConnectionFile>,
 ) {
-    // The members keep the genesis block in a file.
+    // Skip the genesis block, which the members keep in a file.
     let blocks = serves_from(info).max(1)..info.height;
     let first = blocks.start;
     let cause = match file {

@@ -29,7 +29,7 @@ pub(super) async fn prepare(
     next: &Bundle,
     send: &SendArgs,
 ) -> Result<Option<Replacement>, Failure> {
-    // Raft nodes check their quorum before any other change of the consenters.
+    // On Raft, check only a move, because the nodes check their quorum before any other change of the consenters.
     let is_bft = current.orderer().is_bft();
     if is_bft || new_address(current, next).is_some() {
         let transition = Transition {

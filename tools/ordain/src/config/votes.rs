@@ -228,7 +228,7 @@ async fn lagging(file: &ConnectionFile, config: &Bundle, running: &[String]) -> 
     let heights = || join_all(running.iter().map(&height));
     let faulty = bft::faulty_max(config.orderer().consenters.len());
     let proven = proven_height(heights().await.into_iter().flatten().collect(), faulty);
-    // A busy channel grows between the responses of one query.
+    // Compare the heights of a second query, because a busy channel grows between the responses of the first.
     let later = std::iter::zip(running, heights().await);
     let behind = later.filter(|(_, height)| height.is_some_and(|height| lacks_blocks(height, proven)));
     Some(behind.map(|(node, _)| node.clone()).collect())

@@ -290,7 +290,7 @@ async fn is_refused(file: &ConnectionFile, msp_id: &str, config: &Bundle) -> Opt
             tls: tls.clone(),
         })
         .collect();
-    // The nodes of a removed member no longer serve the channel.
+    // Query only the other members, because a removed member's nodes no longer serve the channel.
     targets.retain(|target| !is_own_node(file, &target.address.to_string()));
     if targets.is_empty() {
         return None;

@@ -68,7 +68,7 @@ impl Directory {
     fn connection_files(&self) -> Result<Vec<(PathBuf, ConnectionFile)>, Failure> {
         let mut paths = entries(&self.root.join("."))?;
         paths.retain(|path| ca_chain::has_extension(path, &["json"]));
-        // Member files and plans are also JSON.
+        // Skip JSON files that are no connection files, such as member files and plans.
         let read = |path: PathBuf| ConnectionFile::read(&path).ok().map(|file| (path, file));
         Ok(paths.into_iter().filter_map(read).collect())
     }
@@ -76,7 +76,7 @@ impl Directory {
     /// Completes a succession: the operator's connection files sign as the administrator instead of a revoked user. Other
     /// files may belong to applications, which must not get that role.
     pub(super) fn replace_revoked_identities(&self) -> Result<(), Failure> {
-        // In a network of one operator, the leaver and the user may belong to different organisations.
+        // Check every organisation. In a network of one operator, the leaver and the user may belong to different ones.
         if self
             .organisations()?
             .all(|one| successor(one.paths.root()).is_none())

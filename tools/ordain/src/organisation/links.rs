@@ -62,7 +62,7 @@ fn restore(link: &Path, root: &Path, target: &Path) -> Result<(), Failure> {
         }
         fs::remove_dir_all(link).map_err(failed)?;
     }
-    // `crypto` may itself be a link to another place.
+    // Use an absolute path if the relative one misses the file, as when `crypto` is itself a link.
     let mut path = Path::new(UP).join(target);
     if !is_same_file(&link.with_file_name(&path), &original) {
         path = original.canonicalize().map_err(failed)?;

@@ -31,7 +31,7 @@ pub(crate) fn read_lists(path: &Path) -> Result<Vec<RevocationList>, Failure> {
 }
 
 /// Returns the folder of the CA that cryptogen's layout has for the certificate `ORG/users/NAME/msp/signcerts/FILE`, or for
-/// that of a node.
+/// a node's certificate.
 pub(crate) fn cryptogen_ca(certificate: &Path) -> Option<PathBuf> {
     let file = certificate.canonicalize().ok().filter(|path| path.is_file())?;
     Some(file.ancestors().nth(5)?.join("ca")).filter(|ca| ca.is_dir())

@@ -64,7 +64,7 @@ pub(super) fn commit(proposal: &Proposal, signer: u64, for_view: u64) -> Commit 
 }
 
 /// Makes member 2, the leader of view 1, propose another block `seq` to members 3 and 4 and vote for it. Neither may
-/// write a block that differs from that of member 1.
+/// write a block that differs from the block of member 1.
 pub(super) fn assert_no_fork_after_other_proposal(world: &mut World, seq: u64) {
     let entry = request("other").submission.envelope.into_entry();
     let proposal = build(&world.core(4).expected(), vec![entry]);

@@ -98,7 +98,7 @@ impl Channel {
                 return Err(unsupported(BftMetadataError::Rotation));
             }
         }
-        // The way back must be open.
+        // Refuse a channel that could not be handed back.
         check_bft_keys(&self.config)
     }
 }

@@ -66,7 +66,8 @@ impl BlockExport {
             return Ok(Start::InLastFile(tip));
         }
         let mut tip = FabricTip::read(Arc::clone(&folder))?;
-        // A power failure can leave holes in the blocks that an attempt has appended after the recorded one.
+        // Verify the blocks that an attempt has appended after the recorded one, because a power failure can leave
+        // holes in them.
         if let Some(recorded) = recorded.map(FabricPosition::block)
             && tip.as_ref().is_some_and(|tip| tip.block.number() > recorded)
         {

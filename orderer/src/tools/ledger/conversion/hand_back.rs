@@ -52,7 +52,7 @@ impl Converter<'_> {
             self.fabric.remove_fence().map_err(at(location))
         };
         release().map_err(|failure| self.failed("hand back", failure))?;
-        // Fabric may read another file, so its keys never close the way back.
+        // Unknown keys cause only a warning, because Fabric may read another file.
         if let Err(failure) = self.warn_of_unknown_keys(target) {
             self.warn(format!("cannot check the keys of orderer.yaml: {failure}"));
         }

@@ -90,7 +90,7 @@ impl Converter<'_> {
         if self.fabric.owner()? == Owner::Fabric {
             return step().map_err(|failure| self.failed("take over", failure));
         }
-        // The process that recorded the owner may have crashed before this sync.
+        // Sync again, because the process that recorded the owner may have crashed before its sync.
         let record = self.fabric.owner_file();
         sdk::atomic_file::sync_parent(&record).map_err(at(&record))?;
         self.report(&format!("Ordain already owns {}", self.fabric.location.display()));
@@ -239,7 +239,8 @@ impl Converter<'_> {
             };
             let is_running = target.logs.is_none() && blocks.catch_up()?;
             match refusal {
-                // The log of a busy channel is always ahead of blocks that were read earlier.
+                // This is no error beside a running node, because a busy log is always ahead of blocks that were read
+                // earlier.
                 Refusal::AheadOfLedger if is_running => return Ok(Some((channel, None))),
                 _ if is_running && attempts.next().is_some() => {}
                 Refusal::NoLog => {

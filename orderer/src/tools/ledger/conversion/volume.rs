@@ -120,7 +120,7 @@ impl Converter<'_> {
         let [wal_dir, snap_dir] = self.own_log_folders();
         let logs = EngineLog::open(wal_dir, snap_dir)?;
         let result = work(&logs);
-        // The engine panics if its final sync fails, although all writes are durable by then.
+        // Ignore the engine's panic after a failed final sync, because all writes are durable by then.
         let _ = catch_unwind(AssertUnwindSafe(|| drop(logs)));
         RealDisk::at(wal_dir).sync_dir().map_err(at(wal_dir))?;
         result

@@ -51,7 +51,7 @@ use crate::{Failure, output};
   ordain config sign nodes.plan                   in the other organisations
   ordain config submit nodes.plan")]
 pub(in crate::config) struct Args {
-    /// The organisation's member file [default: the nodes of the working directory, or else those of the connection file].
+    /// The organisation's member file [default: the nodes in the working directory, or else in the connection file].
     file: Option<PathBuf>,
     /// Remove this node, even if the file lists it. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]

@@ -235,7 +235,7 @@ async fn submit_as(
     let mut waiting_for = None;
     for (channel, sender) in channels.iter_mut().zip(&senders) {
         waiting_for = waiting_for.or(Box::pin(channel.submit(sender, how)).await?);
-        // A node that the others cannot reach must not fail in the other channels too.
+        // Wait for the node before changing the next channel, so that an unreachable node fails in only one.
         if waiting_for.is_none() && !how.send.no_wait {
             Box::pin(
                 channel

@@ -64,7 +64,7 @@ impl Run {
         if scope.channels == Channels::All && !current.msps().contains(&self.msp_id) {
             return Ok(false);
         }
-        // The config may have changed since it was read above.
+        // Compute the edit for the config at submission, which may have changed since it was read above.
         let edit = |config| {
             self.revocation
                 .edit(&new_config(&current, config)?, &self.msp_id, &mut self.accepting)

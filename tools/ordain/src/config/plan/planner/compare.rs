@@ -59,7 +59,7 @@ pub(super) fn compare(
         }
     }
     check_arrivals(config, member, &difference.arriving, context)?;
-    // The others may be needed for the quorum until these nodes vote again.
+    // Move silent nodes first, because the quorum may need the others until these nodes vote again.
     difference
         .moving
         .sort_by_key(|(entry, _)| !context.silent.contains(entry));

@@ -320,7 +320,7 @@ impl Planner<'_> {
             tls.client = has_same_key(&old.client_tls_cert, pem).then(|| pem.clone());
         }
         let (from, to) = (address(old).parse()?, address(new).parse()?);
-        // Another endpoint, such as a proxy, does not depend on the consenter's address.
+        // Move only an endpoint at the consenter's address. Other endpoints, such as proxies, do not depend on it.
         let published = includes(&self.published(), &address(old)).then(|| address(new));
         self.step(Some(old), published.as_slice(), |config| {
             replace_consenter(config, &from, &to, &tls)
