@@ -1,13 +1,13 @@
 'use strict';
 // Calls to one orderer.
 
-const { randomBytes } = require('node:crypto');
 const { isIP } = require('node:net');
 const { checkServerIdentity } = require('node:tls');
 const grpc = require('@grpc/grpc-js');
 const { connectionAdvice } = require('./connection-file.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
+const { newNonce } = require('./signer.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
 const { BROADCAST, Stream } = require('./stream.js');
 const { shared } = require('./window.js');
@@ -404,7 +404,7 @@ function seek(signer, first, last, isBestEffort, wantsHeaders = false) {
   const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
   const isHeader = wantsHeaders || first === undefined;
   const info = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
-  return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, randomBytes(24));
+  return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, newNonce());
 }
 
 module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW, seek };

@@ -1,7 +1,6 @@
 'use strict';
 // Builds a proof from the blocks of one orderer and the statements of all (docs/spec/proofs.md).
 
-const { randomBytes } = require('node:crypto');
 const { unpadded } = require('./certificate.js');
 const { STREAM, ordererFault } = require('./chain.js');
 const { ChannelConfig } = require('./config.js');
@@ -13,6 +12,7 @@ const { HeaderType, Message, Status, encode } = require('./messages.js');
 const { messages, unlessMalformed } = require('./msp.js');
 const { SILENCE, seek } = require('./orderer.js');
 const { HASH_BYTES, PROOF_BYTES_MAX, VerifiedConfig, verify, write } = require('./proof.js');
+const { newNonce } = require('./signer.js');
 
 /** @typedef {import('./chain.js').Chain} Chain */
 /** @typedef {import('./messages.js').Block} Block */
@@ -204,7 +204,7 @@ class Prover {
   async #statements(file, genesis, last) {
     const statement = last.statement(file, genesis.hash());
     const data = encode({ 1: file.number(2), 2: file.number(3), 3: last.block.number });
-    const request = this.#chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, randomBytes(24));
+    const request = this.#chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, newNonce());
     /** @type {Map<string, Buffer>} */
     const valid = new Map();
     const ask = async (/** @type {Orderer} */ orderer) => {

@@ -1,7 +1,7 @@
 'use strict';
 // Builds and signs envelopes.
 
-const { X509Certificate, createPrivateKey, sign, verify } = require('node:crypto');
+const { X509Certificate, createPrivateKey, randomBytes, sign, verify } = require('node:crypto');
 const { readFileSync, readdirSync } = require('node:fs');
 const { join } = require('node:path');
 const { Message, encode, sha256 } = require('./messages.js');
@@ -125,16 +125,38 @@ class Signer {
   /** @param {Buffer} message */
   #sign(message) {
     const { key, order } = this.#identity;
-    if (!order) return sign(null, message, key);
-    // Orderers accept only low S values, so this takes two attempts on average.
-    for (;;) {
-      const signature = sign('sha256', message, key);
-      // DER: a sequence of the integers R and S. Its length takes an extra byte if it is 128 or more.
-      const rStart = signature.readUInt8(1) < 0x80 ? 4 : 5;
-      const s = BigInt(`0x${signature.toString('hex', rStart + signature.readUInt8(rStart - 1) + 2)}`);
-      if (s <= order / 2n) return signature;
-    }
+    return order ? withLowS(sign('sha256', message, key), order) : sign(null, message, key);
   }
 }
 
-module.exports = { CURVE_ORDERS, Signer, readIdentity, transactionId };
+/**
+ * Returns the form of an ECDSA signature that orderers accept. Both S and the order minus S are valid.
+ * @param {Buffer} signature DER: a sequence of the integers R and S.
+ * @param {bigint} order
+ */
+function withLowS(signature, order) {
+  // The sequence's length takes an extra byte if it is 128 or more.
+  const rStart = signature.readUInt8(1) < 0x80 ? 2 : 3;
+  const sStart = rStart + 2 + signature.readUInt8(rStart + 1);
+  const s = BigInt(`0x${signature.toString('hex', sStart + 2)}`);
+  if (s <= order / 2n) return signature;
+  const digits = (order - s).toString(16);
+  // An integer has whole bytes, and its first bit is its sign.
+  const low = Buffer.from(digits.length % 2 ? `0${digits}` : digits.replace(/^[89a-f]/, '00$&'), 'hex');
+  const length = sStart - rStart + 2 + low.length;
+  const head = length < 0x80 ? [0x30, length] : [0x30, 0x81, length];
+  return Buffer.concat([Buffer.from(head), signature.subarray(rStart, sStart), Buffer.from([2, low.length]), low]);
+}
+
+const NONCE_BYTES = 24;
+let unusedRandom = Buffer.alloc(0);
+
+/** Takes random bytes in batches, because each call to the generator has a high fixed cost. */
+function newNonce() {
+  if (!unusedRandom.length) unusedRandom = randomBytes(128 * NONCE_BYTES);
+  const nonce = Buffer.from(unusedRandom.subarray(0, NONCE_BYTES));
+  unusedRandom = unusedRandom.subarray(NONCE_BYTES);
+  return nonce;
+}
+
+module.exports = { CURVE_ORDERS, Signer, newNonce, readIdentity, transactionId };

@@ -5,7 +5,6 @@
 // orderers have forgotten that height, a search of the blocks raises it. Older orderers take only plain copies. A plain
 // copy that may be ordered is never resent, but searched for in the blocks.
 
-const { randomBytes } = require('node:crypto');
 const { Call, UndecidedError } = require('./call.js');
 const { faultyMax } = require('./config.js');
 const { Deadline, PAUSE, PendingError } = require('./deadline.js');
@@ -15,6 +14,7 @@ const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./mess
 const { SLOW } = require('./orderer.js');
 const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared, originOf } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
+const { newNonce } = require('./signer.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
 const { shared } = require('./window.js');
 
@@ -64,7 +64,7 @@ class Submitter {
     const isBft = this.#needsEndorserType || this.#chain.trust.isBft;
     const type = isBft ? HeaderType.ENDORSER_TRANSACTION : HeaderType.MESSAGE;
     const { signer } = this.#chain;
-    const nonce = randomBytes(24);
+    const nonce = newNonce();
     const txId = signer.txId(nonce);
     const envelope = signer.envelope(type, data, nonce, txId);
     return createTransaction(envelope, this.#height, false, { txId, data: Buffer.from(data), nonce, type });

@@ -36,6 +36,8 @@ export class Signer {
     envelope(type: number, data: Uint8Array, nonce: Buffer, txId?: string): Buffer<ArrayBuffer>;
     #private;
 }
+/** Takes random bytes in batches, because each call to the generator has a high fixed cost. */
+export function newNonce(): Buffer<ArrayBuffer>;
 /**
  * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
  * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
