@@ -275,6 +275,10 @@ impl Run {
         self.cluster.equal_heights(&members, &name).await;
         self.cluster.members[lagging].node.kill();
         self.restart(lagging).await;
+        if self.is_bft() {
+            // As the manual says, no other member stops before a restarted Fabric member stores blocks again.
+            self.settle().await;
+        }
         self.order_without(others[0]).await;
         if let Some(removed) = removed {
             self.cluster.until_follower(removed).await;
