@@ -260,7 +260,7 @@ impl ViewChanger {
         }
         // Small messages have their own connection, so a slow link does not explain a leader that sends nothing.
         let timeout = if members.is_seen_since(config.leader(self.current), since) {
-            self.timeout.ticks(config)
+            self.timeout.own_ticks(config)
         } else {
             ticks(config.view_change_timeout)
         };

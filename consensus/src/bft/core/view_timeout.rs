@@ -19,6 +19,10 @@ pub(super) struct ViewTimeout {
     transfer: u64,
     /// Grows with the longest attempt since the last view that worked.
     extension: u64,
+    /// Grows like `extension`, but falls back to `capped_extension` when a member returns.
+    own_extension: u64,
+    /// Grows by at most one step per attempt, however long the attempt lasts.
+    capped_extension: u64,
     /// Duration of the current attempt, excluding outages.
     waited: u64,
     /// The last known number of members that respond.
@@ -28,8 +32,18 @@ pub(super) struct ViewTimeout {
 }
 
 impl ViewTimeout {
+    /// The time for which other members may wait for a view. They may not have seen a member return.
     pub(super) fn ticks(&self, config: &BftConfig) -> u64 {
-        ticks(config.view_change_timeout) + self.transfer + self.extension
+        self.first_timeout(config) + self.extension
+    }
+
+    /// The time for which this member waits for a view.
+    pub(super) fn own_ticks(&self, config: &BftConfig) -> u64 {
+        self.first_timeout(config) + self.own_extension
+    }
+
+    fn first_timeout(&self, config: &BftConfig) -> u64 {
+        ticks(config.view_change_timeout) + self.transfer
     }
 
     /// The time since a view change started the current view.
@@ -51,11 +65,12 @@ impl ViewTimeout {
         }
     }
 
-    /// A faulty or silent member can respond without requesting a view. If another member returns, the attempt may
-    /// therefore have waited for that member instead of a slow link.
+    /// A faulty or silent member can respond without requesting a view. If another member returns, this attempt or an
+    /// earlier one may therefore have waited for that member instead of a slow link.
     pub(super) fn note_responding(&mut self, responding: usize, config: &BftConfig) {
         if responding > self.responding {
-            self.waited = self.waited.min(self.ticks(config));
+            self.own_extension = self.capped_extension;
+            self.waited = self.waited.min(self.own_ticks(config));
         }
         self.responding = responding;
     }
@@ -65,24 +80,34 @@ impl ViewTimeout {
     pub(super) fn enter_view(&mut self, is_idle_follower: bool, now: u64) {
         self.started_at = Some(now);
         if is_idle_follower {
-            self.extension = self.extension.min(self.needed_extension());
+            self.limit_extensions(self.extension_after(self.waited));
         }
     }
 
+    fn limit_extensions(&mut self, limit: u64) {
+        self.extension = self.extension.min(limit);
+        self.own_extension = self.own_extension.min(limit);
+        self.capped_extension = self.capped_extension.min(limit);
+    }
+
     /// Large blocks make the link the probable cause of a long attempt, and each failed attempt expensive.
-    fn needed_extension(&self) -> u64 {
+    fn extension_after(&self, waited: u64) -> u64 {
         let growth = if self.transfer > 0 { 2 } else { 1 };
-        growth * self.waited
+        growth * waited
     }
 
     /// A view has worked if it has decided a block, or has outlasted the timeouts of the members that were waiting for it.
     pub(super) fn leave_view(&mut self, has_decided: bool, config: &BftConfig, now: u64) {
         let has_lasted = self.view_age(now) >= Some(2 * self.ticks(config));
-        self.extension = if has_decided || has_lasted {
-            0
+        if has_decided || has_lasted {
+            self.limit_extensions(0);
         } else {
-            self.extension.max(self.needed_extension())
-        };
+            let needed = self.extension_after(self.waited);
+            let step = self.extension_after(self.first_timeout(config) + self.capped_extension);
+            self.extension = self.extension.max(needed);
+            self.own_extension = self.own_extension.max(needed);
+            self.capped_extension = self.capped_extension.max(needed.min(step));
+        }
         self.waited = 0;
         self.started_at = None;
     }

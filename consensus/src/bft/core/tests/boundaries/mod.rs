@@ -5,6 +5,7 @@ mod evidence;
 mod new_view;
 mod silence;
 mod view_change;
+mod view_timeout;
 mod votes;
 
 use prost::Message as _;

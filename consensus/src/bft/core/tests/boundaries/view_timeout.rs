@@ -1,0 +1,41 @@
+//! The growth of the view-change timeout (`docs/spec/bft.md` §3.8).
+
+use super::*;
+use crate::bft::core::view_timeout::ViewTimeout;
+
+/// Fails an attempt in which three of four members respond.
+fn fail_after(timeout: &mut ViewTimeout, ticks: u64, config: &BftConfig) {
+    for _ in 0..ticks {
+        timeout.count_tick(3, config);
+    }
+    timeout.leave_view(false, config, 0);
+}
+
+#[test]
+fn returning_member_caps_only_the_earlier_waits() {
+    let (mut timeout, config) = (ViewTimeout::default(), config(1..=4));
+    fail_after(&mut timeout, 10 * TIMEOUT, &config);
+    assert_eq!(timeout.own_ticks(&config), 11 * TIMEOUT);
+    timeout.note_responding(4, &config);
+    assert_eq!(timeout.own_ticks(&config), 2 * TIMEOUT);
+
+    fail_after(&mut timeout, 10 * TIMEOUT, &config);
+    assert_eq!(timeout.own_ticks(&config), 11 * TIMEOUT);
+    timeout.note_responding(4, &config);
+    assert_eq!(timeout.own_ticks(&config), 3 * TIMEOUT);
+
+    timeout.leave_view(true, &config, 0);
+    assert_eq!(timeout.own_ticks(&config), TIMEOUT);
+}
+
+/// A faulty member could otherwise reset the timeout of each leader whose `NewView` is still in flight.
+#[test]
+fn returning_member_does_not_make_a_view_count_as_working() {
+    let (mut timeout, config) = (ViewTimeout::default(), config(1..=4));
+    fail_after(&mut timeout, 10 * TIMEOUT, &config);
+    timeout.enter_view(false, 0);
+    timeout.note_responding(4, &config);
+    timeout.leave_view(false, &config, 9 * TIMEOUT);
+    assert_eq!(timeout.ticks(&config), 11 * TIMEOUT);
+    assert_eq!(timeout.own_ticks(&config), 2 * TIMEOUT);
+}
