@@ -63,6 +63,12 @@ impl NoFork {
         })
     }
 
+    /// The number of the newest block that one of `nodes` has written.
+    pub fn newest_of(&self, nodes: &[usize]) -> Option<usize> {
+        let is_written = |written: &Written| written.nodes.iter().any(|node| nodes.contains(node));
+        self.0.iter().rposition(is_written)
+    }
+
     pub fn chain(&self) -> impl ExactSizeIterator<Item = &Block> {
         self.0.iter().map(|written| &written.block)
     }

@@ -104,6 +104,10 @@ pub trait Protocol: Sized + 'static {
     fn extend_quorum(_world: &mut World<Self>) -> SimResult<Vec<usize>> {
         Ok(Vec::new())
     }
+    /// Whether a leader outside the quorum may order arbitrarily slowly, as [`Self::extend_quorum`] has just found.
+    fn is_quorum_delayed(_world: &World<Self>) -> bool {
+        false
+    }
     /// Returns the reason why the running nodes have not converged yet.
     fn unsettled(world: &World<Self>) -> Option<String>;
     /// Simulates an operator's repairs while the cluster has not settled.

@@ -51,6 +51,7 @@ impl<P: Protocol> World<P> {
         let envelope = &Material::get().envelopes[index];
         let mut deadline = self.now + P::SETTLE_TIMEOUT;
         let mut probes = 0;
+        let mut backlog = self.invariants.acknowledged.counts().sent;
         while !self.invariants.no_fork.is_written_by(&self.quorum, envelope) {
             if self.now >= deadline {
                 let (quorum, seconds) = (&self.quorum, P::SETTLE_TIMEOUT.0 / 1_000_000);
@@ -64,11 +65,18 @@ impl<P: Protocol> World<P> {
                 }
             }
             probes += 1;
+            let newest = self.invariants.no_fork.newest_of(&self.quorum);
             self.run_until(self.now + PROBE_INTERVAL)?;
             // A config update from the fault phase may have changed the members.
             let added = P::extend_quorum(self)?;
             if !added.is_empty() {
                 self.add_to_quorum(added);
+                deadline = self.now + P::SETTLE_TIMEOUT;
+            }
+            // A delayed quorum only has to keep ordering, because the envelope can wait behind all earlier submissions.
+            let has_ordered = self.invariants.no_fork.newest_of(&self.quorum) > newest;
+            if has_ordered && backlog > 0 && P::is_quorum_delayed(self) {
+                backlog -= 1;
                 deadline = self.now + P::SETTLE_TIMEOUT;
             }
         }

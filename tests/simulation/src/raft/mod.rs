@@ -280,6 +280,11 @@ impl Protocol for Raft {
         world.missing_quorum_nodes()
     }
 
+    fn is_quorum_delayed(world: &World<Self>) -> bool {
+        let is_delayed = |node: &usize| world.nodes[*node].state.delayed_at == Some(world.now);
+        world.quorum.iter().all(is_delayed)
+    }
+
     fn unsettled(world: &World<Self>) -> Option<String> {
         world.divergence()
     }
