@@ -269,9 +269,15 @@ ELECTIONS = [
         replace(ORDAIN_FAILOVER, kind="flap", round_trip_ms=2),
     ),
 ]
+# Fabric's best batch timeout for each rate. A shorter one makes more blocks than the nodes can order.
+FABRIC_BATCH_TIMEOUTS = {100: "1ms", 500: "5ms", 2000: "5ms", 5000: "10ms", 10_000: "200ms", 20_000: "200ms"}
 OFFERED = [
-    Row(f"rate-{rate}", f"{rate:,} per second", replace(RAFT, payload=1024, cut_when_idle=True, rate=rate))
-    for rate in (100, 500, 2000, 5000, 10_000, 20_000)
+    Row(
+        f"rate-{rate}",
+        f"{rate:,} per second",
+        replace(RAFT, payload=1024, cut_when_idle=True, rate=rate, fabric_batch_timeout=timeout),
+    )
+    for rate, timeout in FABRIC_BATCH_TIMEOUTS.items()
 ]
 PACKAGE = Load(kind="packages", others=(), nodes=3, batch_timeout="25ms", payload=200, in_flight=200, receivers="all")
 PACKAGES = [
