@@ -27,6 +27,7 @@ fn note_is_escaped() {
         "1",
         "--to",
         &payee,
+        "--new-account",
         "--note",
         CONTROL_TEXT,
     ]);
