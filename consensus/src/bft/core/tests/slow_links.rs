@@ -158,8 +158,7 @@ fn outage_does_not_extend_the_timeout_of_a_faulty_leader() {
 }
 
 /// Member 3 responds throughout, but neither requests nor starts a view.
-#[test]
-fn wait_for_a_quorum_of_requests_does_not_extend_the_timeout() {
+fn long_outage_of_member_2() -> World {
     let mut world = World::with(&generated_config(1..=4));
     world.loses = |from, to, content| match content {
         Content::ViewChange(_) => from == 3,
@@ -170,24 +169,21 @@ fn wait_for_a_quorum_of_requests_does_not_extend_the_timeout() {
     world.run();
     world.cut_off(2);
     world.ticks(600 * SECOND);
+    world
+}
+
+#[test]
+fn wait_for_a_quorum_of_requests_does_not_extend_the_timeout() {
+    let mut world = long_outage_of_member_2();
     world.cut.clear();
     assert!(seconds_to_order(&mut world, &request("a"), 20).is_some());
     assert_eq!(world.core(4).view().view, 3);
 }
 
-/// Member 3 responds throughout, and requests its own view only shortly before member 2 returns.
+/// Member 3 requests its own view shortly before member 2 returns.
 #[test]
 fn outage_during_an_earlier_attempt_does_not_extend_the_timeout() {
-    let mut world = World::with(&generated_config(1..=4));
-    world.loses = |from, to, content| match content {
-        Content::ViewChange(_) => from == 3,
-        Content::ViewData(_) => matches!(to, 2 | 3),
-        _ => false,
-    };
-    world.step(1, Event::TransferLeadership);
-    world.run();
-    world.cut_off(2);
-    world.ticks(600 * SECOND);
+    let mut world = long_outage_of_member_2();
     world.loses = |from, to, content| match content {
         Content::ViewChange(request) => from == 3 && request.next_view != 2,
         Content::ViewData(_) => matches!(to, 2 | 3),
