@@ -368,6 +368,9 @@ impl BftCore {
             return;
         }
         let config = members.config();
+        if self.pool.queue().len() == 0 {
+            self.views.note_idle(config, ctx.now);
+        }
         let heartbeat_ticks = ticks(self.pace.extend(config.heartbeat_timeout, config));
         let complaints = Complaints {
             // A leader that ignores its followers would otherwise keep them all unready.

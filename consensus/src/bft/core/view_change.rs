@@ -109,6 +109,11 @@ impl ViewChanger {
         self.timeout.expect_blocks(bytes, config);
     }
 
+    /// Notes that this member has no pending request.
+    pub(super) fn note_idle(&mut self, config: &BftConfig, now: u64) {
+        self.timeout.note_idle(config, now);
+    }
+
     /// The ticks that a new leader adds to its complain timeout, because its `NewView` may still be in flight.
     pub(super) fn leader_grace(&self, complain_ticks: u64, config: &BftConfig, now: u64) -> u64 {
         let timeout = self.timeout.ticks(config);
@@ -255,8 +260,7 @@ impl ViewChanger {
         };
         let is_between_views = self.running != self.current;
         if is_between_views {
-            let responding = members.summary(ctx.now).active.len();
-            self.timeout.count_tick(responding, config);
+            self.timeout.count_tick(members.summary(ctx.now).active, config);
         }
         // Small messages have their own connection, so a slow link does not explain a leader that sends nothing.
         let timeout = if members.is_seen_since(config.leader(self.current), since) {
@@ -310,8 +314,7 @@ impl ViewChanger {
         views.sort_unstable();
         let view = views.into_iter().nth_back(config.quorum().checked_sub(2)?)?;
         let has_requested = self.is_requesting && view == self.next();
-        let responding = members.summary(now).active.len();
-        self.timeout.note_responding(responding, config);
+        self.timeout.note_responding(members.summary(now).active, config);
         self.timeout.leave_view(self.has_decided(), config, now);
         self.current = view;
         self.is_requesting = false;

@@ -4,6 +4,8 @@
 //! therefore adds its duration to the next timeout. A leader that starts its view late leaves it again before it decides a
 //! block, so the start of a view does not end this growth.
 
+use protos::ConsenterId;
+
 use super::TICK;
 use super::pace::transfer_time;
 use super::step::ticks;
@@ -25,8 +27,8 @@ pub(super) struct ViewTimeout {
     capped_extension: u64,
     /// Duration of the current attempt, excluding outages.
     waited: u64,
-    /// The last known number of members that respond.
-    responding: usize,
+    /// The members that were last known to respond.
+    responding: Vec<ConsenterId>,
     /// When the current view started. `None` between views, and for the view that was running before a restart.
     started_at: Option<u64>,
 }
@@ -58,17 +60,17 @@ impl ViewTimeout {
         self.transfer = transfer.min(TRANSFER_TIMEOUTS_MAX * ticks(config.view_change_timeout));
     }
 
-    pub(super) fn count_tick(&mut self, responding: usize, config: &BftConfig) {
+    pub(super) fn count_tick(&mut self, responding: Vec<ConsenterId>, config: &BftConfig) {
         self.note_responding(responding, config);
-        if responding >= config.quorum() {
+        if self.responding.len() >= config.quorum() {
             self.waited += 1;
         }
     }
 
     /// A faulty or silent member can respond without requesting a view. If another member returns, this attempt or an
     /// earlier one may therefore have waited for that member instead of a slow link.
-    pub(super) fn note_responding(&mut self, responding: usize, config: &BftConfig) {
-        if responding > self.responding {
+    pub(super) fn note_responding(&mut self, responding: Vec<ConsenterId>, config: &BftConfig) {
+        if responding.iter().any(|id| !self.responding.contains(id)) {
             self.own_extension = self.capped_extension;
             self.waited = self.waited.min(self.own_ticks(config));
         }
@@ -84,6 +86,19 @@ impl ViewTimeout {
         }
     }
 
+    /// While requests are pending, only a block shows that a view works. A faulty member could otherwise reset each leader's
+    /// timeout by ending its view late, but before its `NewView` has arrived.
+    pub(super) fn note_idle(&mut self, config: &BftConfig, now: u64) {
+        if self.has_lasted(config, now) {
+            self.limit_extensions(0);
+        }
+    }
+
+    /// Whether the view has outlasted the timeouts of the members that were waiting for it.
+    fn has_lasted(&self, config: &BftConfig, now: u64) -> bool {
+        self.view_age(now) >= Some(2 * self.ticks(config))
+    }
+
     fn limit_extensions(&mut self, limit: u64) {
         self.extension = self.extension.min(limit);
         self.own_extension = self.own_extension.min(limit);
@@ -96,12 +111,10 @@ impl ViewTimeout {
         growth * waited
     }
 
-    /// A view has worked if it has decided a block, or has outlasted the timeouts of the members that were waiting for it.
     pub(super) fn leave_view(&mut self, has_decided: bool, config: &BftConfig, now: u64) {
-        let has_lasted = self.view_age(now) >= Some(2 * self.ticks(config));
-        if has_decided || has_lasted {
+        if has_decided {
             self.limit_extensions(0);
-        } else {
+        } else if !self.has_lasted(config, now) {
             let needed = self.extension_after(self.waited);
             let step = self.extension_after(self.first_timeout(config) + self.capped_extension);
             self.extension = self.extension.max(needed);

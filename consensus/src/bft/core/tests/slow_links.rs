@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use protos::wire::smartbftprotos::ViewChange;
+
 use super::world::*;
+use crate::bft::signature::sign_view_data;
+use crate::bft::testing::TestKeys;
 use crate::transport::{ClusterMessage, MessageKind};
 
 const BLOCK_BYTES: usize = 8_000;
@@ -194,4 +198,94 @@ fn outage_during_an_earlier_attempt_does_not_extend_the_timeout() {
     world.cut.clear();
     assert!(seconds_to_order(&mut world, &request("a"), 20).is_some());
     assert_eq!(world.core(4).view().view, 3);
+}
+
+/// Members 2 and 3 are faulty. Member 2 stops responding shortly before member 7 returns, so as many members respond as before.
+#[test]
+fn silent_member_does_not_hide_the_return_of_another() {
+    let mut world = World::with(&generated_config(1..=7));
+    world.loses = |from, to, content| match content {
+        Content::ViewChange(request) => matches!(from, 2 | 3) || to == 2 && request.next_view > 1,
+        Content::ViewData(_) => matches!(to, 2 | 3),
+        _ => false,
+    };
+    world.step(1, Event::TransferLeadership);
+    world.run();
+    world.cut_off(7);
+    world.ticks(600 * SECOND);
+    world.loses = |from, to, content| match content {
+        Content::ViewChange(request) => matches!(from, 2 | 3) || to == 2 && request.next_view > 1,
+        Content::ViewData(_) => to == 3,
+        _ => false,
+    };
+    let has_started = (0..60 * SECOND).any(|_| {
+        world.ticks(1);
+        world.core(4).snapshot().running == 1
+    });
+    assert!(has_started);
+    world.crash(2);
+    world.ticks(5 * SECOND);
+    world.cut.clear();
+    assert!(seconds_to_order(&mut world, &request("a"), 30).is_some());
+    assert_eq!(world.core(4).view().view, 3);
+}
+
+/// Member 4 helps members 1 and 2 to start their views, and ends each view late, but before its `NewView` arrives. For these
+/// two members it also disappears and returns, which limits the growth of their timeouts to one step per attempt.
+#[test]
+#[ignore = "slow: cargo unit -- --ignored slow_links::"]
+fn timeouts_grow_while_a_faulty_member_ends_each_view_late() {
+    const VIEW_TICKS: u64 = 35 * SECOND;
+    const ABSENCE_TICKS: u64 = 14;
+    let mut world = World::with(&generated_config(1..=4));
+    world.submit(1, large_request());
+    world.run();
+    world.links = Some(SlowLinks::new(50));
+    world.crash(4);
+    world.step(1, Event::TransferLeadership);
+    let ticket = world.submit(3, request("a"));
+    let (mut next_view, mut view_age) = (1, 0);
+    let is_ordered = (0..40_000 * SECOND).any(|tick| {
+        let view = world.core(3).snapshot().current;
+        let leader = world.core(3).next_leader().0;
+        let state = (leader <= 2).then(|| world.core(leader).snapshot());
+        let has_started = state.is_some_and(|state| state.running == view);
+        let is_present = tick % ABSENCE_TICKS == 0;
+        view_age = if has_started { view_age + 1 } else { 0 };
+        if leader > 2 || view_age > VIEW_TICKS {
+            next_view = view + 1;
+        }
+        if is_present && !has_started && state.is_some_and(|state| state.current == view) {
+            let data = sign_view_data(&world.own_view_data(leader), ConsenterId(4), &TestKeys(4));
+            world.forge(4, leader, Content::ViewData(data.unwrap()));
+        }
+        for to in (1..=3).filter(|to| *to == 3 || is_present) {
+            let request = ViewChange {
+                next_view,
+                ..ViewChange::default()
+            };
+            world.forge(4, to, Content::ViewChange(request));
+        }
+        world.ticks(1);
+        world.node(3).outcomes.get(&ticket).is_some_and(Result::is_ok)
+    });
+    assert!(is_ordered);
+}
+
+/// The view data is lost for five minutes, so the timeouts have grown when a view starts.
+#[test]
+fn idle_view_resets_the_timeout() {
+    let mut world = World::with(&generated_config(1..=4));
+    world.loses = |_, _, content| matches!(content, Content::ViewData(_));
+    world.step(1, Event::TransferLeadership);
+    world.ticks(300 * SECOND);
+    world.loses = |_, _, _| false;
+    world.ticks(300 * SECOND);
+
+    let view = world.core(4).view().view;
+    let leader = world.core(4).next_leader();
+    world.loses = |_, _, content| matches!(content, Content::ViewData(_));
+    world.step(leader.0, Event::TransferLeadership);
+    world.ticks(7 * SECOND);
+    assert_eq!(world.core(4).snapshot().current, view + 2);
 }
