@@ -368,9 +368,8 @@ impl BftCore {
             return;
         }
         let config = members.config();
-        if self.pool.queue().len() == 0 {
-            self.views.note_idle(config, ctx.now);
-        }
+        let (is_idle, block_age) = (self.pool.queue().len() == 0, self.monitor.block_age(ctx.now));
+        self.views.review_timeout(is_idle, block_age, config, ctx.now);
         let heartbeat_ticks = ticks(self.pace.extend(config.heartbeat_timeout, config));
         let complaints = Complaints {
             // A leader that ignores its followers would otherwise keep them all unready.

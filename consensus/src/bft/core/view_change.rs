@@ -109,9 +109,11 @@ impl ViewChanger {
         self.timeout.expect_blocks(bytes, config);
     }
 
-    /// Notes that this member has no pending request.
-    pub(super) fn note_idle(&mut self, config: &BftConfig, now: u64) {
-        self.timeout.note_idle(config, now);
+    /// `is_idle` means that this member has no pending request.
+    pub(super) fn review_timeout(&mut self, is_idle: bool, block_age: u64, config: &BftConfig, now: u64) {
+        if self.running == self.current {
+            self.timeout.reset_if_working(is_idle, block_age, config, now);
+        }
     }
 
     /// The ticks that a new leader adds to its complain timeout, because its `NewView` may still be in flight.

@@ -88,8 +88,9 @@ impl ViewTimeout {
 
     /// While requests are pending, only a block shows that a view works. A faulty member could otherwise reset each leader's
     /// timeout by ending its view late, but before its `NewView` has arrived.
-    pub(super) fn note_idle(&mut self, config: &BftConfig, now: u64) {
-        if self.has_lasted(config, now) {
+    pub(super) fn reset_if_working(&mut self, is_idle: bool, block_age: u64, config: &BftConfig, now: u64) {
+        let has_new_block = Some(block_age) < self.view_age(now);
+        if (is_idle || has_new_block) && self.has_lasted(config, now) {
             self.limit_extensions(0);
         }
     }

@@ -273,19 +273,50 @@ fn timeouts_grow_while_a_faulty_member_ends_each_view_late() {
 }
 
 /// The view data is lost for five minutes, so the timeouts have grown when a view starts.
-#[test]
-fn idle_view_resets_the_timeout() {
+fn extended_timeouts() -> World {
     let mut world = World::with(&generated_config(1..=4));
     world.loses = |_, _, content| matches!(content, Content::ViewData(_));
     world.step(1, Event::TransferLeadership);
     world.ticks(300 * SECOND);
     world.loses = |_, _, _| false;
-    world.ticks(300 * SECOND);
+    world
+}
 
-    let view = world.core(4).view().view;
-    let leader = world.core(4).next_leader();
-    world.loses = |_, _, content| matches!(content, Content::ViewData(_));
+/// Whether `member` gives the next leader no more than the first timeout of 5 s.
+fn has_first_timeout(world: &mut World, member: u64) -> bool {
+    let leader = world.core(member).next_leader();
+    world.loses = |_, _, content| matches!(content, Content::ViewData(_) | Content::PrePrepare(_));
     world.step(leader.0, Event::TransferLeadership);
+    world.node(member).notices.clear();
     world.ticks(7 * SECOND);
-    assert_eq!(world.core(4).snapshot().current, view + 2);
+    let mut notices = world.node(member).notices.iter();
+    notices.any(|notice| matches!(notice, Notice::ViewChangeTimedOut { .. }))
+}
+
+#[test]
+fn idle_view_resets_the_timeout() {
+    let mut world = extended_timeouts();
+    world.ticks(300 * SECOND);
+    assert!(has_first_timeout(&mut world, 1));
+}
+
+#[test]
+fn busy_view_resets_the_timeout_of_a_member_that_fetches_its_last_block() {
+    let mut world = extended_timeouts();
+    let mut names = (0..).map(|number| &*format!("{number}").leak());
+    let mut load = |world: &mut World, seconds: u64| {
+        for name in names.by_ref().take(usize::try_from(seconds * SECOND).unwrap()) {
+            world.submit(1, request(name));
+            world.submit(2, request(name));
+            world.ticks(1);
+        }
+    };
+    load(&mut world, 200);
+    world.cut_off(1);
+    load(&mut world, 1);
+    world.loses = |_, _, content| matches!(content, Content::PrePrepare(_));
+    world.cut.clear();
+    load(&mut world, 3);
+    assert_eq!(world.node(1).height(), world.node(2).height());
+    assert!(has_first_timeout(&mut world, 1));
 }

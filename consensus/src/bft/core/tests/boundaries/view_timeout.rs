@@ -39,10 +39,10 @@ fn returning_member_does_not_make_an_idle_view_count_as_working_earlier() {
     fail_after(&mut timeout, 10 * TIMEOUT, &config);
     timeout.enter_view(false, 0);
     timeout.note_responding(first_members(4), &config);
-    timeout.note_idle(&config, 22 * TIMEOUT - 1);
+    timeout.reset_if_working(true, u64::MAX, &config, 22 * TIMEOUT - 1);
     assert_eq!(timeout.ticks(&config), 11 * TIMEOUT);
     assert_eq!(timeout.own_ticks(&config), 2 * TIMEOUT);
-    timeout.note_idle(&config, 22 * TIMEOUT);
+    timeout.reset_if_working(true, u64::MAX, &config, 22 * TIMEOUT);
     assert_eq!(timeout.ticks(&config), TIMEOUT);
 }
 
