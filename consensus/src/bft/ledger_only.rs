@@ -202,7 +202,7 @@ pub(super) fn is_marked_lost(log: &LogState) -> bool {
 }
 
 /// Tries both hash families, because only the signer's MSP specifies which one applies.
-fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+pub(super) fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
     Certificate::from_pem(&signer.certificate).is_ok_and(|certificate| {
         let mut families = [HashFamily::Sha2, HashFamily::Sha3].into_iter();
         families.any(|hash| certificate.public_key().verify(hash, message, signature))

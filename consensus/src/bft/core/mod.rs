@@ -74,6 +74,7 @@ pub(crate) use log::Replay;
 pub use status::ViewStatus;
 
 use crate::bft::Limits;
+use crate::bft::ledger_only::verify_without_config;
 use crate::bft::options::BftConfig;
 use crate::bft::reach::LogReach;
 use crate::bft::request::Request;
@@ -483,7 +484,8 @@ impl BftCore {
             return;
         };
         let is_lost = reach.is_missing_vote_for(block, own, |signer, message, signature| {
-            ctx.keys.verify(signer, message, signature)
+            // A fetched config is already in effect, and may have replaced the key that signed its block.
+            ctx.keys.verify(signer, message, signature) || verify_without_config(signer, message, signature)
         });
         if is_lost && self.silence.replace(Silence::new(self.sync.finished())).is_none() {
             self.round.forget_own_votes();

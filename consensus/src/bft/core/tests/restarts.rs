@@ -1,9 +1,12 @@
 //! Members that restart from the state of an earlier run.
 
+use configtx::identity::key::Signer;
 use protos::wire::smartbftprotos::{PrePrepare, Prepare, ViewChange};
 
 use super::forging::{pre_prepare, state};
 use super::world::*;
+use crate::bft::testing::{decide, genesis};
+use crate::testing::vector;
 
 #[test]
 fn restarted_members_repeat_votes_and_cast_no_others() {
@@ -386,6 +389,25 @@ fn new_view_change_does_not_hide_a_lost_signature() {
         });
         vec![(1, request.clone()), (2, request)]
     });
+}
+
+/// A fetched config block takes effect before the core sees it. Like a config that has replaced the member's key, the test keys
+/// reject this real signature.
+#[test]
+fn signature_with_a_replaced_key_is_a_lost_vote() {
+    let file = |name| vector(&format!("crypto/ordererOrganizations/ord.vec.test/ca/{name}"));
+    let key = Signer::from_pem(std::str::from_utf8(&file("priv_sk")).unwrap()).unwrap();
+    let mut config = config(1..=4);
+    config.members[3].identity.as_mut().unwrap().certificate = file("ca.ord.vec.test-cert.pem");
+    let mut decision = decide(&genesis(), "a", &[1, 2, 4]);
+    let message = decision.signatures[2].value.slice("4".len()..);
+    for (signed, is_lost) in [(&message[..], true), (b"another block", false)] {
+        let mut world = World::with(&config);
+        decision.signatures[2].value = key.sign(signed).into();
+        let block = into_block(&decision.proposal, &decision.signatures).unwrap();
+        world.step(4, Event::Pulled { block });
+        assert_eq!(world.core(4).snapshot().is_silent, is_lost);
+    }
 }
 
 #[test]
