@@ -11,7 +11,7 @@ fix:
 
 # Regenerates the reference pages from the code.
 reference:
-    ORDAIN_WRITE_REFERENCE=1 cargo test --workspace --lib --test compatibility reference::
+    ORDAIN_WRITE_REFERENCE=1 cargo test --workspace --lib --test docs reference::
 
 format-check:
     cargo fmt --all --check

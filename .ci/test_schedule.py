@@ -105,7 +105,7 @@ class Schedule(unittest.TestCase):
 
     def test_every_check_script_is_scheduled(self) -> None:
         # The benchmarks report figures, and neither pass nor fail.
-        scripts = output("git", "ls-files", "*/check", "*/semver", "tests/*/run", "tests/*/run.py", ":!tests/bench")
+        scripts = output("git", "ls-files", "*/check", "tests/*/run", "tests/*/run.py", ":!tests/bench")
         self.assertIn("docs/check", scripts)
         self.assertEqual([script for script in scripts.split() if script not in self.code], [])
 

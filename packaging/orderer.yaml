@@ -91,12 +91,13 @@ General:
   CertReloadInterval: 10s
 
   Broadcast:
-    # When SUCCESS is returned: "accepted" once the envelope is accepted for ordering, or "committed" once its block is
+    # When SUCCESS is returned: "accepted" once the envelope is on this node's disk, or "committed" once its block is
     # durable and committed by a quorum. Each stream can override this setting.
     Acknowledge: accepted
     # How long an envelope waits while there is no leader. Default: 1.5 election timeouts, at most 5 s.
     LeaderWait:
-    # Whether to cut a block as soon as the leader is idle, instead of waiting for BatchTimeout.
+    # Whether to cut a block as soon as the leader is idle, instead of waiting for BatchTimeout. Use it only if no
+    # channel has Fabric peers, because more blocks make their private data expire sooner.
     CutWhenIdle: false
     # With CutWhenIdle, the minimum time between two blocks that are not full. At most BatchTimeout applies, or
     # RequestBatchMaxInterval on BFT.
@@ -295,8 +296,8 @@ ChannelParticipation:
   # Maximum size of a request. It must be large enough for a config block.
   MaxRequestBodySize: 100 MB
 
-# The Raft log and its checkpoints. WALDir records this node's votes, so put it on a disk that honours fsync, and
-# never restore it from an old copy.
+# The Raft log and its checkpoints. WALDir records this node's votes and pending envelopes, so put it on a disk that
+# honours fsync, and never restore it from an old copy.
 Consensus:
   # The directory of the write-ahead log.
   # packaged

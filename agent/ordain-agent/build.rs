@@ -1,7 +1,7 @@
 //! Generates the API from `proto` with a compiler written in Rust, so the build does not need `protoc`.
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use protox::Compiler;
 
@@ -27,22 +27,6 @@ const API: [&str; 9] = [
     "agent/votes.proto",
     "agent/watcher.proto",
 ];
-/// Calls that were added to a released service. Their server methods get a default, so that existing implementations still compile.
-const ADDED_CALLS: [&str; 6] = [
-    "list_findings",
-    "pay_checked_invoice",
-    "run_once",
-    "move_watched",
-    "start_watching_multi_ledger",
-    "list_watched_multi_ledger",
-];
-/// Types that can get more fields or variants without breaking Rust clients.
-const NON_EXHAUSTIVE: [&str; 4] = [
-    "PayCheckedInvoiceRequest",
-    "RunOnceRequest",
-    "RunOnceRequest.operation",
-    "SinglePayment",
-];
 const STATE: &str = "../state/proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -61,24 +45,5 @@ fn main() -> Result<(), Box<dyn Error>> {
     for module in MODULES {
         builder = builder.extern_path(format!(".ordain.{module}"), format!("::services::wire::{module}"));
     }
-    for name in NON_EXHAUSTIVE {
-        builder = builder.type_attribute(name, "#[non_exhaustive]");
-    }
-    builder.compile_fds(compiler.file_descriptor_set())?;
-    add_default_methods(&out.join("ordain.agent.v1.rs"))
-}
-
-/// Adds default methods for `ADDED_CALLS`. The generator's option for default methods is not used, because it would
-/// remove the associated stream types of the released traits.
-fn add_default_methods(file: &Path) -> Result<(), Box<dyn Error>> {
-    let mut code = std::fs::read_to_string(file)?;
-    for call in ADDED_CALLS {
-        // The leading spaces skip the client's method of the same name, which is declared `pub`.
-        let start = code.find(&format!("  async fn {call}("));
-        let end = start.and_then(|start| Some(start + code[start..].find(';')?));
-        let end = end.ok_or_else(|| format!("no server trait has the method {call}"))?;
-        let body = format!(" {{ drop(request); Err(tonic::Status::unimplemented({call:?})) }}");
-        code.replace_range(end..=end, &body);
-    }
-    Ok(std::fs::write(file, code)?)
+    Ok(builder.compile_fds(compiler.file_descriptor_set())?)
 }

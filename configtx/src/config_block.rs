@@ -39,6 +39,8 @@ pub enum ConfigBlockError {
     /// The payload is not a `common.ConfigEnvelope`.
     #[error("cannot decode config envelope: {0}")]
     Decode(#[from] prost::DecodeError),
+    #[error("config envelope {0}")]
+    Limit(#[from] LimitError),
     #[error("config envelope has no config")]
     NoConfig,
 }
@@ -64,9 +66,7 @@ impl ConfigBlock {
         };
         let opened = Opened::open(entry.clone())?;
         let data = without_mistyped::<ConfigEnvelope>(opened.data.clone());
-        limits::check_config_envelope(&data)
-            .and_then(|size| check(&size))
-            .map_err(prost::DecodeError::from)?;
+        limits::check_config_envelope(&data).and_then(|size| check(&size))?;
         let envelope = ConfigEnvelope::decode(data)?;
         Ok(Self {
             unknown_fields: UnknownFields::find(&opened.data),

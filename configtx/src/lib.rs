@@ -23,6 +23,7 @@
 //! | [`transition`], [`maintenance`] | checks a new config against its predecessor |
 //! | [`encode`] | encodes configs byte for byte as Fabric does |
 //! | [`bft`] | quorum, block policy and options of a BFT channel |
+//! | [`raft`] | quorum of a Raft channel |
 //! | [`block_verify`] | verifies a block against its predecessor and the current config |
 //! | [`chain_verify`] | verifies a chain of blocks in order |
 //! | [`system`] | channel creation through a system channel |
@@ -71,6 +72,7 @@ pub mod organization;
 pub mod outline;
 pub mod policy;
 pub mod policy_rule;
+pub mod raft;
 pub mod roster;
 pub mod severity;
 pub mod share;

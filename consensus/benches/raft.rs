@@ -55,7 +55,7 @@ fn main() {
         leader_wait: None,
     });
     run_on_one_thread(async {
-        run("solo, 64 a call", &SoloConsenter, envelopes).await;
+        run("solo, 64 a call", &SoloConsenter::default(), envelopes).await;
         run("raft of one member, 64 a call", &raft, envelopes).await;
     });
     println!("{} syncs of the raft log", log.syncs());

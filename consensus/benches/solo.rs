@@ -56,7 +56,7 @@ fn core(envelopes: usize) {
 /// Submits `call_len` envelopes per call from one caller, and either awaits or drops the tickets.
 async fn chain(what: &str, envelopes: usize, call_len: usize, wait: bool) {
     let (submission, support) = (submission(0), Arc::new(Tip::new(false)));
-    let chain = SoloConsenter
+    let chain = SoloConsenter::default()
         .handle_chain(
             Arc::clone(&support) as Arc<dyn ConsenterSupport>,
             ConsenterMetadata::default(),

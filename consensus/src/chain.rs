@@ -22,8 +22,9 @@ pub trait Chain: Send + Sync {
     /// Submits envelopes for ordering, in list order. Waits while the mailbox is full; if the future is dropped before
     /// it completes, nothing is submitted.
     ///
-    /// Returns `Ok` once the chain has accepted all envelopes; a graceful stop still orders them. The [`Tickets`]
-    /// resolve as envelopes become durable. Dropping them is free and does not cancel the submissions.
+    /// Returns `Ok` once the chain has queued all envelopes; a graceful stop still orders them. Clients receive SUCCESS
+    /// only through the [`Tickets`], which resolve as blocks become durable. Dropping them is free and does not cancel the
+    /// submissions.
     fn enqueue_all(&self, submissions: Vec<Submission>) -> BoxFuture<'_, Result<Tickets, EnqueueError>>;
 
     /// Submits one envelope. Streams should batch envelopes and call [`enqueue_all`](Self::enqueue_all), whose cost is
@@ -132,6 +133,9 @@ pub struct Submission {
     /// The config sequence, read before the envelope was validated. If the config has changed by the time it is
     /// ordered, the envelope is revalidated.
     pub config_seq: ConfigSeq,
+    /// The client accepts SUCCESS before the envelope is in a block, provided that the envelope is on this node's disk.
+    /// A chain that ignores this acknowledges the envelope with its block.
+    pub needs_save: bool,
 }
 
 impl Submission {
@@ -160,6 +164,7 @@ impl Submission {
             envelope,
             kind,
             config_seq,
+            needs_save: false,
         }
     }
 }

@@ -27,7 +27,8 @@
 //! |---|---|
 //! | `driver` | the parts that the drivers of solo, Raft and BFT share |
 //! | `cut_timer` | decides when solo and Raft cut a batch that is not full |
-//! | [`wal`] | the write-ahead log of all channels, for Raft and BFT |
+//! | [`saving`] | keeps acknowledged envelopes in the log until they are in a block |
+//! | [`wal`] | the write-ahead log of all channels |
 //! | [`fabric`] | converts the logs of Fabric's orderer to that log, and back |
 //! | [`solo`] | single-node ordering |
 //! | [`raft`] | crash fault tolerant ordering with Raft |
@@ -58,6 +59,7 @@ pub mod raft;
 pub mod request;
 mod request_map;
 pub mod requirements;
+pub mod saving;
 pub mod solo;
 pub mod stopped;
 pub mod support;

@@ -74,8 +74,7 @@ pub struct BftState {
     pub sequence: u64,
     /// Blocks decided in this view.
     pub decisions: u64,
-    /// 0: waiting for a proposal; 1: voting for a proposal; 2: a quorum has voted for it; 3: waiting for a new view.
-    pub phase: u64,
+    pub phase: BftPhase,
     /// The view to which this member has committed.
     pub committed_view: u64,
     /// The view that this member is requesting. Equals `committed_view` if the member has no reason to request a
@@ -86,6 +85,18 @@ pub struct BftState {
     /// Number of pooled requests from all members.
     pub waiting: u64,
     pub counts: BftCounts,
+}
+
+/// A member's progress with the next sequence. Metrics report the number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BftPhase {
+    #[default]
+    AwaitingProposal = 0,
+    /// The member is voting for a proposal.
+    Proposed = 1,
+    /// A quorum has voted for the proposal.
+    Prepared = 2,
+    AwaitingView = 3,
 }
 
 /// Counters since the start of the chain.

@@ -9,7 +9,7 @@ use configtx::outline;
 use prost::{DecodeError, Message};
 use protos::TxId;
 use protos::block::Hash;
-use protos::envelope::Opened;
+use protos::envelope::{Opened, header_type};
 use protos::hash::Sha256;
 use protos::limits::{Field, contents, fields};
 use protos::wire::common::HeaderType;
@@ -162,6 +162,17 @@ impl<'a> Identity<'a> {
             client: creators.hash(creator),
         }
     }
+}
+
+/// Returns the serialized update in a CONFIG envelope or in the wrapper of one. It stays the same when a leader wraps the
+/// update again.
+pub(crate) fn config_update(entry: &Bytes) -> Option<Bytes> {
+    let config = match HeaderType::try_from(header_type(entry)?).ok()? {
+        HeaderType::Config => Opened::open(entry.clone()).ok()?,
+        HeaderType::OrdererTransaction => configtx::system::wrapped_config(entry)?,
+        _ => return None,
+    };
+    Some(outline::last_update(config.data).ok()??.encode_to_vec().into())
 }
 
 impl Request {

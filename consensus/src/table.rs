@@ -132,11 +132,11 @@ impl ConsenterTable {
     }
 }
 
-/// Returns the built-in and [registered](register_consenter) consensus types. BFT shares the log of `raft`, so neither
-/// can run if `raft` is `None`.
+/// Returns the built-in and [registered](register_consenter) consensus types. All built-in types share the log of `raft`.
+/// If it is `None`, only solo can run, and acknowledges each envelope with its block.
 pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
-    let solo = ConsenterType::new(SoloConsenter);
     let wal = raft.as_ref().map(|raft| raft.node.wal.clone());
+    let solo = ConsenterType::new(SoloConsenter { wal: wal.clone() });
     let bft = ConsenterType {
         membership: Arc::new(BftValidator),
         validator: Arc::new(BftValidator),
@@ -154,7 +154,7 @@ pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
 
 pub(crate) fn requirements(kind: &str) -> Requirements {
     match kind {
-        SOLO => SoloConsenter.requirements(),
+        SOLO => SoloConsenter::default().requirements(),
         ETCDRAFT => RaftValidator.requirements(),
         BFT => BftValidator.requirements(),
         _ => {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn duplicate_and_built_in_names_cannot_be_registered() {
-        let register = |name| register_consenter(name, ConsenterType::new(SoloConsenter));
+        let register = |name| register_consenter(name, ConsenterType::new(SoloConsenter::default()));
         assert_eq!(register("own"), Ok(()));
         assert!(consenters(None).consenter("own").is_ok());
         assert_eq!(register("own"), Err(NameTaken { name: "own" }));

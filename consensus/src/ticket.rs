@@ -59,9 +59,7 @@ impl Placement {
                 ),
             }),
             Self::Unsupported => Err(TicketError::Dropped {
-                reason: format!(
-                    "{NOT_IDEMPOTENT}: the Raft leader runs Fabric or Ordain 0.2.0; submit a plain envelope"
-                ),
+                reason: format!("{NOT_IDEMPOTENT}: the Raft leader runs Fabric; submit a plain envelope"),
             }),
         }
     }
@@ -93,7 +91,7 @@ pub struct TimerToken(pub u64);
 /// Creates the sending and receiving halves for the outcomes of `count` submissions.
 pub fn tickets(count: usize) -> (Completion, Tickets) {
     let shared = Arc::new(Shared {
-        outcomes: Mutex::new(vec![None; count]),
+        slots: Mutex::new(vec![Slot::default(); count]),
         placements: OnceLock::new(),
         waker: AtomicWaker::new(),
     });
@@ -105,22 +103,32 @@ pub fn tickets(count: usize) -> (Completion, Tickets) {
 
 #[derive(Debug)]
 struct Shared {
-    outcomes: Mutex<Vec<Option<Outcome>>>,
+    slots: Mutex<Vec<Slot>>,
     /// Allocated only for idempotent submissions.
     placements: OnceLock<Vec<OnceLock<Placement>>>,
     waker: AtomicWaker,
 }
 
+#[derive(Clone, Debug, Default)]
+struct Slot {
+    outcome: Option<Outcome>,
+    /// The submission was saved before it had an outcome.
+    is_saved: bool,
+}
+
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Vec<Option<Outcome>>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Slot>> {
         // Each update leaves the list consistent, so poisoning can be ignored.
-        self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Polls the outcome at `index`, which must exist. Registers the waker first, so that no wake-up is missed.
     fn poll(&self, index: usize, context: &mut Context<'_>) -> Poll<Outcome> {
         self.waker.register(context.waker());
-        self.lock()[index].clone().map_or(Poll::Pending, Poll::Ready)
+        self.lock()[index]
+            .outcome
+            .clone()
+            .map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -141,6 +149,24 @@ impl Tickets {
     /// Returns true if all outcomes have been read.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Waits until submission `first`, which must exist, may be acknowledged because it is saved or in a durable block.
+    /// Returns how many consecutive submissions from there on may be acknowledged. Reads no outcome, so it is cancel safe.
+    pub fn acknowledged(&self, first: usize) -> impl Future<Output = Result<usize, TicketError>> {
+        std::future::poll_fn(move |context| {
+            self.shared.waker.register(context.waker());
+            let slots = self.shared.lock();
+            let is_durable = |slot: &&Slot| slot.is_saved || matches!(slot.outcome, Some(Ok(_)));
+            match (
+                slots[first..].iter().take_while(is_durable).count(),
+                &slots[first].outcome,
+            ) {
+                (0, Some(Err(error))) => Poll::Ready(Err(error.clone())),
+                (0, _) => Poll::Pending,
+                (count, _) => Poll::Ready(Ok(count)),
+            }
+        })
     }
 
     /// Returns the placement that belongs to the outcome that was read last.
@@ -200,12 +226,24 @@ impl Completion {
 
     /// Sets the outcome of those submissions in `range` that have none yet.
     pub fn resolve(&self, range: Range<usize>, outcome: &Outcome) {
+        self.update(range, |slot| slot.outcome = Some(outcome.clone()));
+    }
+
+    /// Reports that those submissions in `range` that have no outcome yet will be ordered even after a crash.
+    pub fn saved(&self, range: Range<usize>) {
+        self.update(range, |slot| slot.is_saved = true);
+    }
+
+    fn update(&self, range: Range<usize>, change: impl FnMut(&mut Slot)) {
         if Arc::strong_count(&self.shared) == 1 {
             return; // the tickets were dropped
         }
-        for slot in &mut self.shared.lock()[range] {
-            slot.get_or_insert_with(|| outcome.clone());
-        }
+        let mut slots = self.shared.lock();
+        slots[range]
+            .iter_mut()
+            .filter(|slot| slot.outcome.is_none())
+            .for_each(change);
+        drop(slots);
         self.shared.waker.wake();
     }
 }
@@ -235,6 +273,22 @@ mod tests {
             all,
             [Ok(BlockNumber(7)), Err(TicketError::Halted), Ok(BlockNumber(7))]
         );
+    }
+
+    #[test]
+    fn only_saved_or_ordered_submissions_are_acknowledged() {
+        let (completion, tickets) = tickets(4);
+        assert_eq!(tickets.acknowledged(0).now_or_never(), None);
+        completion.resolve(0..1, &Ok(BlockNumber(1)));
+        completion.resolve(2..3, &Err(TicketError::Halted));
+        completion.saved(1..4);
+        drop(completion);
+        assert_eq!(tickets.acknowledged(0).now_or_never(), Some(Ok(2)));
+        assert_eq!(
+            tickets.acknowledged(2).now_or_never(),
+            Some(Err(TicketError::Halted))
+        );
+        assert_eq!(tickets.acknowledged(3).now_or_never(), Some(Ok(1)));
     }
 
     #[test]

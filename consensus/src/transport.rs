@@ -78,17 +78,18 @@ impl From<VectoredMessage> for ClusterMessage {
     }
 }
 
-/// A sequence number for the envelopes that one run of a sender's chain forwards to the leader of one term.
+/// Identifies a forwarded envelope to the leader of one term. An envelope keeps its incarnation and number across terms and
+/// restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardMark {
     /// The leader's term.
     pub term: u64,
-    /// Identifies the current run of the sender's chain.
+    /// Identifies the run of the sender's chain that numbered the envelope.
     pub incarnation: u64,
     /// The sequence number, counting consecutively from 1. If the envelope is empty, no more envelopes up to this
     /// number will be sent.
     pub number: u64,
-    /// The id that the sender believes it has. Older versions omit it.
+    /// The id that the sender believes it has. The sender can omit it.
     pub sender: Option<ConsenterId>,
 }
 

@@ -130,7 +130,10 @@ pub enum MetadataError {
     Missing { slot: usize },
     /// The slot's content cannot be decoded.
     #[error("metadata slot {slot} does not decode: {source}")]
-    Decode { slot: usize, source: prost::DecodeError },
+    Decode {
+        slot: usize,
+        source: limits::BoundedDecodeError,
+    },
 }
 
 pub fn metadata(block: &Block, slot: usize) -> Result<Metadata, MetadataError> {
@@ -152,7 +155,7 @@ pub fn orderer_metadata(block: &Block) -> Result<Option<OrdererBlockMetadata>, M
         .map(Some)
         .map_err(|source| MetadataError::Decode {
             slot: SLOT_SIGNATURES,
-            source,
+            source: source.into(),
         })
 }
 
@@ -167,7 +170,7 @@ pub fn last_config(block: &Block) -> Result<BlockNumber, MetadataError> {
         .map(|last| BlockNumber(last.index))
         .map_err(|source| MetadataError::Decode {
             slot: SLOT_LAST_CONFIG,
-            source,
+            source: source.into(),
         })
 }
 
@@ -227,7 +230,7 @@ pub fn set_signatures(
 pub enum SealError {
     /// Not a `common.Block`.
     #[error("not a serialized block: {0}")]
-    Decode(#[from] prost::DecodeError),
+    Decode(#[from] limits::BoundedDecodeError),
     /// A block without its header.
     #[error("block has no header")]
     NoHeader,
@@ -312,7 +315,7 @@ impl SealedBlock {
 
     /// The decoded block; its byte fields share the memory of [`bytes`](Self::bytes).
     pub fn decode(&self) -> Result<Block, SealError> {
-        Ok(Block::decode(self.bytes.clone())?)
+        Block::decode(self.bytes.clone()).map_err(|error| SealError::Decode(error.into()))
     }
 
     /// Returns the number of the last config block, as recorded in the metadata. Verifies no signature.

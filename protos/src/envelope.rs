@@ -297,8 +297,7 @@ fn length_delimited(rest: &mut Bytes) -> Result<Bytes, prost::DecodeError> {
 }
 
 /// Returns an envelope that cannot be ordered, because its signature header is malformed. Broadcast reports
-/// maintenance mode before it notices that. Not part of the API.
-#[doc(hidden)]
+/// maintenance mode before it notices that.
 pub fn maintenance_probe(channel: &ChannelId) -> Bytes {
     let channel_header = ChannelHeader {
         r#type: HeaderType::EndorserTransaction as i32,

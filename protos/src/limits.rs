@@ -32,11 +32,13 @@ impl LimitError {
     }
 }
 
-impl From<LimitError> for DecodeError {
-    #[expect(deprecated, reason = "released error enums can only carry a `DecodeError`")]
-    fn from(error: LimitError) -> Self {
-        Self::new(format!("it {error}"))
-    }
+/// A message is malformed, or too large to decode.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BoundedDecodeError {
+    #[error("the message {0}")]
+    Limit(#[from] LimitError),
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
 }
 
 /// One field of a serialized message.
@@ -148,9 +150,9 @@ pub fn list_limit(bytes: usize) -> usize {
 }
 
 /// Decodes a message whose lists are in its first two levels, such as a block or its signatures, within [`list_limit`].
-pub fn decode<M: Message + Default>(message: Bytes) -> Result<M, DecodeError> {
+pub fn decode<M: Message + Default>(message: Bytes) -> Result<M, BoundedDecodeError> {
     check_elements(&message, 2, list_limit(message.len()))?;
-    M::decode(message)
+    Ok(M::decode(message)?)
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ fn explain_text(head: &[u8]) -> Option<&'static str> {
         _ if text.len() < TEXT_BYTES_MIN || text.iter().any(is_binary) => None,
         [b'{', ..] => Some("it is JSON; use the binary file, or convert it with ordain encode"),
         [b'<', ..] => Some("it is HTML or XML, probably an error page; download it again"),
+        [b'`', ..] => Some("it begins with a Markdown code fence; delete the fence's two lines"),
         _ if text.starts_with(b"-----BEGIN ") => Some("it is a PEM certificate or key; check the file name"),
         _ if text.iter().all(is_base64) => Some("it is base64 text; decode it with base64 -d first"),
         _ => None,
@@ -72,6 +73,7 @@ mod tests {
             (&b"\xef\xbb\xbf {\"header\": {\"number\": 0}}"[..], "JSON"),
             (&b"CiIaIOOwxEKY/BwU\r\nmvv0yA==\r\n"[..], "base64"),
             (&b"<!DOCTYPE html><p>Sign in"[..], "HTML"),
+            (&b"```json\n{\"plan\": 1}\n```"[..], "code fence"),
         ] {
             assert!(explain(bytes).unwrap().contains(word), "{word}");
         }

@@ -123,6 +123,6 @@ def measure_application(network: Network, program: Path, seconds: float) -> Figu
         time.sleep(seconds / 2)
     transactions = [one for one in application.finish() if one.start > started]
     faulty = [one for one in transactions if one.outcome != "committed"]
-    if faulty and network.load.recommended and not network.is_fabric:
+    if faulty and not network.is_fabric:
         raise BenchError(f"{len(faulty)} transactions failed or were lost, the first as {faulty[0]}")
     return figures(transactions)

@@ -7,8 +7,7 @@ from pathlib import Path
 from statistics import median
 
 from rows import (
-    FABRIC_DEFAULTS,
-    FABRIC_TUNED,
+    FABRIC,
     HEADLINES,
     ORDAIN,
     TABLES,
@@ -83,13 +82,12 @@ def published_medians(page: Path, table: Table, row: Row, figure: str) -> dict[s
 def summary(page: Path) -> Iterator[list[str]]:
     """Copy the headlines from the published tables, so that the two cannot disagree."""
     places = {row.name: (table, row) for table in TABLES for row in table.rows}
-    yield ["Load", "Measure", ORDAIN, FABRIC_DEFAULTS, FABRIC_TUNED]
-    yield ["---", "---", "--:", "--:", "--:"]
-    for name, title, figure, tuned in HEADLINES:
+    yield ["Load", "Measure", ORDAIN, FABRIC]
+    yield ["---", "---", "--:", "--:"]
+    for name, title, figure in HEADLINES:
         table, row = places[name]
         medians = published_medians(page, table, row, figure)
-        cells = (medians.get(system, "") for system in (ORDAIN, FABRIC_DEFAULTS, tuned))
-        yield [title, table.columns[figure], *cells]
+        yield [title, table.columns[figure], medians[ORDAIN], medians.get(FABRIC, "")]
 
 
 def format_table(lines: Iterator[list[str]]) -> str:

@@ -7,8 +7,6 @@ from typing import Literal, NamedTuple
 Figures = dict[str, float]
 ORDAIN, BASELINE, FABRIC, NATS, ETCD = "Ordain", "Baseline", "Fabric", "NATS JetStream", "etcd"
 PLAIN = "Ordain without idempotence"
-ORDAIN_DEFAULTS, FABRIC_DEFAULTS, FABRIC_TUNED = "Ordain, defaults", "Fabric, defaults", "Fabric, tuned"
-ORDAIN_50_MS, FABRIC_10_MS = "Ordain, only `BatchTimeout: 50ms`", "Fabric, `BatchTimeout: 10ms`"
 Fault = Literal["", "kill leader", "freeze leader", "kill source", "freeze source", "dead source", "rolling restart"]
 Dimension = Literal["members", "readers", "channels", "history", "blocks", "updates"]
 
@@ -29,8 +27,6 @@ class Load:
     batch_timeout: str = "200ms"
     cut_when_idle: bool = False
     short_timeouts: bool = False
-    # Whether Ordain's nodes have the recommended Broadcast settings.
-    recommended: bool = False
     # Fabric's best batch timeout for the load, if that differs.
     fabric_batch_timeout: str | None = None
     key: Literal["p256", "ed25519"] = "p256"
@@ -59,10 +55,6 @@ def with_default_timeouts(load: Load) -> Load:
     return replace(load, batch_timeout="200ms" if load.consensus == "BFT" else "2s", short_timeouts=False)
 
 
-def with_defaults(load: Load) -> Load:
-    return replace(with_default_timeouts(load), recommended=False)
-
-
 def for_fabric(load: Load) -> Load:
     acknowledge = "accepted" if load.kind in ("stop", "kill") else load.acknowledge
     return replace(load, acknowledge=acknowledge, batch_timeout=load.fabric_batch_timeout or load.batch_timeout)
@@ -71,11 +63,6 @@ def for_fabric(load: Load) -> Load:
 VARIANTS = {
     FABRIC: Variant(FABRIC, for_fabric),
     PLAIN: Variant(ORDAIN, lambda load: replace(load, acknowledge="committed")),
-    ORDAIN_DEFAULTS: Variant(ORDAIN, with_defaults),
-    FABRIC_DEFAULTS: Variant(FABRIC, with_defaults),
-    FABRIC_TUNED: Variant(FABRIC, lambda load: for_fabric(replace(load, short_timeouts=True))),
-    ORDAIN_50_MS: Variant(ORDAIN, lambda load: replace(load, recommended=False)),
-    FABRIC_10_MS: Variant(FABRIC, lambda load: replace(load, batch_timeout="10ms")),
 }
 
 
@@ -101,8 +88,6 @@ class Headline(NamedTuple):
     row: str
     title: str
     figure: str
-    # The system of the row that fills the column for tuned Fabric.
-    tuned: str = FABRIC
 
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
@@ -114,16 +99,7 @@ ORDAIN_FAILOVER = replace(FAILOVER, others=(BASELINE,))
 # Each stream starts at another node, and blocks are read from the first one. Fabric is not compared, because its
 # clients lose the envelopes that a killed node has accepted.
 OWN_FAILOVER = replace(ORDAIN_FAILOVER, receivers="leader last", connections=3)
-APPLICATION = Load(
-    kind="application",
-    others=(FABRIC,),
-    nodes=3,
-    rate=10,
-    batch_timeout="50ms",
-    fabric_batch_timeout="1ms",
-    short_timeouts=True,
-    recommended=True,
-)
+APPLICATION = Load(kind="application", others=(FABRIC,), nodes=3, rate=10, batch_timeout="50ms", short_timeouts=True)
 BFT_APPLICATION = replace(APPLICATION, consensus="BFT", nodes=4, batch_timeout="20ms")
 FAULTS: dict[Fault, str] = {
     "kill leader": "the leader is killed",
@@ -134,21 +110,18 @@ FAULTS: dict[Fault, str] = {
     "rolling restart": "rolling restart",
 }
 SINGLE_BLOCKS = Load(others=(), block_envelopes=1, connections=1)
-VARIABLES = replace(with_default_timeouts(APPLICATION), others=(ORDAIN_DEFAULTS, FABRIC_DEFAULTS, FABRIC_TUNED))
-BFT_VARIABLES = replace(with_default_timeouts(BFT_APPLICATION), others=VARIABLES.others)
 
-VARIABLES_LATENCY = [Row("variables-raft", "Raft", VARIABLES), Row("variables-bft", "BFT", BFT_VARIABLES)]
-VARIABLES_FAULTS = [
+DEFAULTS_LATENCY = [
+    Row("defaults-raft", "Raft", with_default_timeouts(APPLICATION)),
+    Row("defaults-bft", "BFT", with_default_timeouts(BFT_APPLICATION)),
+]
+DEFAULTS_FAULTS = [
     Row(f"{row.name}-kill-leader", f"{row.title}, the leader is killed", replace(row.load, fault="kill leader"))
-    for row in VARIABLES_LATENCY
+    for row in DEFAULTS_LATENCY
 ]
 APPLICATION_LATENCY = [
-    Row("app-10", "Raft, 10 per second", replace(APPLICATION, others=(FABRIC, FABRIC_10_MS))),
-    Row(
-        "app-busy",
-        "Raft, 250 per second",
-        replace(APPLICATION, others=(ORDAIN_50_MS, FABRIC), rate=250, fabric_batch_timeout=None),
-    ),
+    Row("app-10", "Raft, 10 per second", APPLICATION),
+    Row("app-busy", "Raft, 250 per second", replace(APPLICATION, rate=250)),
     Row("app-bft", "BFT, 10 per second", BFT_APPLICATION),
 ]
 
@@ -286,9 +259,10 @@ PACKAGES = [
 ]
 # The rows of the README's table.
 HEADLINES = [
-    Headline("variables-raft", "Application, 10 per second", "p50", FABRIC_TUNED),
-    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "stall", FABRIC_TUNED),
-    Headline("variables-raft-kill-leader", "The same, and the leader crashes", "failed", FABRIC_TUNED),
+    Headline("defaults-raft", "Application, 10 per second, default timeouts", "p50"),
+    Headline("defaults-raft-kill-leader", "The same, and the leader crashes", "stall"),
+    Headline("defaults-raft-kill-leader", "The same, and the leader crashes", "failed"),
+    Headline("app-busy", "Application, 250 per second, `BatchTimeout: 50ms`", "p50"),
     Headline("raft-0", "3 Raft nodes, full load of 3.5 KB sent to the leader", "rate"),
     Headline("bft-leader-0", "4 BFT nodes, full load of 3.5 KB sent to the leader", "rate"),
 ]
@@ -307,8 +281,8 @@ PACKAGE_CPU = {
     "node_prepared": "Node.js, prepared, µs",
 }
 TABLES = [
-    Table("variables", LATENCY | UNCONFIRMED, VARIABLES_LATENCY, has_ratios=False),
-    Table("variables-faults", STALL | UNCONFIRMED, VARIABLES_FAULTS, has_ratios=False),
+    Table("defaults", LATENCY | UNCONFIRMED, DEFAULTS_LATENCY, has_ratios=False),
+    Table("defaults-faults", STALL | UNCONFIRMED, DEFAULTS_FAULTS, has_ratios=False),
     Table("application", LATENCY | UNCONFIRMED, APPLICATION_LATENCY),
     *(Table(name, STALL | UNCONFIRMED, rows, has_ratios=False) for name, rows in APPLICATION_FAULTS.items()),
     Table("one-node", RATE | MEDIAN | CPU, ONE_NODE),

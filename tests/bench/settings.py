@@ -30,7 +30,7 @@ BFT_OPTIONS = {
     "IncomingMessageBufferSize": 200,
     "RequestPoolSize": 100_000,
 }
-# Everything that depends on `short_timeouts` or `recommended` is from `docs/operating/migrate-tune.md`.
+# Everything that depends on `short_timeouts` is from `docs/operating/migrate-tune.md`.
 SHORT_RAFT_OPTIONS = {"TickInterval": "100ms"}
 SHORT_BFT_OPTIONS = {
     "RequestComplainTimeout": "10s",
@@ -51,13 +51,7 @@ class Node(NamedTuple):
 
 def broadcast_variables(load: Load) -> dict[str, str]:
     """Return the settings that only Ordain has. Fabric would refuse them in its file."""
-    values = {"CUTWHENIDLE": "true"} if load.cut_when_idle else {}
-    if load.recommended:
-        values = {"CUTWHENIDLE": "true", "MINCUTINTERVAL": "50ms"}
-        # On BFT, the manual recommends this level only with short timeouts.
-        if load.consensus != "BFT" or load.short_timeouts:
-            values["ACKNOWLEDGE"] = "committed"
-    return {f"ORDERER_GENERAL_BROADCAST_{key}": value for key, value in values.items()}
+    return {"ORDERER_GENERAL_BROADCAST_CUTWHENIDLE": "true"} if load.cut_when_idle else {}
 
 
 def node_settings(load: Load, node: Node) -> dict[str, object]:

@@ -13,7 +13,6 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 from application import (
@@ -158,7 +157,7 @@ def measure_index(options: argparse.Namespace) -> None:
 
 
 def observe_application(options: argparse.Namespace, load: Load, moves: bool) -> Figures:
-    with fabric_network(options, replace(load, recommended=False)) as trial:
+    with fabric_network(options, load) as trial:
         application = Application(Peer(trial.network, options.peer), load.rate or 0)
         time.sleep(application.warm_up_seconds)
         started, other = now_ms(), trial.ordain if moves else trial.fabric

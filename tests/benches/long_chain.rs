@@ -14,11 +14,11 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::{BroadcastOptions, submit_all};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::genesis::BatchSpec;
 use ledger::factory::INDEX;
 use protos::BlockNumber;
+use sdk::broadcast::{BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::cpu::{self, CpuTimes};
 use tests::fixture::network::{Network, NetworkSpec};
 use tests::fixture::process::READY;

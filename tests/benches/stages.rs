@@ -281,6 +281,7 @@ fn order(limits: BatchConfig, batch: Vec<Envelope>) -> Vec<Action> {
             envelope,
             kind: SubmissionKind::Normal,
             config_seq: ConfigSeq(0),
+            needs_save: false,
         };
         core.step(Event::Submitted { ticket, submission }, &Unchanged, &mut actions);
     }

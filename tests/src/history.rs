@@ -25,7 +25,7 @@ pub struct Write {
 pub enum Outcome {
     /// Acknowledged at level `committed`, at this time. The envelope is in the chain.
     Committed(Duration),
-    /// Acknowledged at level `accepted`. A crash may lose the envelope.
+    /// Acknowledged at level `accepted`. The envelope is in the chain after its node's next healthy period.
     Accepted,
     /// The envelope is not in any block.
     Rejected,
@@ -66,12 +66,14 @@ pub struct History {
     pub writes: Vec<Write>,
     pub reads: Vec<Read>,
     pub healthy: Vec<HealthyPeriod>,
+    /// The times at which nodes lost the envelopes that they had saved.
+    pub lost_disks: Vec<(usize, Duration)>,
 }
 
 /// A broken guarantee. `write` is an index into [`History::writes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// A committed envelope is not in the chain.
+    /// An acknowledged envelope is not in the chain.
     Lost { write: usize },
     /// Block `second` repeats an envelope from block `first`.
     Duplicate { first: u64, second: u64 },
@@ -139,11 +141,26 @@ impl History {
             }
         }
         for (index, write) in self.writes.iter().enumerate() {
-            if matches!(write.outcome, Outcome::Committed(_)) && !ordered.contains_key(&write.envelope) {
+            if !ordered.contains_key(&write.envelope) && self.is_owed(write) {
                 violations.push(Violation::Lost { write: index });
             }
         }
         violations
+    }
+
+    /// Whether the chain must contain the envelope.
+    fn is_owed(&self, write: &Write) -> bool {
+        let is_next =
+            |period: &&HealthyPeriod| period.start > write.sent && period.members.contains(&write.node);
+        let keeps_disk = |period: &HealthyPeriod| {
+            let mut losses = self.lost_disks.iter();
+            !losses.any(|(node, at)| *node == write.node && (write.sent..=period.start).contains(at))
+        };
+        match write.outcome {
+            Outcome::Committed(_) => true,
+            Outcome::Accepted => self.healthy.iter().find(is_next).is_some_and(keeps_disk),
+            Outcome::Rejected | Outcome::Unknown => false,
+        }
     }
 
     /// Walks the chain backwards, checking that no envelope was sent after one of its successors was known to be
@@ -259,6 +276,17 @@ mod tests {
     fn missing_committed_envelope_is_lost() {
         let history = history(&[(0, Committed(at(1)))]);
         assert_eq!(history.check(&chain(&[&[]])), [Lost { write: 0 }]);
+    }
+
+    #[test]
+    fn missing_accepted_envelope_is_lost_unless_its_disk_was() {
+        let mut history = history(&[(0, Accepted), (4, Committed(at(5)))]);
+        let (start, end, members) = (at(3), at(6), vec![0]);
+        history.healthy.push(HealthyPeriod { start, end, members });
+        history.lost_disks = vec![(1, at(1)), (0, at(7))];
+        assert_eq!(history.check(&chain(&[&[1]])), [Lost { write: 0 }]);
+        history.lost_disks.push((0, at(1)));
+        assert_eq!(history.check(&chain(&[&[1]])), []);
     }
 
     #[test]

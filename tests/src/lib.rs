@@ -19,7 +19,7 @@
 //! | `operator` | random sequences of the commands that change a running network, on random networks |
 //! | `conformance` | the vectors of `tests/vectors`, run through the code paths of the node |
 //! | `simulation` | simulated clusters, one per seed; in the crate `simulation` |
-//! | `compatibility` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
+//! | `docs` | consistency of the docs with the code: rules and their tests, crate dependencies, links, message texts |
 //! | `hsm` | nodes, `ordain` and agents with their keys in a token; needs `softhsm2` |
 //! | `root` | cut links, full disks, an installation; needs root |
 //! | `chaos` | real nodes under random faults, under heavy load and with a faulty BFT member; needs root |

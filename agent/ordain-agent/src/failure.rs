@@ -5,11 +5,11 @@ use std::io;
 
 use ::settings::{Listen, SettingsError};
 use cli::Failure;
-use client::connection::ConnectError;
-use client::connection_file::ConnectionFileError;
-use client::yaml::{YamlError, YamlFault};
 use http_server::operations::systemd::{is_permanent, settings_exit_status};
+use sdk::connection::ConnectError;
+use sdk::connection_file::ConnectionFileError;
 use tonic::{Code, Status};
+use yaml::{YamlError, YamlFault};
 
 use crate::refusal::CODE;
 
@@ -43,6 +43,10 @@ pub(crate) fn cannot_listen(section: &str, listen: &Listen, error: &io::Error) -
 
 /// Converts an error status from the agent.
 pub(crate) fn status(status: &Status) -> Failure {
+    if status.code() == Code::Unimplemented {
+        return Failure::new("the agent does not support this call")
+            .hint("restart the agent with this version");
+    }
     let failure = match status.message() {
         "" => Failure::new(format!("the agent terminated the call ({})", status.code())),
         message => Failure::new(message),
@@ -109,7 +113,7 @@ mod tests {
 
     #[test]
     fn channel_rejection_includes_a_hint() {
-        let failure = status(&refuse(services::Code::Poor));
+        let failure = status(&refuse(services::Code::InsufficientFunds));
         assert!(failure.to_string().starts_with("POOR: "), "{failure}");
         assert!(failure.next().unwrap().contains("ordain-agent balance"));
     }

@@ -54,7 +54,6 @@ codes! {
     OtherAgentRefused = "other_agent_refused",
     GuardRejectsStates = "guard_rejects_states",
     GuardBlocksPayments = "guard_blocks_payments",
-    GuardUnbound = "guard_unbound",
     PartnerIsOnlyGuard = "partner_is_only_guard",
     ContractUrgent = "contract_urgent",
     SwapChannelBlocked = "swap_channel_blocked",

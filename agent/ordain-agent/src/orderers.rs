@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::connection::Target;
-use client::connection_file::{ConnectionFile, ConnectionFileError};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
 use futures::future::join_all;
+use sdk::connection::Target;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tokio::time::timeout;
 
 /// Timeout for an orderer's response.

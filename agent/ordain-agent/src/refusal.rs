@@ -41,7 +41,7 @@ pub(crate) fn refuse_because(code: Code, reason: Option<&str>) -> Status {
             Grpc::PermissionDenied,
             "this member is not authorized to send the message",
         ),
-        Code::Poor => (
+        Code::InsufficientFunds => (
             Grpc::FailedPrecondition,
             "insufficient available balance, or the issuer's limit has been reached",
         ),

@@ -11,7 +11,6 @@ use ::settings::kind::go_duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use client::yaml::{self, Cursor, YamlError, YamlFault};
 use configtx::duration::GoDuration;
 use listeners::ethereum::parse_address;
 use prost::Message as _;
@@ -21,6 +20,7 @@ use services::wire::setup::asset::Source;
 use services::wire::setup::{
     Asset, IdentitySignature, Issuer, Module, Outside, Setup, SignedSetup, Voter, Windows,
 };
+use yaml::{Cursor, YamlError, YamlFault};
 
 const KEYS: [&str; 11] = [
     "sequence",

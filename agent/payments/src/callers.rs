@@ -135,7 +135,7 @@ mod tests {
         callers.decide(3, Ok(())); // from an earlier run
         callers.decide(4, Ok(()));
         assert!(of_first.try_recv().is_err(), "one is missing");
-        callers.decide(5, Err(PaymentError::Poor));
+        callers.decide(5, Err(PaymentError::InsufficientFunds));
         let (number, responses) = of_first.try_recv().unwrap();
         assert_eq!(number, 4);
         let are_made: Vec<_> = responses.iter().map(Result::is_ok).collect();

@@ -30,7 +30,7 @@ pub enum PaymentError {
     #[error("the other member declined the offer: {0}")]
     Declined(String),
     #[error("insufficient balance in the payment channel")]
-    Poor,
+    InsufficientFunds,
     /// The members did not agree on the change.
     #[error("{0}")]
     PassedOver(Verdict),
@@ -135,7 +135,6 @@ pub enum PaymentError {
 
 impl PaymentError {
     /// Returns what this error proves about the request that it ends.
-    #[doc(hidden)]
     pub fn outcome(&self) -> Outcome {
         match self {
             // The partner keeps the signature on an offer, and a rejected opening can be replayed.
@@ -147,7 +146,7 @@ impl PaymentError {
             | Self::Stopping => Outcome::Undecided(self.to_string()),
             Self::Unknown { .. }
             | Self::NoPartner { .. }
-            | Self::Poor
+            | Self::InsufficientFunds
             | Self::PassedOver(_)
             | Self::Request(_)
             | Self::Unchecked
@@ -171,7 +170,7 @@ impl PaymentError {
     pub(super) fn from_verdict(verdict: Verdict) -> Option<Self> {
         match verdict {
             Verdict::Good => None,
-            Verdict::Poor => Some(Self::Poor),
+            Verdict::InsufficientFunds => Some(Self::InsufficientFunds),
             verdict => Some(Self::PassedOver(verdict)),
         }
     }
@@ -191,7 +190,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Good => "the request was applied",
-            Self::Poor => "insufficient balance in the payment channel",
+            Self::InsufficientFunds => "insufficient balance in the payment channel",
             Self::Bad => "the amounts are invalid for this payment channel",
             Self::Locked => "funds in the payment channel are still locked by routed payments or sub-channels",
             Self::Full => {

@@ -31,7 +31,7 @@
 //! | [`watch`] | guards, which refute an outdated state with the latest one |
 //! | [`arbitrator`] | decides when to close a payment channel, and resolves its contracts |
 //! | [`preimages`] | preimages of hash locks |
-//! | `migration` | records and guards of earlier versions |
+//! | `migration` | converts stored records from earlier formats |
 //! | [`wire`] | messages between agents, and records |
 //! | `info`, `waiting`, `error` | status, reasons for delayed payments, and errors |
 
@@ -84,9 +84,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::preimages::{Hash, Preimages};
-use crate::watch::Ct;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Finish, Pay, Verdict};
 use callers::CallResults;
@@ -111,12 +111,12 @@ use routes::registry::Locks;
 pub use routes::{Invoice, InvoiceError};
 pub use start::UnknownChannels;
 use state::account::{Account, AccountKey};
-use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
 use state::operations::Key;
 use state::replica::Replica;
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 use state::wire::settlement::Signed;
 use task::{ChangeRequest, Command, Waiting};
 pub use waiting::GuardTrouble;
@@ -232,55 +232,36 @@ struct ChannelHandle {
     /// When the agent added the payment channel.
     added: Instant,
     /// Cancelled when the payment channel must be closed.
-    closing: Ct,
+    closing: CancellationToken,
 }
 
 pub struct Parts {
-    pub life: TaskGroup,
+    pub tasks: TaskGroup,
     pub key: AccountKey,
     pub replica: Replica,
     pub submitter: Submitter,
     pub store: Store,
     pub links: Links,
     pub guards: Guards,
-    pub heard: mpsc::Receiver<PeerEvent>,
+    pub peer_events: mpsc::Receiver<PeerEvent>,
     pub partners: BTreeMap<String, tokio::sync::watch::Receiver<Option<Account>>>,
+    /// The address of each partner, so that its account is known after a restart.
+    pub addresses: BTreeMap<String, String>,
     pub terms: Terms,
+    /// The policy for payment channels that have no record.
+    pub unknown_channels: UnknownChannels,
+    /// The number of remote guards that must confirm each state.
+    pub confirmations: NonZeroUsize,
 }
 
 impl Payments {
     /// Resumes all stored payment channels. Must be called within a runtime.
     pub fn start(parts: Parts) -> Result<Self, StoreError> {
-        Self::start_with(parts, UnknownChannels::default())
-    }
-
-    /// Like `start`, with a policy for payment channels that have no record.
-    pub fn start_with(parts: Parts, unknown_channels: UnknownChannels) -> Result<Self, StoreError> {
-        Self::start_with_confirmations(parts, unknown_channels, NonZeroUsize::MIN)
-    }
-
-    /// Like `start_with`, with the number of remote guards that must confirm each state.
-    pub fn start_with_confirmations(
-        parts: Parts,
-        unknown_channels: UnknownChannels,
-        confirmations: NonZeroUsize,
-    ) -> Result<Self, StoreError> {
-        Self::start_with_addresses(parts, unknown_channels, confirmations, &BTreeMap::new())
-    }
-
-    /// Like `start_with_confirmations`, with the address of each partner, so that its account is known after a restart.
-    #[doc(hidden)]
-    pub fn start_with_addresses(
-        parts: Parts,
-        unknown_channels: UnknownChannels,
-        confirmations: NonZeroUsize,
-        addresses: &BTreeMap<String, String>,
-    ) -> Result<Self, StoreError> {
-        let partners = Partners::start(parts.partners, addresses, &parts.store, &parts.life)?;
+        let partners = Partners::start(parts.partners, &parts.addresses, &parts.store, &parts.tasks)?;
         let received_log = ReceivedLog::open(parts.store.clone())?;
         let payments = Self(Arc::new(Shared {
             preimages: Preimages::open(parts.store.clone())?,
-            task_group: parts.life,
+            task_group: parts.tasks,
             key: parts.key,
             replica: parts.replica,
             submitter: parts.submitter,
@@ -289,8 +270,8 @@ impl Payments {
             links: parts.links,
             guards: parts.guards,
             terms: parts.terms,
-            unknown_channels,
-            confirmations,
+            unknown_channels: parts.unknown_channels,
+            confirmations: parts.confirmations,
             partners,
             handles: Mutex::default(),
             accepting: Mutex::default(),
@@ -313,7 +294,10 @@ impl Payments {
         for task in tasks {
             payments.0.task_group.spawn(task);
         }
-        payments.0.task_group.spawn(payments.clone().begin(parts.heard));
+        payments
+            .0
+            .task_group
+            .spawn(payments.clone().begin(parts.peer_events));
         Ok(payments)
     }
 
@@ -336,7 +320,6 @@ impl Payments {
 
     /// Like [`pay_all`](Self::pay_all), but waits for the payout if a dispute starts. The outcome of the first payment
     /// is stored under `key`.
-    #[doc(hidden)]
     pub async fn pay_until_decided(
         &self,
         id: &Id,
@@ -491,7 +474,3 @@ impl ChannelHandle {
         u32::try_from(index).ok()
     }
 }
-
-/// Former name of [`ReceivedPayment`].
-#[deprecated(note = "renamed to `ReceivedPayment`")]
-pub type Received = ReceivedPayment;

@@ -20,8 +20,7 @@ const FRAME_BYTES_MAX: usize = 4 << 20;
 /// Maximum total size of the messages batched into one frame.
 const SHARED_BYTES_MAX: usize = 1 << 20;
 const CHALLENGE_BYTES: usize = 32;
-/// Prefix of a challenge that is derived from the session. Agents up to 0.2.0 send random bytes. The prefix is signed,
-/// so it cannot be removed in transit.
+/// Prefix of a challenge that is derived from the session.
 const BOUND: &[u8] = b"tls-bind";
 const HELLO: Purpose = Purpose {
     module: "payments",
@@ -29,15 +28,16 @@ const HELLO: Purpose = Purpose {
 };
 
 /// Keying material that is unique to one TLS session, and equal at both of its ends.
-pub(crate) type Session = [u8; 32];
+pub type Session = [u8; 32];
 
 type Framing<S> = Framed<S, LengthDelimitedCodec>;
 
 /// The statements that an agent makes about itself in the handshake.
 #[derive(Default)]
-pub(crate) struct Introduction {
-    pub(crate) instance: Bytes,
-    pub(crate) organisation: String,
+pub struct Introduction {
+    pub instance: Bytes,
+    pub organisation: String,
+    pub asks_for_guard: bool,
 }
 
 /// An authenticated connection to another member.
@@ -45,12 +45,10 @@ pub struct PeerConnection<S> {
     pub account: Account,
     /// The peer asks this agent to guard its payment channels.
     pub asks_for_guard: bool,
-    /// Identifies the peer's process. Empty for older versions.
+    /// Identifies the peer's process.
     pub(crate) instance: Bytes,
-    /// The MSP ID that the peer has stated, unverified. Empty for older versions.
+    /// The MSP ID that the peer has stated, unverified.
     pub(crate) stated_organisation: String,
-    /// The peer has signed this TLS session. Otherwise its handshake may have been relayed.
-    pub(crate) is_bound: bool,
     framing: Framing<S>,
 }
 
@@ -62,41 +60,6 @@ fn wrong(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
 }
 
-/// Authenticates both members to each other. Both sides call this. The handshake is not bound to a TLS session;
-/// [`Links`](crate::links::Links) makes connections that are.
-pub async fn meet<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: S,
-    key: &AccountKey,
-    channel: &ChannelTag,
-    asks_for_guard: bool,
-) -> io::Result<PeerConnection<S>> {
-    let introduction = Introduction::default();
-    meet_as(&introduction, None, stream, key, channel, asks_for_guard).await
-}
-
-/// Like `meet`, in a simulated TLS session.
-#[cfg(any(test, feature = "simulation"))]
-#[doc(hidden)]
-pub async fn meet_in_session<S: AsyncRead + AsyncWrite + Unpin>(
-    stream: S,
-    key: &AccountKey,
-    channel: &ChannelTag,
-    asks_for_guard: bool,
-    session: Session,
-) -> io::Result<PeerConnection<S>> {
-    let introduction = Introduction::default();
-    meet_as(&introduction, Some(session), stream, key, channel, asks_for_guard).await
-}
-
-/// A [`Frame`] with a [`Proof`]. Outside code constructs those types, so they cannot gain a field.
-#[derive(prost::Message)]
-struct ProofFrame {
-    #[prost(message, optional, tag = "2")]
-    proof: Option<Proof>,
-    #[prost(string, tag = "4")]
-    organisation: String,
-}
-
 fn challenge(session: Option<Session>) -> Bytes {
     match session {
         Some(session) => [BOUND, &session[BOUND.len()..]].concat().into(),
@@ -104,14 +67,13 @@ fn challenge(session: Option<Session>) -> Bytes {
     }
 }
 
-/// Like `meet`, but also sends an introduction and binds the handshake to the session.
-pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
-    introduction: &Introduction,
-    session: Option<Session>,
+/// Authenticates both members to each other. Both sides call this. Only a connection without TLS has no `session`.
+pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
+    session: Option<Session>,
     key: &AccountKey,
     channel: &ChannelTag,
-    asks_for_guard: bool,
+    introduction: Introduction,
 ) -> io::Result<PeerConnection<S>> {
     let mut framing = LengthDelimitedCodec::builder()
         .max_frame_length(FRAME_BYTES_MAX)
@@ -119,14 +81,14 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     let own = Hello {
         account: key.account().to_bytes(),
         challenge: challenge(session),
-        asks_for_guard,
+        asks_for_guard: introduction.asks_for_guard,
     };
     let hello = Frame {
         hello: Some(own.clone()),
         ..Frame::default()
     };
     framing.send(Bytes::from(hello.encode_to_vec())).await?;
-    let theirs = read::<Frame>(framing.next().await)?
+    let theirs = read(framing.next().await)?
         .hello
         .ok_or_else(|| wrong("expected a Hello frame"))?;
     let account =
@@ -134,10 +96,9 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     if theirs.challenge.len() != CHALLENGE_BYTES {
         return Err(wrong("the Hello frame has no valid challenge"));
     }
-    let is_bound = session.is_some() && theirs.challenge.starts_with(BOUND);
-    if is_bound && theirs.challenge != own.challenge {
+    if session.is_some() && theirs.challenge != own.challenge {
         return Err(wrong(
-            "the handshake belongs to another TLS session; remove any proxy that terminates TLS between the agents",
+            "the handshake is not bound to this TLS session; remove any proxy that terminates TLS between the agents",
         ));
     }
     if theirs == own {
@@ -148,14 +109,15 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
     let signature = key.sign(HELLO, channel, &both(&own, &theirs));
     let proof = Proof {
         signature,
-        instance: introduction.instance.clone(),
+        instance: introduction.instance,
     };
-    let sent = ProofFrame {
+    let sent = Frame {
         proof: Some(proof),
-        organisation: introduction.organisation.clone(),
+        organisation: introduction.organisation,
+        ..Frame::default()
     };
     framing.send(Bytes::from(sent.encode_to_vec())).await?;
-    let received: ProofFrame = read(framing.next().await)?;
+    let received = read(framing.next().await)?;
     let proof = received.proof.ok_or_else(|| wrong("expected a Proof frame"))?;
     let claim = Claim::new(HELLO, channel, account, &both(&theirs, &own), &proof.signature);
     if !claim.is_some_and(|claim| claim.verify()) {
@@ -168,15 +130,14 @@ pub(crate) async fn meet_as<S: AsyncRead + AsyncWrite + Unpin>(
         asks_for_guard: theirs.asks_for_guard,
         instance: proof.instance,
         stated_organisation: received.organisation,
-        is_bound,
         framing,
     })
 }
 
-fn read<M: prost::Message + Default>(frame: Option<io::Result<BytesMut>>) -> io::Result<M> {
+fn read(frame: Option<io::Result<BytesMut>>) -> io::Result<Frame> {
     let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
     // Decoding a slice copies the fields. Otherwise each queued request could keep a whole frame in memory.
-    M::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
+    Frame::decode(&frame[..]).map_err(|error| wrong(&error.to_string()))
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
@@ -201,13 +162,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PeerConnection<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Incoming<S> {
     pub async fn messages(&mut self) -> io::Result<Vec<PairMessage>> {
-        Ok(read::<Frame>(self.0.next().await)?.messages)
+        Ok(read(self.0.next().await)?.messages)
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
     /// Sends messages in as few frames and writes as possible.
-    pub async fn say(&mut self, messages: Vec<PairMessage>) -> io::Result<()> {
+    pub async fn send(&mut self, messages: Vec<PairMessage>) -> io::Result<()> {
         let (mut frame, mut bytes) = (Frame::default(), 0);
         for message in messages {
             let more = message.encoded_len();
@@ -224,16 +185,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
     }
 }
 
-/// Former name of [`PeerConnection`].
-#[deprecated(note = "renamed to `PeerConnection`")]
-pub type Met<S> = PeerConnection<S>;
-
 #[cfg(test)]
 mod tests {
-    use tokio::io::AsyncWriteExt as _;
+    use tokio::io::{AsyncWriteExt as _, DuplexStream};
 
     use super::*;
     use state::testing::key;
+
+    async fn without_tls(
+        stream: DuplexStream,
+        key: &AccountKey,
+        channel: &ChannelTag,
+        asks_for_guard: bool,
+    ) -> io::Result<PeerConnection<DuplexStream>> {
+        let introduction = Introduction {
+            asks_for_guard,
+            ..Introduction::default()
+        };
+        handshake(stream, None, key, channel, introduction).await
+    }
 
     #[tokio::test]
     async fn handshake_authenticates_both_accounts() {
@@ -241,8 +211,8 @@ mod tests {
         let channel = ChannelTag([1; 32]);
         let (alice, bob) = (key(1), key(2));
         let (to_bob, to_alice) = tokio::join!(
-            meet(here, &alice, &channel, false),
-            meet(there, &bob, &channel, false)
+            without_tls(here, &alice, &channel, false),
+            without_tls(there, &bob, &channel, false)
         );
         let (to_bob, to_alice) = (to_bob.unwrap(), to_alice.unwrap());
         assert_eq!(
@@ -251,7 +221,7 @@ mod tests {
         );
         let (mut outgoing, _) = to_bob.split();
         let (_, mut incoming) = to_alice.split();
-        outgoing.say(vec![PairMessage::default()]).await.unwrap();
+        outgoing.send(vec![PairMessage::default()]).await.unwrap();
         assert_eq!(incoming.messages().await.unwrap().len(), 1);
         let large = PairMessage {
             id: vec![0; SHARED_BYTES_MAX].into(),
@@ -264,35 +234,33 @@ mod tests {
             }
         };
         // The total exceeds the frame size limit.
-        let (sent, ()) = tokio::join!(outgoing.say(vec![large; 5]), reading);
+        let (sent, ()) = tokio::join!(outgoing.send(vec![large; 5]), reading);
         sent.unwrap();
     }
 
-    /// Runs a handshake through a relay that edits each Hello. Returns whether each side sees a bound peer, or `None`
-    /// if it rejects the handshake.
-    async fn relayed(sessions: [Option<Session>; 2], edit: fn(&mut Hello)) -> [Option<bool>; 2] {
+    /// Runs a handshake through a relay that edits each Hello. Returns whether each side accepts it.
+    async fn relayed(sessions: [Option<Session>; 2], edit: fn(&mut Hello)) -> [bool; 2] {
         let [(alice, near), (bob, far)] = [(); 2].map(|()| tokio::io::duplex(1024));
         let [(to_alice, from_alice), (to_bob, from_bob)] =
             [near, far].map(|end| Framed::new(end, LengthDelimitedCodec::new()).split::<Bytes>());
         for (from, to) in [(from_alice, to_bob), (from_bob, to_alice)] {
             let edited = from.map(move |frame| {
-                let mut frame: Frame = read(Some(frame))?;
+                let mut frame = read(Some(frame))?;
                 frame.hello.iter_mut().for_each(edit);
                 Ok(frame.encode_to_vec().into())
             });
             tokio::spawn(edited.forward(to));
         }
         let side = async |stream, number, session| {
-            let peer = meet_as(
-                &Introduction::default(),
-                session,
+            handshake(
                 stream,
+                session,
                 &key(number),
                 &ChannelTag([1; 32]),
-                false,
+                Introduction::default(),
             )
-            .await;
-            peer.ok().map(|peer| peer.is_bound)
+            .await
+            .is_ok()
         };
         tokio::join!(side(alice, 1, sessions[0]), side(bob, 2, sessions[1])).into()
     }
@@ -300,15 +268,16 @@ mod tests {
     #[tokio::test]
     async fn handshake_cannot_be_relayed_or_downgraded() {
         let (one, other) = (Some([1; 32]), Some([2; 32]));
-        assert_eq!(relayed([one, one], |_| ()).await, [Some(true); 2]);
-        assert_eq!(relayed([one, None], |_| ()).await, [Some(false); 2]);
+        assert_eq!(relayed([one, one], |_| ()).await, [true; 2]);
+        assert_eq!(relayed([None, None], |_| ()).await, [true; 2]);
+        assert_eq!(relayed([one, None], |_| ()).await, [false; 2]);
         let edits: [fn(&mut Hello); 3] = [
             |_| (),
             |hello| hello.challenge = challenge(None),
             |hello| hello.challenge = challenge(Some([3 - hello.challenge[31]; 32])),
         ];
         for edit in edits {
-            assert_eq!(relayed([one, other], edit).await, [None; 2]);
+            assert_eq!(relayed([one, other], edit).await, [false; 2]);
         }
     }
 
@@ -317,7 +286,14 @@ mod tests {
         let (here, there) = tokio::io::duplex(1024);
         let (mut from, mut to) = tokio::io::split(there);
         tokio::spawn(async move { tokio::io::copy(&mut from, &mut to).await });
-        let peer = meet_in_session(here, &key(1), &ChannelTag([1; 32]), false, [1; 32]).await;
+        let peer = handshake(
+            here,
+            Some([1; 32]),
+            &key(1),
+            &ChannelTag([1; 32]),
+            Introduction::default(),
+        )
+        .await;
         assert!(peer.is_err());
     }
 
@@ -328,12 +304,12 @@ mod tests {
         let channel = ChannelTag([1; 32]);
         let (alice, bob) = (key(1), key(2));
         let client = async {
-            let peer = meet(here, &alice, &channel, true).await.unwrap();
+            let peer = without_tls(here, &alice, &channel, true).await.unwrap();
             let mut stream = peer.into_stream();
             stream.write_all(b"guard me").await.unwrap();
             stream
         };
-        let (_client, peer) = tokio::join!(client, meet(there, &bob, &channel, false));
+        let (_client, peer) = tokio::join!(client, without_tls(there, &bob, &channel, false));
         let peer = peer.unwrap();
         assert!(peer.asks_for_guard);
         let mut sent = [0; 8];
@@ -347,8 +323,8 @@ mod tests {
         let (alice, bob) = (key(1), key(2));
         let (channel, other) = (ChannelTag([1; 32]), ChannelTag([2; 32]));
         let (first, second) = tokio::join!(
-            meet(here, &alice, &channel, false),
-            meet(there, &bob, &other, false)
+            without_tls(here, &alice, &channel, false),
+            without_tls(there, &bob, &other, false)
         );
         assert!(first.is_err() && second.is_err());
     }
@@ -359,8 +335,8 @@ mod tests {
         for more in [0, 1] {
             let (here, there) = tokio::io::duplex(64 << 10);
             let (to_bob, to_alice) = tokio::join!(
-                meet(here, &alice, &channel, false),
-                meet(there, &bob, &channel, false)
+                without_tls(here, &alice, &channel, false),
+                without_tls(there, &bob, &channel, false)
             );
             let (mut stream, (_, mut incoming)) = (to_bob.unwrap().into_stream(), to_alice.unwrap().split());
             let length = u32::try_from(FRAME_BYTES_MAX + more).unwrap();

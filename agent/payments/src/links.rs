@@ -15,18 +15,17 @@ use sdk::backoff::with_jitter;
 use sdk::tls::authorities::OrganisationCas;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::instances::{self, Instances};
-use super::link::{Introduction, PeerConnection, meet_as};
+use super::link::{Introduction, PeerConnection, handshake};
 pub use super::member_tls::{MemberTls, Stream, guarded_as};
 use super::member_tls::{Transport, organisation_of};
-use crate::migration::OldGuardLink;
 use crate::watch::remote;
 use crate::wire::payments::PairMessage;
 use state::account::{Account, AccountKey, ChannelTag};
-use state::life::TaskGroup;
+use state::tasks::TaskGroup;
 
 /// Timeout for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,25 +63,10 @@ struct Outbox {
     alive: watch::Receiver<()>,
 }
 
-/// Guards payment channels for the organisation at the other end, until the connection closes.
-pub type ServeGuarded = Arc<dyn Fn(Guarded, String) -> BoxFuture<'static, ()> + Send + Sync>;
-/// Like `ServeGuarded`, for one account of that organisation.
-pub type ServeGuardedAccount = Arc<dyn Fn(Guarded, String, Account) -> BoxFuture<'static, ()> + Send + Sync>;
+/// Guards payment channels for the organisation and account at the other end, until the connection closes.
+pub type ServeGuarded = Arc<dyn Fn(Guarded, String, Account) -> BoxFuture<'static, ()> + Send + Sync>;
 /// A connection to a guard, or from an agent that requests a guard.
 pub type Guarded = Box<dyn Stream>;
-
-/// The task that has dialled a connection, and waits for it.
-pub(crate) enum Dialler<'a> {
-    Partner(&'a watch::Sender<Option<Account>>),
-    OldGuard(oneshot::Sender<OldGuardLink>),
-}
-
-/// The result of the last handshake with a guard.
-#[derive(Clone, Copy)]
-pub(crate) struct DialledGuard {
-    pub(crate) account: Account,
-    pub(crate) is_bound: bool,
-}
 
 /// The set of connections to other members. Cheap to clone.
 #[derive(Clone)]
@@ -100,23 +84,13 @@ struct Shared {
     /// The current channel config. Certificates issued by its organisations are accepted.
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
-    /// The guards that have been reached, by address.
-    guards: Mutex<BTreeMap<String, DialledGuard>>,
+    /// The accounts of the guards that have been reached, by address.
+    guards: Mutex<BTreeMap<String, Account>>,
 }
 
 impl Links {
+    /// `organisation` is the MSP ID that this agent states to its peers.
     pub fn new(
-        task_group: TaskGroup,
-        key: AccountKey,
-        channel: ChannelTag,
-        tls: Option<MemberTls>,
-        config: watch::Receiver<Arc<Bundle>>,
-    ) -> (Self, mpsc::Receiver<PeerEvent>) {
-        Self::in_organisation("", task_group, key, channel, tls, config)
-    }
-
-    /// Like `new`, but states this agent's MSP ID to its peers.
-    pub fn in_organisation(
         organisation: &str,
         task_group: TaskGroup,
         key: AccountKey,
@@ -167,7 +141,7 @@ impl Links {
     }
 
     /// Sends messages to a member if it is connected. Lost messages have to be sent again after the next `Connected`.
-    pub fn say(&self, to: Account, messages: Vec<PairMessage>) {
+    pub fn send(&self, to: Account, messages: Vec<PairMessage>) {
         if messages.is_empty() {
             return;
         }
@@ -194,23 +168,11 @@ impl Links {
     }
 
     /// Accepts connections from other members. Connections that request a guard are passed to `guarded`, together with
-    /// the organisation that issued the peer's certificate.
+    /// the organisation that issued the peer's certificate, and the peer's authenticated account.
     pub fn listen(
         &self,
         listener: TcpListener,
         guarded: &ServeGuarded,
-    ) -> Result<(), http_server::tls::TlsError> {
-        let guarded = Arc::clone(guarded);
-        let for_any: ServeGuardedAccount =
-            Arc::new(move |stream: Guarded, organisation: String, _: Account| guarded(stream, organisation));
-        self.listen_for_accounts(listener, &for_any)
-    }
-
-    /// Like `listen`, but also passes the connection's authenticated account.
-    pub fn listen_for_accounts(
-        &self,
-        listener: TcpListener,
-        guarded: &ServeGuardedAccount,
     ) -> Result<(), http_server::tls::TlsError> {
         let server_tls = self.0.tls.as_ref().map(MemberTls::server);
         let acceptor = Acceptor::for_grpc(server_tls.as_ref(), HANDSHAKE_TIMEOUT)?;
@@ -266,7 +228,7 @@ impl Links {
                     sleep(RECONNECT_DELAY).await;
                     continue;
                 }
-                let delay = match links.dial(&address, Dialler::Partner(&known)).await {
+                let delay = match links.dial(&address, &known).await {
                     Ok(()) => {
                         backoff.reset();
                         RECONNECT_DELAY
@@ -290,8 +252,7 @@ impl Links {
 
     /// Accepts connections on a simulated machine. Returns false on a real machine.
     #[cfg(feature = "simulation")]
-    #[doc(hidden)]
-    pub fn listen_simulated(&self, guarded: &ServeGuardedAccount) -> bool {
+    pub fn listen_simulated(&self, guarded: &ServeGuarded) -> bool {
         let Some(host) = sdk::connection::simulation::host() else {
             return false;
         };
@@ -315,9 +276,9 @@ impl Links {
         &self,
         transport: io::Result<Transport>,
         address: String,
-        guarded: &ServeGuardedAccount,
+        guarded: &ServeGuarded,
     ) -> io::Result<()> {
-        let (peer, organisation) = self.meet(transport?, false).await?;
+        let (peer, organisation) = self.handshake(transport?, false).await?;
         if !peer.asks_for_guard {
             return self
                 .serve(peer, (organisation.unwrap_or_default(), address), None)
@@ -333,27 +294,22 @@ impl Links {
 
     /// Connects to a remote guard.
     pub async fn dial_guard(&self, address: &sdk::Address) -> io::Result<Guarded> {
-        let (connection, _) = self.meet(self.open(address).await?, true).await?;
-        let guard = DialledGuard {
-            account: connection.account,
-            is_bound: connection.is_bound,
-        };
-        self.0.guards.lock().insert(address.to_string(), guard);
+        let (connection, _) = self.handshake(self.open(address).await?, true).await?;
+        self.0
+            .guards
+            .lock()
+            .insert(address.to_string(), connection.account);
         Ok(Box::new(connection.into_stream()))
     }
 
     /// Returns `None` if the guard at `address` has not been reached yet.
-    pub(crate) fn guard(&self, address: &str) -> Option<DialledGuard> {
+    pub(crate) fn guard_account(&self, address: &str) -> Option<Account> {
         let address: sdk::Address = address.parse().ok()?;
         self.0.guards.lock().get(&address.to_string()).copied()
     }
 
-    pub(crate) fn has_tls(&self) -> bool {
-        self.0.tls.is_some()
-    }
-
     /// Authenticates the peer's account. Also returns the organisation that issued the peer's certificate.
-    async fn meet(
+    async fn handshake(
         &self,
         transport: Transport,
         asks_for_guard: bool,
@@ -366,16 +322,10 @@ impl Links {
         let introduction = Introduction {
             instance: self.0.instances.own.clone(),
             organisation: self.0.organisation.clone(),
-        };
-        let meeting = meet_as(
-            &introduction,
-            session,
-            stream,
-            &self.0.key,
-            &self.0.channel,
             asks_for_guard,
-        );
-        let mut peer = timeout(HANDSHAKE_TIMEOUT, meeting).await??;
+        };
+        let exchange = handshake(stream, session, &self.0.key, &self.0.channel, introduction);
+        let mut peer = timeout(HANDSHAKE_TIMEOUT, exchange).await??;
         // Taken, because the peer chooses its size.
         let stated = std::mem::take(&mut peer.stated_organisation);
         let cas = OrganisationCas::from_config(&self.0.config.borrow());
@@ -388,10 +338,10 @@ impl Links {
     }
 
     /// Returns when the connection has closed. Fails if it could not be established.
-    pub(crate) async fn dial(&self, address: &sdk::Address, dialler: Dialler<'_>) -> io::Result<()> {
-        let (peer, organisation) = self.meet(self.open(address).await?, false).await?;
+    async fn dial(&self, address: &sdk::Address, known: &watch::Sender<Option<Account>>) -> io::Result<()> {
+        let (peer, organisation) = self.handshake(self.open(address).await?, false).await?;
         let from = (organisation.unwrap_or_default(), address.to_string());
-        match self.serve(peer, from, Some(dialler)).await {
+        match self.serve(peer, from, Some(known)).await {
             // The partner keeps its connection to another instance.
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(error),
             Err(error) => tracing::debug!("connection to the agent at {address} closed: {error}"),
@@ -400,12 +350,12 @@ impl Links {
         Ok(())
     }
 
-    /// Transfers messages both ways until the connection breaks.
+    /// Transfers messages both ways until the connection breaks. `known` gets the account of a dialled partner.
     async fn serve(
         &self,
         peer: PeerConnection<Guarded>,
         (organisation, address): (String, String),
-        dialler: Option<Dialler<'_>>,
+        known: Option<&watch::Sender<Option<Account>>>,
     ) -> io::Result<()> {
         let (account, instance) = (peer.account, peer.instance.clone());
         if let Some(first) = self.other_instance(account, &instance, &address).await {
@@ -415,7 +365,6 @@ impl Links {
         let (messages, mut waiting) = mpsc::channel(WAITING_MAX);
         let (is_alive, alive) = watch::channel(());
         let number = rand::random();
-        let requests = messages.downgrade();
         let outbox = Outbox {
             number,
             messages,
@@ -425,11 +374,8 @@ impl Links {
             alive,
         };
         self.connect(account, outbox)?;
-        let mut old_guard = None;
-        match dialler {
-            Some(Dialler::Partner(known)) => drop(known.send_replace(Some(account))),
-            Some(Dialler::OldGuard(dialler)) => old_guard = Some(OldGuardLink::attach(requests, dialler)),
-            None => {}
+        if let Some(known) = known {
+            known.send_replace(Some(account));
         }
         let gone = || io::Error::other("the agent is stopping");
         self.0
@@ -441,18 +387,15 @@ impl Links {
             let mut queued = Vec::new();
             // Batch queued messages, because one write costs the same regardless of the number of messages.
             while waiting.recv_many(&mut queued, WAITING_MAX).await > 0 {
-                outgoing.say(queued.drain(..).flatten().collect()).await?;
+                outgoing.send(queued.drain(..).flatten().collect()).await?;
             }
             Ok(())
         };
         let receiving = async {
             loop {
                 let mut messages = incoming.messages().await?;
-                if let Some(forward) = &old_guard {
-                    messages.iter().for_each(forward);
-                }
                 let response = self.0.instances.receive(account, &mut messages, &is_alive)?;
-                self.say(account, response);
+                self.send(account, response);
                 self.0
                     .event_sender
                     .send(PeerEvent::Said(account, messages))
@@ -493,7 +436,7 @@ impl Links {
         let (mut alive, first) = {
             let links = self.0.to.lock();
             let link = links.get(&account)?;
-            if link.instance.is_empty() || instance.is_empty() || link.instance == *instance {
+            if link.instance == *instance {
                 return None;
             }
             let mut alive = link.alive.clone();
@@ -510,12 +453,11 @@ impl Links {
 /// Closes the connection of an agent whose account is already connected from `first`.
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(peer: PeerConnection<S>, first: String) -> io::Result<()> {
     let (mut outgoing, mut incoming) = peer.split();
-    outgoing.say(vec![instances::other_instance(first, true)]).await?;
+    outgoing
+        .send(vec![instances::other_instance(first, true)])
+        .await?;
     // Wait for the peer to close, because closing here could discard data that it has not read yet.
     let closed = async { while incoming.messages().await.is_ok() {} };
     let _ = timeout(instances::RESPONSE_TIMEOUT, closed).await;
     Ok(())
 }
-
-/// Former name of [`PeerEvent`].
-pub use self::PeerEvent as Heard;

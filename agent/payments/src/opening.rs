@@ -356,7 +356,7 @@ impl Payments {
             kind: Some(kind),
             ..PairMessage::default()
         };
-        self.0.links.say(to, vec![message]);
+        self.0.links.send(to, vec![message]);
     }
 
     pub(super) async fn write(&self, id: &Id, record: &Record) -> Result<(), StoreError> {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the last handshake at the address | always |
 //! | the record `partner/{name}` | until the first handshake since the start, if the address is unchanged |
-//! | the name in a channel's record, as agents up to 0.6.0 stored it | until the address first answers, and only while that account has neither connected since the start nor has another name |
+//! | the name in a channel's record, if the name has no record of its own | until the address first answers, and only while that account has neither connected since the start nor has another name |
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use super::{PaymentError, Payments};
 use state::account::Account;
 use state::fold::{Writes, key};
-use state::life::TaskGroup;
 use state::store::{Store, StoreError};
+use state::tasks::TaskGroup;
 
 const RECORDS: &[u8] = b"partner/";
 
@@ -170,7 +170,6 @@ impl Payments {
     }
 
     /// Returns whether `name` means a member other than `account`, or has a new address that has not answered yet.
-    #[doc(hidden)]
     pub fn is_name_of_other(&self, name: &str, account: Account) -> bool {
         let has_moved = || {
             self.0
@@ -184,7 +183,6 @@ impl Payments {
     }
 
     /// Returns the account that `text` means, which is a partner's name or an account.
-    #[doc(hidden)]
     pub fn resolve(&self, text: &str) -> Option<Account> {
         if self.is_partner_name(text) {
             self.account_of(text)
@@ -194,7 +192,6 @@ impl Payments {
     }
 
     /// Returns a name that means this account, or else the account itself.
-    #[doc(hidden)]
     pub fn name_of(&self, account: Account) -> String {
         let partners = &self.0.partners;
         let inherited = || {
@@ -210,13 +207,11 @@ impl Payments {
     }
 
     /// Returns whether the settings list a partner with this name.
-    #[doc(hidden)]
     pub fn is_partner_name(&self, name: &str) -> bool {
         self.0.partners.0.contains_key(name)
     }
 
     /// Returns the names of the partners in the settings.
-    #[doc(hidden)]
     pub fn partner_names(&self) -> Vec<String> {
         self.0.partners.0.keys().cloned().collect()
     }

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::links::PeerEvent;
 use super::pair::Pair;
 use super::task::{self, Command, PeerMessage};
 use super::undecided::UndecidedPayments;
 use super::{ChannelHandle, Family, Payments};
-use crate::watch::Ct;
 use crate::wire::payments::{Decline, Pair as Record, PairMessage, pair_message};
 use state::account::Account;
 use state::fold::state::after_prefix;
@@ -63,7 +63,7 @@ impl Payments {
         self.0.partners.note_recorded(&record.partner, partner);
         let window = params.window;
         let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
-        let closing = Ct::new();
+        let closing = CancellationToken::new();
         let is_open = matches!(self.in_state(&id), Ok(Some(_)));
         let pair = Box::new(Pair::new(record, subs, self.0.key.clone()));
         let record = pair.record();

@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::guards::GuardedMember;
 use super::received::ReceivedLog;
@@ -23,7 +24,7 @@ use super::task::Command;
 use super::{ChannelHandle, PaymentError, Payments};
 use crate::arbitrator::CloseHistory;
 use crate::preimages::Preimage;
-use crate::watch::{Ct, remote};
+use crate::watch::remote;
 use crate::wire::guard::Watched;
 use crate::wire::payments::{Newest, Pair as Record};
 use state::account::Account;
@@ -110,7 +111,7 @@ impl Payments {
 
     /// Asks the remote guards for the newest states of a restored payment channel.
     pub(super) fn query_guards(&self, id: &Id) {
-        for guard in self.0.guards.elsewhere.clone() {
+        for guard in self.0.guards.remote.clone() {
             let (payments, id) = (self.clone(), id.clone());
             self.0.task_group.spawn(async move {
                 if let Some(kept) = payments.query_guard(&guard, &id).await {
@@ -123,7 +124,7 @@ impl Payments {
     async fn query_guard(&self, guard: &remote::Watcher, id: &Id) -> Option<Watched> {
         let mut logged = None;
         while self.handle(id).is_ok() {
-            match guard.kept(Ct::new(), id.clone()).await {
+            match guard.record(CancellationToken::new(), id.clone()).await {
                 Ok(kept) => return kept,
                 Err(error) if logged.as_ref() == Some(&error) => {}
                 Err(error) => {
@@ -192,7 +193,7 @@ impl GuardedMember for Payments {
     }
 
     fn guard_account(&self, guard: &remote::Watcher) -> Option<Account> {
-        Some(self.0.links.guard(guard.name())?.account)
+        self.0.links.guard_account(guard.name())
     }
 
     fn found_unknown_state(&self, id: Id, kept: Watched) {

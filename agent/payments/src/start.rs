@@ -30,10 +30,6 @@ pub enum UnknownChannels {
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
     pub(super) async fn begin(self, peer_events: mpsc::Receiver<PeerEvent>) {
-        for guard in &self.0.guards.elsewhere {
-            let checking = self.clone().check_guard_version(guard.name().to_owned());
-            self.0.task_group.spawn(checking);
-        }
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;

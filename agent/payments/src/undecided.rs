@@ -146,15 +146,8 @@ impl Payments {
         self.listed(id, |_| true)
     }
 
-    /// Returns the undecided payments in payment channel `id`, except invoice payments.
-    #[deprecated(note = "use `undecided`")]
-    pub fn resumed(&self, id: &Id) -> Vec<Pay> {
-        self.listed(id, |listed| listed.hash.is_none())
-    }
-
     /// Returns whether a payment of the invoice with this hash has been made or may still be made. Returns true if the
     /// receipts cannot be read.
-    #[doc(hidden)]
     pub fn may_pay(&self, hash: &Hash) -> bool {
         self.0.locks.is_paying(hash) || self.is_locked_or_paid(hash).unwrap_or(true)
     }
@@ -168,7 +161,6 @@ impl Payments {
 
     /// Like [`pay_until_decided`](Self::pay_until_decided) for one payment, unless `is_duplicate` accepts an undecided
     /// payment to the same partner. The outer error is that payment, with the name of its asset.
-    #[doc(hidden)]
     pub async fn pay_unless_pending(
         &self,
         (id, sub): (&Id, Option<&Id>),

@@ -20,7 +20,7 @@ pub struct GuardTrouble {
     /// The guard's error message, or the reason why it is unreachable.
     pub reason: String,
     /// Payments are blocked, because too few other guards accept their states.
-    pub holds_up: bool,
+    pub blocks_payments: bool,
 }
 
 impl Payments {
@@ -36,7 +36,7 @@ impl Payments {
         if self.0.guards.own.is_for_application(id) {
             return Some(APPLICATION_OWNS.to_owned());
         }
-        if let Some(reason) = handle.guarded.holds_up() {
+        if let Some(reason) = handle.guarded.blocking_reason() {
             return Some(reason);
         }
         if !self.0.links.is_connected(handle.partner) {
@@ -65,18 +65,18 @@ impl Payments {
     /// Returns the remote guards that are not accepting states.
     pub fn guard_troubles(&self) -> Vec<GuardTrouble> {
         let guards = &self.0.guards;
-        let problems = guards.elsewhere.iter().filter_map(|guard| {
+        let problems = guards.remote.iter().filter_map(|guard| {
             Some(GuardTrouble {
                 guard: guard.name().to_owned(),
                 reason: guard.trouble()?,
-                holds_up: false,
+                blocks_payments: false,
             })
         });
         let mut problems: Vec<_> = problems.collect();
-        let accepting = guards.elsewhere.len() - problems.len();
-        let holds_up = guards.without == WithoutGuard::Wait && accepting < self.0.confirmations.get();
+        let accepting = guards.remote.len() - problems.len();
+        let blocks_payments = guards.without == WithoutGuard::Wait && accepting < self.0.confirmations.get();
         for problem in &mut problems {
-            problem.holds_up = holds_up;
+            problem.blocks_payments = blocks_payments;
         }
         problems
     }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use services::watch::Ct;
 use services::wire::relay::Relay;
+use tokio_util::sync::CancellationToken;
 
 use crate::error::RelayError;
 use crate::relay::Hash;
@@ -37,10 +37,10 @@ pub struct MinedRelay {
 #[async_trait]
 pub trait StartStop: Send + Sync {
     /// Starts the component, which then runs in the background.
-    async fn start(&self, ct: Ct) -> Result<(), RelayError>;
+    async fn start(&self, ct: CancellationToken) -> Result<(), RelayError>;
 
     /// Stops the component after it has completed all accepted work. It cannot be restarted.
-    async fn stop(&self, ct: Ct) -> Result<(), RelayError>;
+    async fn stop(&self, ct: CancellationToken) -> Result<(), RelayError>;
 }
 
 /// A server that listens for requests: either the built-in HTTP server or a [registered](crate::register_relay_server)
@@ -57,7 +57,7 @@ pub trait RelayerProxy: StartStop {
 /// Chooses which relays will be claimed.
 pub trait Miner: Send + Sync {
     /// Filters relays without delay. The stream ends when `served` ends or `ct` is cancelled.
-    fn mined_relays(&self, ct: Ct, served: RelaysObservable) -> MinedRelaysObservable;
+    fn mined_relays(&self, ct: CancellationToken, served: RelaysObservable) -> MinedRelaysObservable;
 }
 
 /// Stores relays, claims them after the session, and proves leaves that are challenged.

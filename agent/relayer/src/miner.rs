@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use services::member::Member;
-use services::watch::Ct;
+use tokio_util::sync::CancellationToken;
 
 use crate::asset::{Amount, Role, ServiceAsset};
 use crate::channel::{Channel, MemberChannel};
@@ -91,11 +91,11 @@ impl RelayMiner {
 #[async_trait]
 impl StartStop for RelayMiner {
     /// Starts the manager first, so that previously served requests are loaded before new ones arrive.
-    async fn start(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, ct: CancellationToken) -> Result<(), RelayError> {
         self.sessions.start(ct.clone()).await?;
         let served = self.proxy.served_relays();
         self.sessions
-            .insert_relays(self.miner.mined_relays(Ct::new(), served));
+            .insert_relays(self.miner.mined_relays(CancellationToken::new(), served));
         let started = self.proxy.start(ct.clone()).await;
         if started.is_err() {
             // Report the proxy's error rather than a failure to stop.
@@ -105,7 +105,7 @@ impl StartStop for RelayMiner {
     }
 
     /// Stops the proxy first, so that every served relay is stored.
-    async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let proxy = self.proxy.stop(ct.clone()).await;
         let sessions = self.sessions.stop(ct).await;
         joined([proxy, sessions])
@@ -151,11 +151,11 @@ mod tests {
 
     #[async_trait]
     impl StartStop for Part {
-        async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
+        async fn start(&self, _ct: CancellationToken) -> Result<(), RelayError> {
             self.called("start")
         }
 
-        async fn stop(&self, _ct: Ct) -> Result<(), RelayError> {
+        async fn stop(&self, _ct: CancellationToken) -> Result<(), RelayError> {
             self.called("stop")
         }
     }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     impl Miner for Part {
-        fn mined_relays(&self, _ct: Ct, _served: RelaysObservable) -> MinedRelaysObservable {
+        fn mined_relays(&self, _ct: CancellationToken, _served: RelaysObservable) -> MinedRelaysObservable {
             MinedRelaysObservable(stream::empty().boxed())
         }
     }
@@ -195,8 +195,8 @@ mod tests {
     async fn manager_starts_before_the_proxy_and_stops_after_it() {
         let calls = Calls::default();
         let miner = miner(&calls, false);
-        miner.start(Ct::new()).await.unwrap();
-        miner.stop(Ct::new()).await.unwrap();
+        miner.start(CancellationToken::new()).await.unwrap();
+        miner.stop(CancellationToken::new()).await.unwrap();
         let expected = [
             "start sessions",
             "insert",
@@ -211,7 +211,7 @@ mod tests {
     async fn failed_proxy_start_leaves_nothing_running() {
         let calls = Calls::default();
         let miner = miner(&calls, true);
-        let failed = miner.start(Ct::new()).await.unwrap_err();
+        let failed = miner.start(CancellationToken::new()).await.unwrap_err();
         assert_eq!(failed, RelayError::File("proxy".to_owned()));
         assert_eq!(
             *calls.lock(),

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use prost::Message as _;
 use services::modules::relay::Sampler;
-use services::watch::Ct;
 use services::wire::relay::{Relay, Request};
 use services::{AccountKey, ChannelTag};
 use sha2::{Digest as _, Sha256};
+use tokio_util::sync::CancellationToken;
 
 use crate::contracts::{MinedRelay, MinedRelaysObservable, Miner, RelaysObservable};
 use crate::meter::RelayMeter;
@@ -20,7 +20,7 @@ use crate::meter::RelayMeter;
 pub struct EveryRelay;
 
 impl Miner for EveryRelay {
-    fn mined_relays(&self, ct: Ct, served: RelaysObservable) -> MinedRelaysObservable {
+    fn mined_relays(&self, ct: CancellationToken, served: RelaysObservable) -> MinedRelaysObservable {
         let mined = served.0.map(|relay| MinedRelay {
             bytes: relay.encode_to_vec().into(),
             hash: Sha256::digest(&relay.request).into(),
@@ -65,7 +65,7 @@ impl DifficultyMiner {
 }
 
 impl Miner for DifficultyMiner {
-    fn mined_relays(&self, ct: Ct, served: RelaysObservable) -> MinedRelaysObservable {
+    fn mined_relays(&self, ct: CancellationToken, served: RelaysObservable) -> MinedRelaysObservable {
         let miner = self.clone();
         let sample = served
             .0
@@ -90,7 +90,11 @@ mod tests {
             })
         };
         let served = RelaysObservable(stream::iter((0..200).map(relay)).boxed());
-        let mined: Vec<_> = EveryRelay.mined_relays(Ct::new(), served).0.collect().await;
+        let mined: Vec<_> = EveryRelay
+            .mined_relays(CancellationToken::new(), served)
+            .0
+            .collect()
+            .await;
         assert_eq!(mined.len(), 200);
         for (number, mined) in (0u8..).zip(mined) {
             assert_eq!(mined.hash, Hash::from(Sha256::digest([number])));

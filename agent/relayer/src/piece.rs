@@ -1,7 +1,7 @@
 //! Splits a long response into pieces that are billed individually. Each piece is a separate relay.
 //!
-//! The supplier's offer specifies the piece size: `https://shop.example#piece=64KB` or `#piece=10s`. Older gateways
-//! ignore the URL fragment and are refused. Data that arrives after a piece is full belongs to the next piece, so a
+//! The supplier's offer specifies the piece size: `https://shop.example#piece=64KB` or `#piece=10s`. A request that
+//! names no piece is refused. Data that arrives after a piece is full belongs to the next piece, so a
 //! piece is never empty and is never billed before there is data to send.
 
 use std::fmt;

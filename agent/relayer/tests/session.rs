@@ -11,7 +11,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use client::crypto::{KeyType, ManifestOrg, OrgKind, OrgSpec};
 use client::genesis::BatchSpec;
-use devnet::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, NodeSpec, Organisation};
+use client::genesis::ConsensusKind;
+use devnet::network::{self, ChannelCapability, NetworkSpec, NodeSpec, Organisation};
 use fakeorderer::{CHANNEL, FakeOrderer, Faults};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
@@ -21,7 +22,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message;
 use protos::{ChannelId, SealedBlock};
 use relayer::channel::{Channel as _, ChannelError, MemberChannel, Open};
-use relayer::gateway::{GatewayParts, GatewaySettings};
+use relayer::gateway::{GatewayAssets, GatewayParts, GatewaySettings};
 use relayer::mining::EveryRelay;
 use relayer::proxy::{BackEndSettings, HttpProxy, RelayerProxySettings};
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
@@ -29,12 +30,11 @@ use relayer::{ListenerSettings, RelayMeter, RelayMiner, Relays, StartStop as _};
 use sdk::connection_file::OrdererAddresses;
 use sdk::{Client, ConnectionFile, Options};
 use services::account::Purpose;
-use services::life::TaskGroup;
 use services::modules::{Rules, asset, relay, setup};
 use services::replica::Replica;
 use services::store::Store;
 use services::submit::Submitter;
-use services::watch::Ct;
+use services::tasks::TaskGroup;
 use services::wire::asset::{AssetMessage, Issue, Order, asset_message};
 use services::wire::relay::relay_message::Kind;
 use services::wire::relay::{Offer, OpenSession, Outcome, RelayMessage, SetService, Stake};
@@ -44,6 +44,7 @@ use settings::Listen;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 const ORGANISATION: &str = "bank";
 const EURO: &str = "eur";
@@ -89,6 +90,7 @@ impl Agent {
         let client = client(folder, address);
         let store = |name: &str| Store::open(&folder.path().join(name)).unwrap();
         let replica = Replica::start(
+            None,
             client.clone(),
             &genesis,
             Rules::default(),
@@ -276,7 +278,7 @@ async fn play() {
         calls_loopback: true,
         ..GatewaySettings::new(SERVICE)
     };
-    let relays = Relays::start(parts, settings).unwrap();
+    let relays = Relays::start(parts, settings, GatewayAssets::default()).unwrap();
     for _ in 0..REQUESTS {
         let request = Request::get("/today").body(Bytes::new()).unwrap();
         let response = relays.send(request).await.unwrap();
@@ -297,7 +299,7 @@ async fn play() {
     let balance = agent.replica.read(|state| asset::balance(state, account, EURO));
     assert_eq!(balance.unwrap(), REQUESTS * PRICE);
     relays.stop().await.unwrap();
-    miner.stop(Ct::new()).await.unwrap();
+    miner.stop(CancellationToken::new()).await.unwrap();
     task_group.end().await;
 }
 
@@ -324,7 +326,13 @@ async fn supply(
         services: BTreeMap::from([(SERVICE.to_owned(), BackEndSettings::new(&url))]),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(Arc::clone(channel) as _, key.clone(), meter.clone(), settings);
+    let proxy = HttpProxy::new(
+        Arc::clone(channel) as _,
+        key.clone(),
+        meter.clone(),
+        settings,
+        BTreeMap::new(),
+    );
     let proxy = Arc::new(proxy.unwrap());
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,
@@ -335,7 +343,7 @@ async fn supply(
     };
     let sessions = LoggedSessions::new(parts, RelayerSessionsManagerSettings::default());
     let miner = RelayMiner::new(Arc::clone(&proxy) as _, Arc::new(EveryRelay), Arc::new(sessions));
-    miner.start(Ct::new()).await.unwrap();
+    miner.start(CancellationToken::new()).await.unwrap();
     let offer = |number| Offer {
         number,
         service: SERVICE.to_owned(),

@@ -22,7 +22,7 @@ pub mod member;
 mod stored;
 
 pub use payments::{self, arbitrator, preimages, swaps, watch};
-pub use state::{self, account, fold, life, modules, replica, store, submit, ticker};
+pub use state::{self, account, fold, modules, replica, store, submit, tasks, ticker};
 pub use state::{Account, AccountKey, BlockCtx, ChannelTag, Code, Message, Module, StateTx};
 pub use votes as listeners;
 

@@ -11,7 +11,7 @@
 //! | [`replica`] | a channel's state, kept up to date with its blocks |
 //! | [`submit`], [`ticker`] | reliable submission of this agent's messages, and clock ticks |
 //! | [`store`] | records on disk |
-//! | [`life`] | a member's tasks, which stop together |
+//! | [`tasks`] | a member's tasks, which stop together |
 //! | [`account`] | keys that hold funds, and their signatures |
 //! | [`wire`] | the protobuf messages |
 //!
@@ -25,14 +25,13 @@ pub mod account;
 pub mod crash;
 pub mod fold;
 mod interface;
-pub mod life;
 pub mod modules;
-#[doc(hidden)] // shared with the agent's other crates
 pub mod operations;
 pub mod receipt;
 pub mod replica;
 pub mod store;
 pub mod submit;
+pub mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod ticker;

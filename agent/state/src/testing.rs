@@ -9,9 +9,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use client::crypto::{KeyType, ManifestOrg, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::BatchSpec;
+use client::genesis::ConsensusKind;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use devnet::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, NodeSpec, Organisation};
+use devnet::network::{self, ChannelCapability, NetworkSpec, NodeSpec, Organisation};
 use prost::Message as _;
 use protos::{ChannelId, SealedBlock};
 use sdk::connection_file::{IdentityFiles, OrdererAddresses};
@@ -383,7 +384,7 @@ impl Chain {
     }
 
     /// Sends a message as an ordinary member.
-    pub fn say(&mut self, module: &str, message: &impl prost::Message) -> Code {
+    pub fn submit(&mut self, module: &str, message: &impl prost::Message) -> Code {
         self.send(vec![self.envelope("north", module, message)])[0]
     }
 

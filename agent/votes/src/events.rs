@@ -15,11 +15,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use super::EventError;
 use state::fold::state::after_prefix;
 use state::fold::{Source as _, SourceError, Writes, key};
-use state::life::TaskGroup;
 use state::modules::resolution::{BODY_BYTES_MAX, Types, done_in, id_of};
 use state::modules::setup;
 use state::replica::Replica;
 use state::store::{Store, StoreError, View};
+use state::tasks::TaskGroup;
 use state::wire::resolution::{Cast, Waiting};
 
 /// Maximum number of undecided events, far more than an outage of several days produces. Further reports wait.
@@ -289,7 +289,7 @@ impl Draft<'_> {
                         self.put(
                             &id,
                             &Waiting {
-                                said: sent_votes,
+                                vote: sent_votes,
                                 ..kept
                             },
                         );

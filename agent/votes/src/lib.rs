@@ -33,9 +33,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
-use state::life::Ct;
 use state::replica::Replica;
 use state::store::StoreError;
 use state::submit::Submitter;
@@ -45,7 +45,6 @@ pub use overview::{ResolutionInfo, Stage};
 pub use progress::Progress;
 pub use registry::{get_listener, register_listener, registered_listeners};
 pub use state::modules::resolution::{OpenResolution, RegisterError};
-#[doc(hidden)] // for tests of other crates
 pub use voter::{EventState, Step, decide};
 
 /// An organisation's MSP ID.
@@ -73,7 +72,9 @@ pub struct Service {
 /// After returning `Ok`, the listener is not called again until these conditions have lapsed and become true again.
 /// After an error or a panic, the listener is restarted with a delay.
 pub type ListenFunc = Arc<
-    dyn Fn(Ct, Service, Arc<dyn EventStore>) -> BoxFuture<'static, Result<(), ListenError>> + Send + Sync,
+    dyn Fn(CancellationToken, Service, Arc<dyn EventStore>) -> BoxFuture<'static, Result<(), ListenError>>
+        + Send
+        + Sync,
 >;
 
 /// Why a listener has stopped.

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use sdk::{Backoff, Client};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::events::Events;
 use super::overview::{self, ResolutionInfo};
@@ -27,14 +28,13 @@ use super::pairs::ListenerStore;
 use super::voter::Voter;
 use super::{EventError, EventStore, ListenError, ListenFunc, OpenResolution, Progress, Service, Settings};
 use super::{get_listener, registered_listeners};
-use state::life::Ct;
-use state::life::TaskGroup;
 use state::modules::resolution::{self, Types, voting_term};
 use state::modules::setup;
 use state::replica::Replica;
 use state::replica::gate::{Closed, Gate};
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 
 /// Minimum and maximum delay before a failed listener is restarted.
 const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -294,7 +294,7 @@ impl Listeners {
         settings: &Settings,
         is_ready: &mut watch::Receiver<bool>,
     ) -> Option<Result<(), ListenError>> {
-        let (ct, over) = (Ct::new(), Ct::new());
+        let (ct, over) = (CancellationToken::new(), CancellationToken::new());
         // Also cancelled when this future is dropped because the agent stops.
         let _guards = (ct.clone().drop_guard(), over.clone().drop_guard());
         let service = self.service(name, settings.clone());

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
 
 use super::events::Events;
 use super::{EventError, EventStore};
 use state::fold::{Writes, key};
-use state::life::Ct;
 use state::store::Store;
 
 /// Maximum key and value sizes.
@@ -20,12 +20,12 @@ pub(super) struct ListenerStore {
     store: Store,
     /// This listener's key prefix.
     prefix: Vec<u8>,
-    over: Ct,
+    over: CancellationToken,
 }
 
 impl ListenerStore {
     /// Creates the store of the listener called `name`, usable until `over` is cancelled.
-    pub(super) fn new(name: &str, events: Events, store: Store, over: Ct) -> Arc<Self> {
+    pub(super) fn new(name: &str, events: Events, store: Store, over: CancellationToken) -> Arc<Self> {
         Arc::new(Self {
             events,
             store,

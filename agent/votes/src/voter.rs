@@ -15,12 +15,12 @@ use tokio::time::sleep;
 
 use super::events::{Events, FinishedEvent};
 use state::fold::{Code, StateTx};
-use state::life::TaskGroup;
 use state::modules::resolution::{self, ITEMS_MAX, NAME, OPEN_MAX, Types, cast, done_in, voting_term};
 use state::modules::{clock, setup};
 use state::replica::Replica;
 use state::store::StoreError;
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 use state::wire::resolution::resolution_message::Kind;
 use state::wire::resolution::{Attempt, Cast, Item, ResolutionMessage, TakeBack, Vote, Waiting};
 
@@ -90,7 +90,7 @@ pub fn decide(event: &Waiting, known: &EventState) -> Step {
         return Step::Rest;
     };
     let is_counted = !known.is_closed() && kept.is_vote(attempt.number, term);
-    let cast = event.said.unwrap_or_default();
+    let cast = event.vote.unwrap_or_default();
     let next = if event.is_taken_back {
         let is_silent = cast.turn == 0 && (kept.turn == 0 || kept.is_taken_back);
         let is_recorded = cast.is_taken_back && kept.turn >= cast.turn;
@@ -251,9 +251,9 @@ impl Voter {
             let hash = Sha256::digest(message.encode_to_vec());
             let key = [b"vote/", &hash[..]].concat();
             match voter.submitter.submit(&key, NAME, &message).await {
-                // `Poor` means that the voter has reached its limit of open resolutions. The next check takes that into
+                // `InsufficientFunds` means that the voter has reached its limit of open resolutions. The next check takes that into
                 // account.
-                Ok(Code::Ok | Code::Poor) => {}
+                Ok(Code::Ok | Code::InsufficientFunds) => {}
                 Ok(code) => {
                     tracing::debug!("votes from {} were rejected: {code}", voter.organisation);
                     sleep(RETRY_DELAY).await;

@@ -72,7 +72,6 @@ class Call {
     } finally {
       this.#isOver = true;
       this.#signal?.removeEventListener('abort', abort);
-      if (this.#transaction) originOf(this.#transaction).areCopiesRejected = false;
     }
   }
 
@@ -89,7 +88,7 @@ class Call {
   /** @param {ClientError} error */
   #unknownOutcome(error) {
     const { transaction } = this;
-    originOf(transaction).isShared ||= !this.isPresigned;
+    originOf(transaction).isShared = true;
     return new UnknownOutcomeError(transaction.txId, error.message, { cause: error.cause, transaction });
   }
 }

@@ -76,16 +76,6 @@ class Client {
   }
 
   /**
-   * Signs a transaction offline.
-   * @deprecated Use `prepare` or `submit(data)`.
-   * @param {string | Uint8Array} data
-   * @returns {SignedTransaction}
-   */
-  sign(data) {
-    return this.#submitter.sign(toBytes(data));
-  }
-
-  /**
    * Signs a transaction with the channel's height. Save the result to submit it again after a crash.
    * @param {string | Uint8Array} data
    * @returns {Promise<SignedTransaction>}
@@ -129,7 +119,7 @@ class Client {
   #restore(data) {
     const transaction = restore(data);
     if (!transaction) throw wrongType('data', 'a string, a Uint8Array or a signed transaction', data);
-    const channel = readChannelHeader(originOf(transaction).envelope).bytes(4).toString();
+    const channel = readChannelHeader(transaction.envelope).bytes(4).toString();
     if (channel !== this.#chain.signer.channel) {
       throw new RangeError(`the transaction is signed for channel ${channel}, not ${this.#chain.signer.channel}`);
     }

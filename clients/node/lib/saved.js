@@ -18,12 +18,8 @@ const SETTLE = 65_000;
 /**
  * Whether other objects may exist for a signed transaction. Copies do not inherit it.
  * @typedef {object} Origin
- * @property {Buffer} envelope The envelope, for the package's own use.
  * @property {number} height A height that the channel had reached at the time of signing.
- * @property {boolean} isShared False during `submit(data)`, and for a result of `sign` before `saveTransaction`.
- * @property {boolean} isExposed Whether the application has read the envelope, and so may have saved it.
- * @property {boolean} areCopiesRejected Whether the current call has found only orderers that reject every saved
- * transaction.
+ * @property {boolean} isShared False only during `submit(data)`, when nothing else can submit the transaction.
  */
 
 /** @type {WeakMap<object, Origin>} The objects that this module has created. */
@@ -38,21 +34,13 @@ const origins = new WeakMap();
  * @returns {SignedTransaction}
  */
 function createTransaction(envelope, height, isShared, { txId, data, nonce, type } = readFields(envelope)) {
-  const origin = { envelope, height: Math.max(height, 1), isShared, isExposed: false, areCopiesRejected: false };
   /** @type {SignedTransaction} */
   const transaction = {
     txId,
     data,
     nonce,
     type,
-    // Every way to copy the transaction calls this.
-    get envelope() {
-      origin.isExposed = true;
-      return origin.envelope;
-    },
-    set envelope(value) {
-      origin.envelope = value;
-    },
+    envelope,
     pendingUntil: 0,
     doubt: '',
     isOrdered: false,
@@ -61,7 +49,7 @@ function createTransaction(envelope, height, isShared, { txId, data, nonce, type
       return encodeSaved(transaction).toString('base64');
     },
   };
-  origins.set(transaction, origin);
+  origins.set(transaction, { height: Math.max(height, 1), isShared });
   return transaction;
 }
 
@@ -79,8 +67,7 @@ function originOf(transaction) {
 
 /** Whether another object or process may submit the transaction too. @param {SignedTransaction} transaction */
 function isShared(transaction) {
-  const origin = originOf(transaction);
-  return origin.isShared || (origin.isExposed && !origin.areCopiesRejected);
+  return originOf(transaction).isShared;
 }
 
 /** Whether a correct orderer may have ordered a copy, or may still do so. @param {SignedTransaction} transaction */
@@ -99,8 +86,7 @@ function absentBelow(transaction) {
  */
 function saveTransaction(transaction) {
   const restored = restore(transaction);
-  if (!restored) throw new TypeError('transaction must be the result of prepare() or sign()');
-  originOf(restored).isShared = true;
+  if (!restored) throw new TypeError('transaction must be the result of prepare()');
   return encodeSaved(restored);
 }
 
@@ -141,7 +127,7 @@ function createShared(envelope, height, hasPlainCopy) {
 function restore(value) {
   if (origins.has(value)) return value;
   if (typeof value?.saved === 'string') return loadTransaction(Buffer.from(value.saved, 'base64'));
-  // Objects that 0.3.0 has saved lack that property.
+  // A stored object can lack that property.
   if (typeof value?.envelope !== 'object' || !Array.isArray(value.holders)) return undefined;
   const hasPlainCopy = value.holders.length > 0 && value.pendingUntil > 0;
   return createShared(Buffer.from(value.envelope), value.firstBlock ?? 1, hasPlainCopy);

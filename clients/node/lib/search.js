@@ -4,7 +4,7 @@
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { CONNECT, seek } = require('./orderer.js');
-const { absentBelow, hasContent, originOf, readContent } = require('./saved.js');
+const { absentBelow, hasContent, readContent } = require('./saved.js');
 
 /** @typedef {import('./chain.js').Chain} Chain */
 
@@ -78,7 +78,7 @@ async function height(orderer, request) {
  */
 async function find(chain, call, end) {
   const { transaction } = call;
-  const content = readContent(originOf(transaction).envelope);
+  const content = readContent(transaction.envelope);
   let readAt = performance.now();
   // A faulty orderer may have reported a block that does not exist, which a stream would wait for.
   const available = Math.min(end, (await chain.newest()).newest.number + 1);

@@ -53,7 +53,7 @@ class Answer {
   block = 0;
   index = 0;
   height = 0;
-  /** Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0. */
+  /** Whether the orderer does not know idempotent requests: it runs Fabric. */
   isUnrecognized = false;
 
   /** @param {number} disposition @param {string} reason */

@@ -2,8 +2,8 @@
 // Orders a transaction exactly once.
 //
 // An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. If the
-// orderers have forgotten that height, a search of the blocks raises it. Older orderers take only plain copies. A plain
-// copy that may be ordered is never resent, but searched for in the blocks.
+// orderers have forgotten that height, a search of the blocks raises it. Fabric's orderers take only plain copies. A
+// plain copy that may be ordered is never resent, but searched for in the blocks.
 
 const { Call, UndecidedError } = require('./call.js');
 const { faultyMax } = require('./config.js');
@@ -12,7 +12,7 @@ const { RefusedError, UnavailableError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
 const { SLOW } = require('./orderer.js');
-const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared, originOf } = require('./saved.js');
+const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared } = require('./saved.js');
 const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
 const { newNonce } = require('./signer.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
@@ -141,7 +141,7 @@ class Submitter {
     const { signer } = this.#chain;
     if (transaction.type !== HeaderType.MESSAGE || signer.txId(transaction.nonce) !== transaction.txId) return false;
     // Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
-    if (!signer.hasSigned(originOf(transaction).envelope)) return false;
+    if (!signer.hasSigned(transaction.envelope)) return false;
     this.#needsEndorserType = true;
     transaction.type = HeaderType.ENDORSER_TRANSACTION;
     transaction.envelope = signer.envelope(transaction.type, transaction.data, transaction.nonce);
@@ -173,7 +173,7 @@ class Submitter {
     const isForgotten = reached(having(answers, STALE), faulty) >= stated;
     const unsupported = having(answers, UNSUPPORTED).length;
     if (unsupported && faulty && transaction.holders.length) {
-      // An older BFT leader could order a second copy.
+      // A BFT leader that runs Fabric could order a second copy.
       transaction.pendingUntil = Date.now() + SETTLE;
     } else if (isForgotten && isInDoubt(transaction) && !(faulty && unsupported > faulty)) {
       return this.#search(call);
@@ -184,10 +184,6 @@ class Submitter {
       );
     } else if (unsupported > faulty) {
       this.#plainUntil = performance.now() + CONFIG_TTL;
-      // Programs that log or copy the result of `sign` must still be able to submit it to Fabric.
-      const unrecognized = answers.filter((answer) => answer.isUnrecognized).length;
-      call.check();
-      originOf(transaction).areCopiesRejected = unrecognized === this.#chain.orderers.length;
     } else {
       throw new UnavailableError(transaction.doubt);
     }
@@ -203,7 +199,6 @@ class Submitter {
     const { transaction } = call;
     const hasHeight = isInDoubt(transaction) || performance.now() < this.#heightUntil;
     // A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
-    // After a restore, orderers up to 0.4.0 would order a copy below its height, where no later copy looks for it.
     if (!hasHeight || isShared(transaction)) {
       const answers = await this.#round(call, 'query', faulty);
       if (this.#learnHeight(answers, faulty) < neededHeight(transaction) || position(answers, faulty)) return answers;
@@ -392,7 +387,7 @@ class Round {
     this.call.check();
     const { transaction } = this;
     const isPlain = this.mode === 'plain';
-    const { envelope } = originOf(transaction);
+    const { envelope } = transaction;
     const height = absentBelow(transaction);
     const isHeld = this.isBft ? transaction.holders.includes(address) : transaction.holders.length > 0;
     if (this.#isOver || (isHeld && (isPlain || transaction.pendingUntil)) || (isPlain && isShared(transaction))) {

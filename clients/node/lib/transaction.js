@@ -19,7 +19,7 @@ const { transactionId } = require('./signer.js');
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
- * @property {Buffer} envelope Reading it counts as saving a result of `sign`.
+ * @property {Buffer} envelope
  * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
  * @property {string} doubt Why the outcome is unknown.
@@ -27,7 +27,7 @@ const { transactionId } = require('./signer.js');
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
- * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving a result of `sign`.
+ * @property {string} [saved] The result of `saveTransaction` in Base64.
  */
 
 /**

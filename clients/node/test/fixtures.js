@@ -6,11 +6,13 @@ const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = requir
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { Client } = require('../lib/index.js');
-const { Block, Message, encode } = require('../lib/messages.js');
+const { Block, HeaderType, Message, encode } = require('../lib/messages.js');
 const { ChannelConfig } = require('../lib/config.js');
+const { readConnectionFile } = require('../lib/connection-file.js');
 const { Deadline } = require('../lib/deadline.js');
 const { Orderer } = require('../lib/orderer.js');
-const { readIdentity } = require('../lib/signer.js');
+const { createTransaction } = require('../lib/saved.js');
+const { newNonce, readIdentity } = require('../lib/signer.js');
 const { Answer, Disposition } = require('../lib/statuses.js');
 const { Trust } = require('../lib/trust.js');
 
@@ -58,16 +60,26 @@ const [PAUSED, LOST] = [new Answer(Disposition.RETRY, 'paused'), new Answer(Disp
 const ordered = (block) => Answer.read(encode({ 1: 200, 12: Disposition.ORDERED, 13: block }), true);
 const stale = (height) => Answer.read(encode({ 1: 503, 12: Disposition.STALE, 15: height }), true);
 
-function clientWith(length = 1, changes = {}, patience = 600_000) {
+function withConnectionFile(length, changes, read) {
   const orderers = Array.from({ length }, (_, port) => ({ address: `127.0.0.1:${port}` }));
   const folder = mkdtempSync(join(tmpdir(), 'trust-'));
   const settings = { channel: 'bft-four', identity: { msp_id: 'Org1MSP', msp }, orderers, ...changes };
   try {
     writeFileSync(join(folder, 'connection.json'), JSON.stringify(settings));
-    return new Client(join(folder, 'connection.json'), { patience });
+    return read(join(folder, 'connection.json'));
   } finally {
     rmSync(folder, { recursive: true });
   }
+}
+
+function clientWith(length = 1, changes = {}, patience = 600_000) {
+  return withConnectionFile(length, changes, (file) => new Client(file, { patience }));
+}
+
+/** Like `prepare` at height 1, but without a client, so that no orderer is asked. */
+function prepared(data = 'x') {
+  const { signer } = withConnectionFile(1, {}, readConnectionFile);
+  return createTransaction(signer.envelope(HeaderType.MESSAGE, Buffer.from(data), newNonce()), 1, true);
 }
 
 /** Four BFT or fewer Raft members, which are silent without an answer. No connection is opened. */
@@ -104,5 +116,6 @@ module.exports = {
   ordered,
   stale,
   clientWith,
+  prepared,
   members,
 };

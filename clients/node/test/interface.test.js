@@ -13,7 +13,7 @@ const { Orderer } = require('../lib/orderer.js');
 const { Chain } = require('../lib/chain.js');
 const { Text } = require('../lib/statuses.js');
 const { Trust } = require('../lib/trust.js');
-const { bft, raft, altered, msp, LOST, clientWith, members } = require('./fixtures.js');
+const { bft, raft, altered, msp, LOST, clientWith, members, prepared } = require('./fixtures.js');
 
 test('a cursor needs no directory sync, but reports an I/O error', (context) => {
   const [fs, folder] = [require('node:fs'), mkdtempSync(join(tmpdir(), 'trust-'))];
@@ -33,7 +33,7 @@ test('a cursor needs no directory sync, but reports an I/O error', (context) => 
 
 test('follow returns signer and time, and drops repeats', async (context) => {
   const [client, found] = [clientWith(), []];
-  const { envelope } = client.sign('x');
+  const { envelope } = prepared();
   const entries = [envelope, envelope];
   entries.unshift(encode({ 1: new Message(envelope).bytes(1), 2: 'forged' }));
   context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);

@@ -11,7 +11,14 @@ const { Message, encode } = require('../lib/messages.js');
 const { Orderer } = require('../lib/orderer.js');
 const { loadTransaction, saveTransaction } = require('../lib/saved.js');
 const { Answer, Disposition, Text } = require('../lib/statuses.js');
-const { FORBIDDEN, PAUSED, LOST, ordered, stale, clientWith, members } = require('./fixtures.js');
+const { FORBIDDEN, PAUSED, LOST, ordered, stale, members, prepared } = require('./fixtures.js');
+
+/** Returns the transaction of a `submit(data)` whose outcome is unknown. */
+async function inDoubt(client) {
+  const error = await client.submit('x').catch((error) => error);
+  assert.ok(error instanceof UnknownOutcomeError);
+  return error.transaction;
+}
 
 test('a refusal needs two of four', async () => {
   for (const isOld of [false, true]) {
@@ -29,15 +36,13 @@ test('a position needs two of four', async () => {
 
 test('copies in doubt keep their height', async () => {
   const { client, copies } = members([LOST, stale(9), PAUSED]);
-  const transaction = client.sign('x');
-  for (let count = 0; count < 2; count += 1) await assert.rejects(client.submit(transaction), UnknownOutcomeError);
+  await assert.rejects(client.submit(await inDoubt(client)), UnknownOutcomeError);
   assert.ok(copies.length > 3 && copies.every(({ height }) => height === 1));
 });
 
 test('old orderers get no second copy', async () => {
   const { client, copies } = members([PAUSED, LOST, LOST], true);
-  const transaction = client.sign('x');
-  await assert.rejects(client.submit(transaction), UnknownOutcomeError);
+  const transaction = await inDoubt(client);
   await assert.rejects(client.submit({ ...transaction, pendingUntil: 1 }), UnknownOutcomeError);
   assert.equal(copies.filter(({ member }) => member).length, 1);
 });
@@ -87,16 +92,16 @@ test('the shared vector is loaded and saved unchanged', async () => {
 test('the original and its copy keep the height of signing', async () => {
   for (const duplicate of DUPLICATORS) {
     const { client, copies } = members([ordered(5)]);
-    const original = client.sign('x');
+    const original = prepared();
     const twin = duplicate(original);
     for (const transaction of ['raises the known height', original, twin]) await client.submit(transaction);
     assert.equal(copies.map(({ height }) => height).join(), '1,1,1');
   }
 });
 
-test('the JSON of an earlier release is in doubt', async () => {
+test('stored JSON without the saved form is in doubt', async () => {
   const { client, copies } = members([ordered(5)]);
-  const earlier = { ...JSON.parse(JSON.stringify(client.sign('x'))), saved: undefined };
+  const earlier = { ...JSON.parse(JSON.stringify(prepared())), saved: undefined };
   for (const transaction of ['raises the known height', earlier]) await client.submit(transaction);
   assert.equal(copies[1].height, 1);
 });
@@ -104,9 +109,7 @@ test('the JSON of an earlier release is in doubt', async () => {
 test('a saved transaction never becomes a plain copy', async () => {
   for (const duplicate of DUPLICATORS) {
     const { client, copies } = members([LOST], true);
-    const saved = client.sign('x');
-    saveTransaction(saved);
-    for (const one of [duplicate(client.sign('x')), saved, await client.prepare('x')]) {
+    for (const one of [duplicate(prepared()), await client.prepare('x')]) {
       await assert.rejects(client.submit(one), /lack idempotent/);
     }
     assert.deepEqual(copies, []);
@@ -115,31 +118,12 @@ test('a saved transaction never becomes a plain copy', async () => {
 
 test('the position of a saved transaction raises the height of signing', async () => {
   const { client, copies } = members([ordered(5)]);
-  for (let count = 0; count < 2; count += 1) await client.submit({ ...client.sign('x') });
+  for (let count = 0; count < 2; count += 1) await client.submit({ ...(await client.prepare('x')) });
   assert.equal(copies.map(({ height }) => height).join(), '1,6');
 });
 
-test('a logged original falls back only if all orderers are old', async () => {
-  const submitLogged = (client) => {
-    const original = client.sign('x');
-    JSON.stringify(original);
-    return client.submit(original);
-  };
-  for (const count of [3, 4]) {
-    await assert.rejects(submitLogged(members(Array(count).fill(FORBIDDEN), true).client), RefusedError);
-  }
-  const old = Answer.read(encode({ 1: 400 }), true);
-  for (const other of [new Answer(Disposition.UNSUPPORTED, ''), PAUSED]) {
-    const { client, copies } = members([old, old, other]);
-    await assert.rejects(submitLogged(client), UnknownOutcomeError);
-    assert.ok(copies.every(({ height }) => height));
-  }
-});
-
 test('a saved plain copy is not resent after an upgrade', async () => {
-  const old = members([LOST], true).client;
-  const original = old.sign('x');
-  await assert.rejects(old.submit(original), UnknownOutcomeError);
+  const original = await inDoubt(members([LOST], true).client);
   const { client, copies } = members([ordered(5)]);
   await assert.rejects(client.submit(DUPLICATORS[0](original)), UnknownOutcomeError);
   assert.deepEqual(copies, []);
@@ -156,12 +140,12 @@ test('the refusal of a saved transaction needs a quorum and the config', async (
     [[PAUSED, PAUSED, PAUSED], UnknownOutcomeError],
   ]) {
     const { client } = members(answers);
-    await assert.rejects(client.submit({ ...client.sign('x') }), expected);
+    await assert.rejects(client.submit(await client.prepare('x')), expected);
   }
 });
 
 test('only a genuine envelope is signed again for BFT', async () => {
-  const [genuine, forged] = [clientWith().sign('genuine'), clientWith().sign('genuine')];
+  const [genuine, forged] = [prepared('genuine'), prepared('genuine')];
   forged.envelope.write('forgery', forged.envelope.indexOf('genuine'));
   const loaded = [genuine, forged].map(DUPLICATORS[0]);
   for (const transaction of loaded) await members(Array(4).fill(ordered(5))).client.submit(transaction);

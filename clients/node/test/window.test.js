@@ -9,7 +9,7 @@ const { UnavailableError, UnknownOutcomeError } = require('../lib/index.js');
 const { Deadline } = require('../lib/deadline.js');
 const { Orderer } = require('../lib/orderer.js');
 const { Window } = require('../lib/window.js');
-const { raft, ordered, clientWith, members } = require('./fixtures.js');
+const { raft, ordered, clientWith, members, prepared } = require('./fixtures.js');
 
 const { ping } = Orderer.prototype;
 
@@ -43,7 +43,7 @@ test('calls time out while a request never ends', async (context) => {
   context.mock.method(Orderer.prototype, 'block', () => untilTestEnds);
   const client = clientWith(1, {}, 10);
   await assert.rejects(client.submit('x'), UnavailableError);
-  await assert.rejects(client.submit({ ...client.sign('x') }), UnknownOutcomeError);
+  await assert.rejects(client.submit(prepared()), UnknownOutcomeError);
   await assert.rejects(client.prepare('x'), UnavailableError);
   await assert.rejects(client.height(), UnavailableError);
   await assert.rejects(client.proof({ txId: '', block: 1, index: 0 }), UnavailableError);

@@ -18,13 +18,6 @@ export class Client {
     /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
-     * Signs a transaction offline.
-     * @deprecated Use `prepare` or `submit(data)`.
-     * @param {string | Uint8Array} data
-     * @returns {SignedTransaction}
-     */
-    sign(data: string | Uint8Array): SignedTransaction;
-    /**
      * Signs a transaction with the channel's height. Save the result to submit it again after a crash.
      * @param {string | Uint8Array} data
      * @returns {Promise<SignedTransaction>}

@@ -4,26 +4,13 @@ export type SignedTransaction = import("./transaction.js").SignedTransaction;
  */
 export type Origin = {
     /**
-     * The envelope, for the package's own use.
-     */
-    envelope: Buffer;
-    /**
      * A height that the channel had reached at the time of signing.
      */
     height: number;
     /**
-     * False during `submit(data)`, and for a result of `sign` before `saveTransaction`.
+     * False only during `submit(data)`, when nothing else can submit the transaction.
      */
     isShared: boolean;
-    /**
-     * Whether the application has read the envelope, and so may have saved it.
-     */
-    isExposed: boolean;
-    /**
-     * Whether the current call has found only orderers that reject every saved
-     * transaction.
-     */
-    areCopiesRejected: boolean;
 };
 /** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
 export const SETTLE: 65000;

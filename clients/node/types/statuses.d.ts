@@ -12,7 +12,7 @@ export class Answer {
     block: number;
     index: number;
     height: number;
-    /** Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0. */
+    /** Whether the orderer does not know idempotent requests: it runs Fabric. */
     isUnrecognized: boolean;
     disposition: number;
     reason: string;

@@ -14,9 +14,6 @@ export type SignedTransaction = {
     data: Buffer;
     nonce: Buffer;
     type: number;
-    /**
-     * Reading it counts as saving a result of `sign`.
-     */
     envelope: Buffer;
     /**
      * The earliest block that can contain it. Absent if it was never sent.
@@ -41,7 +38,7 @@ export type SignedTransaction = {
     holders: string[];
     receipt?: Receipt | undefined;
     /**
-     * The result of `saveTransaction` in Base64. Reading it counts as saving a result of `sign`.
+     * The result of `saveTransaction` in Base64.
      */
     saved?: string | undefined;
 };
@@ -98,7 +95,7 @@ export function statedTime(channelHeader: Message): Date | undefined;
  * @property {Buffer} data
  * @property {Buffer} nonce
  * @property {number} type
- * @property {Buffer} envelope Reading it counts as saving a result of `sign`.
+ * @property {Buffer} envelope
  * @property {number} [firstBlock] The earliest block that can contain it. Absent if it was never sent.
  * @property {number} pendingUntil Until when blocks are searched for a copy that must not be resent; 0 without one.
  * @property {string} doubt Why the outcome is unknown.
@@ -106,7 +103,7 @@ export function statedTime(channelHeader: Message): Date | undefined;
  * @property {boolean} [hasEarlierCopy] Whether a BFT member has seen it. A faulty one may order it after rejecting it.
  * @property {string[]} holders The address of the orderer for each copy that may be ordered.
  * @property {Receipt} [receipt]
- * @property {string} [saved] The result of `saveTransaction` in Base64. Reading it counts as saving a result of `sign`.
+ * @property {string} [saved] The result of `saveTransaction` in Base64.
  */
 /**
  * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has

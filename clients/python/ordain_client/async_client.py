@@ -38,10 +38,6 @@ class AsyncClient:
         while self._open:
             self._open.pop().close()
 
-    def sign(self, data: bytes | str) -> SignedTransaction:
-        """Deprecated: use `prepare` or `submit(data)`. Signs a transaction offline."""
-        return self._client._sign(data)
-
     async def prepare(self, data: bytes | str) -> SignedTransaction:
         """Signs a transaction with the channel's height, so that it can be saved."""
         return await self._client._prepare_job(data).run_async()

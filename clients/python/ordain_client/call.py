@@ -40,7 +40,8 @@ class Call:
         with COPIES:
             self._is_over = True
             transaction, may_be_ordered = self.transaction, self.may_be_ordered
-            transaction._origin.end_call()
+            # An error may pass the transaction to the caller.
+            transaction._origin.is_private = False
         tx_id = transaction.tx_id
         if error and not isinstance(error, ClientError):
             note = f"transaction {tx_id} {'may still be ordered' if may_be_ordered else 'will not be ordered'}"

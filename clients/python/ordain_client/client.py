@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import operator
-import warnings
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
 from hashlib import sha256
@@ -23,7 +22,7 @@ from .prover import Proof, fetch_proof
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
 from .threads import PerProcess
-from .transaction import Receipt, SignedTransaction, Transaction, current_process, transactions
+from .transaction import Receipt, SignedTransaction, Transaction, transactions
 from .window import Job, Window
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
@@ -89,16 +88,6 @@ class Client:
         deadline = self._chain.deadline(self._patience)
         return Job(self._reads(), deadline, lambda: work(deadline))
 
-    def sign(self, data: bytes | str) -> SignedTransaction:
-        """Deprecated: use `prepare` or `submit(data)`. Signs a transaction offline."""
-        return self._sign(data)
-
-    def _sign(self, data: bytes | str) -> SignedTransaction:
-        warnings.warn("sign() is deprecated; use prepare() or submit(data)", DeprecationWarning, stacklevel=3)
-        transaction = self._submitter.sign(_to_bytes(data))
-        transaction._origin.owner = current_process()
-        return transaction
-
     def prepare(self, data: bytes | str) -> SignedTransaction:
         """Signs a transaction with the channel's height. Save the result to submit it again after a crash."""
         return self._prepare_job(data).run()
@@ -129,7 +118,7 @@ class Client:
         signer = self._chain.signer
         if not isinstance(data, SignedTransaction):
             data = self._submitter.sign(_to_bytes(data), is_private=True)
-        elif (channel := read_channel_header(data._envelope).text(4)) != self._channel:
+        elif (channel := read_channel_header(data.envelope).text(4)) != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
         return Call(data, signer, self._chain.deadline(self._patience))
 
@@ -141,7 +130,7 @@ class Client:
             return await self._submitter.submit(call)
         except RefusedError:
             # Another certificate gives another ID, so a presigned transaction is never signed again.
-            may_sign_again = call.transaction._origin.is_private and not call.may_be_ordered
+            may_sign_again = not call.transaction.is_shared and not call.may_be_ordered
             if not may_sign_again or not await on_thread(self._chain.discovery.has_renewed, call.signer):
                 raise
         call.transaction, call.is_ruled_out = self._submitter.sign(call.transaction.data, is_private=True), False

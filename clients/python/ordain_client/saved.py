@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import struct
 import threading
 from dataclasses import dataclass
@@ -17,6 +18,10 @@ SETTLE = 65.0
 """Seconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 seconds."""
 COPIES = threading.RLock()
 """Guards the record of copies in all signed transactions, which saving and sending both change."""
+
+if hasattr(os, "register_at_fork"):
+    # A child must not inherit the lock from a thread that it lacks.
+    os.register_at_fork(before=COPIES.acquire, after_in_parent=COPIES.release, after_in_child=COPIES.release)
 
 
 @dataclass(frozen=True)

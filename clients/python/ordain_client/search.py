@@ -58,7 +58,7 @@ def find(chain: Chain, call: Call, end: int) -> Receipt | None:
     Progress extends the deadline, because a new call would have to start from the saved height again.
     """
     transaction = call.transaction
-    content = Content.read(transaction._envelope)
+    content = Content.read(transaction.envelope)
     read_at = time.monotonic()
     # A faulty orderer may have reported a block that does not exist, which a stream would wait for.
     available = min(end, chain.newest()[1].number + 1)

@@ -58,8 +58,6 @@ class Answer:
     status: int = Status.SERVICE_UNAVAILABLE
     position: tuple[int, int] = (0, 0)
     height: int = 0
-    is_unrecognized: bool = False
-    """Whether the orderer does not know idempotent requests: it runs Fabric or Ordain 0.2.0."""
 
     @classmethod
     def read(cls, content: bytes, is_idempotent: bool) -> Answer:
@@ -68,7 +66,7 @@ class Answer:
         status, reason = message.number(1), message.text(2)
         if is_idempotent:
             if not message.number(12):
-                return cls(Disposition.UNSUPPORTED, reason, status, is_unrecognized=True)
+                return cls(Disposition.UNSUPPORTED, reason, status)
             disposition = Disposition(message.number(12))
             return cls(disposition, reason, status, (message.number(13), message.number(14)), message.number(15))
         if status == Status.SUCCESS:

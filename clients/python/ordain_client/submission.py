@@ -1,8 +1,8 @@
 """Orders a transaction exactly once.
 
 An idempotent copy states a height below which the transaction cannot be, and can be resent at any time. If the orderers
-have forgotten that height, a search of the blocks raises it. Older orderers take only plain copies. A plain copy that
-may be ordered is never resent, but searched for in the blocks.
+have forgotten that height, a search of the blocks raises it. Fabric's orderers take only plain copies. A plain copy
+that may be ordered is never resent, but searched for in the blocks.
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ class Submitter:
         if transaction.kind is not HeaderType.MESSAGE or signer.tx_id(transaction.nonce) != transaction.tx_id:
             return False
         # Anyone can name this signer as the creator of saved bytes, and must not obtain a signature that way.
-        if not signer.has_signed(transaction._envelope):
+        if not signer.has_signed(transaction.envelope):
             return False
         self._needs_endorser_type, transaction.kind = True, HeaderType.ENDORSER_TRANSACTION
         transaction.envelope = signer.envelope(transaction.kind, transaction.data, transaction.nonce)
@@ -158,7 +158,7 @@ class Submitter:
         is_forgotten = _reached(_having(answers, Disposition.STALE), faulty) >= stated
         unsupported = len(_having(answers, Disposition.UNSUPPORTED))
         if unsupported and faulty and transaction.holders:
-            # An older BFT leader could order a second copy.
+            # A BFT leader that runs Fabric could order a second copy.
             transaction.pending_until = time.monotonic() + SETTLE
         elif is_forgotten and _is_in_doubt(transaction) and not (faulty and unsupported > faulty):
             return await on_thread(self._search, call)
@@ -169,11 +169,6 @@ class Submitter:
             )
         elif unsupported > faulty:
             self._plain_until = time.monotonic() + CONFIG_TTL
-            # Programs that log or pickle the result of `sign` must still be able to submit it to Fabric.
-            unrecognized = sum(answer.is_unrecognized for answer in answers)
-            with COPIES:
-                call.check()
-                transaction._origin.are_copies_rejected = unrecognized == len(self._chain.orderers)
         else:
             raise UnavailableError(transaction.doubt)
         return None
@@ -183,7 +178,6 @@ class Submitter:
         transaction = call.transaction
         has_height = _is_in_doubt(transaction) or time.monotonic() < self._height_until
         # A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader that ignores heights.
-        # After a restore, orderers up to 0.4.0 would order a copy below its height, where no later copy looks for it.
         if not has_height or transaction.is_shared:
             answers = await self._round(call, Mode.QUERY, faulty)
             if self._learn_height(answers, faulty) < _needed_height(transaction) or _position(answers, faulty):
@@ -330,13 +324,13 @@ class Round:
             raise UnavailableError("another copy may be ordered")
         transaction.has_earlier_copy |= self._is_bft or self._faulty > 0
         if self._mode is Mode.QUERY:
-            return encode({15: transaction._envelope})
+            return encode({15: transaction.envelope})
         transaction.holders.append(address)
         transaction.pending_until = time.monotonic() + SETTLE if is_plain else 0.0
         height = transaction.absent_below
         if is_plain:
-            return (height_prefix(height) if self._is_bft else b"") + transaction._envelope
-        return encode({14: height, 15: transaction._envelope})
+            return (height_prefix(height) if self._is_bft else b"") + transaction.envelope
+        return encode({14: height, 15: transaction.envelope})
 
 
 def _warn_of_wrong_time(error: RefusedError) -> None:

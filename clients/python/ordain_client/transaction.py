@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from .certificate import subject
 from .cursor import Place, format_position
@@ -17,23 +15,6 @@ from .saved import COPIES, SETTLE, Content, Saved, read_channel_header
 from .signer import transaction_id
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-
-_forks = 0
-
-
-def _count_fork() -> None:
-    global _forks
-    COPIES.acquire()  # otherwise a child could inherit the lock from a thread that it lacks
-    _forks += 1
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_count_fork, after_in_parent=COPIES.release, after_in_child=COPIES.release)
-
-
-def current_process() -> tuple[int, int]:
-    """Returns a value that a fork changes in both processes."""
-    return os.getpid(), _forks
 
 
 @dataclass(frozen=True)
@@ -49,28 +30,17 @@ class Receipt:
 class Origin:
     """Whether other objects may exist for a signed transaction. Copies do not inherit it."""
 
-    owner: tuple[int, int] | None = None
-    """The process that got the object from `sign`. None for a copy, and after `prepare` or `to_bytes`."""
     height: int = 1
     """A height that the channel had reached at the time of signing."""
     is_private: bool = False
     """Whether the object belongs to a running `submit(data)`, so that nothing else can submit it."""
-    is_exposed: bool = False
-    """Whether the application has read the envelope, and so may have saved it."""
-    are_copies_rejected: bool = False
-    """Whether the current call has found only orderers that reject every saved transaction."""
-
-    def end_call(self) -> None:
-        """A private transaction becomes a prepared one, because an error may pass it to the caller."""
-        self.is_private = self.are_copies_rejected = False
 
 
 @dataclass
 class SignedTransaction:
     """A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
 
-    It can be saved with `to_bytes`, pickled, copied, or rebuilt from its fields. None of these affects a result of
-    `prepare`. A result of `sign` is in doubt from then on, and also after a fork or a read of `envelope`.
+    It can be saved with `to_bytes`, pickled, copied, or rebuilt from its fields.
     """
 
     # A slot keeps the origin out of `vars()`.
@@ -94,15 +64,6 @@ class SignedTransaction:
     """The address of the orderer for each copy that may be ordered."""
     receipt: Receipt | None = None
 
-    if not TYPE_CHECKING:  # a type checker would accept any attribute
-
-        def __getattribute__(self, name: str) -> object:
-            """Every way to copy the transaction reads one of these two attributes."""
-            if name in ("envelope", "__dict__"):
-                with COPIES:
-                    self._origin.is_exposed = True
-            return object.__getattribute__(self, name)
-
     def __new__(cls, *_: object, **__: object) -> SignedTransaction:
         """Also runs for objects that are restored without the constructor."""
         transaction = super().__new__(cls)
@@ -110,18 +71,9 @@ class SignedTransaction:
         return transaction
 
     @property
-    def _envelope(self) -> bytes:
-        """The envelope, for the package's own use."""
-        envelope: bytes = object.__getattribute__(self, "envelope")
-        return envelope
-
-    @property
     def is_shared(self) -> bool:
         """Whether another object or process may submit the transaction too."""
-        origin = self._origin
-        if origin.is_private:
-            return False
-        return origin.owner != current_process() or (origin.is_exposed and not origin.are_copies_rejected)
+        return not self._origin.is_private
 
     @property
     def may_be_ordered(self) -> bool:
@@ -136,7 +88,6 @@ class SignedTransaction:
     def to_bytes(self) -> bytes:
         """Returns the bytes to store before the first submission. Anyone who has them can submit the transaction."""
         with COPIES:
-            self._origin.owner = None
             return Saved(self.envelope, self.absent_below, bool(self.holders and self.pending_until)).encode()
 
     @classmethod
@@ -159,7 +110,7 @@ class SignedTransaction:
 
     def __setstate__(self, state: dict[str, object]) -> None:
         self._origin = Origin()  # pickle protocols 0 and 1 bypass `__new__`
-        # The pickles of 0.3.0 and earlier lack some attributes.
+        # A stored pickle can lack `holders`.
         self.holders = []
         vars(self).update(state)
         if self.pending_until:

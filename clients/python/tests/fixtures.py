@@ -13,6 +13,8 @@ from unittest.mock import AsyncMock, patch
 from ordain_client import (
     AsyncClient,
     Client,
+    SignedTransaction,
+    UnknownOutcomeError,
 )
 from ordain_client.deadline import Deadline
 from ordain_client.loop import result_of
@@ -110,6 +112,20 @@ def members(*answers: Answer | None, is_old: bool = False) -> Iterator[tuple[Cli
             yield client, copies
         finally:
             ended.set_result(None)
+
+
+def prepared(client: Client, data: str = "x") -> SignedTransaction:
+    """Like `prepare`, but with the height that the client already knows, so that no orderer is asked."""
+    return client._submitter.sign(data.encode())
+
+
+def in_doubt(client: Client) -> SignedTransaction:
+    """Returns the transaction of a `submit(data)` whose outcome is unknown."""
+    try:
+        client.submit("x")
+    except UnknownOutcomeError as error:
+        return error.transaction
+    raise AssertionError("the transaction was ordered")
 
 
 def asynchronous(client: Client) -> AsyncClient:

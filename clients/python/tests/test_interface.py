@@ -26,13 +26,13 @@ from ordain_client.orderer import Orderer
 from ordain_client.transaction import transactions
 from ordain_client.trust import Trust
 
-from .fixtures import BFT, MSP, RAFT, ROOT, client_with, members, ordered
+from .fixtures import BFT, MSP, RAFT, ROOT, client_with, members, ordered, prepared
 
 
 class InterfaceTest(unittest.TestCase):
     def test_follow_returns_signer_and_time_and_drops_repeats(self) -> None:
         with client_with() as client:
-            envelope = client.sign("x").envelope
+            envelope = prepared(client).envelope
             copy = encode({1: Message(envelope).bytes(1), 2: "forged"})
             blocks = [replace(BFT[1], entries=[copy, envelope, envelope])]
             with (
@@ -76,7 +76,7 @@ class InterfaceTest(unittest.TestCase):
             for start in ("4", None, 1.5, True, -1):
                 self.assertRaisesRegex((TypeError, ValueError), "start", client.follow, start)
             for data in (7, None, {"a": 1}):
-                self.assertRaisesRegex(TypeError, "data", client.sign, data)
+                self.assertRaisesRegex(TypeError, "data", client.prepare, data)
         self.assertRaisesRegex(TypeError, "patience", Client, "file", patience="5")
 
     def test_invalid_connection_file_names_the_field(self) -> None:
@@ -94,12 +94,11 @@ class InterfaceTest(unittest.TestCase):
         with self.assertWarnsRegex(UserWarning, "unknown field TLS"):
             client_with(TLS={}).close()
 
-    def test_only_sign_is_deprecated(self) -> None:
+    def test_submissions_cause_no_warning(self) -> None:
         with members(ordered(5)) as (client, _), warnings.catch_warnings():
             warnings.simplefilter("error")
             client.submit("x")
             client.submit(client.prepare("x"))
-            self.assertRaises(DeprecationWarning, client.sign, "x")
 
     def test_cursor_needs_no_owner_and_no_directory_sync(self) -> None:
         transaction = next(transactions("bft-four", BFT[1]))

@@ -33,8 +33,10 @@ from .fixtures import (
     ROOT,
     asynchronous,
     client_with,
+    in_doubt,
     members,
     ordered,
+    prepared,
 )
 
 DUPLICATORS: list[Callable[[SignedTransaction], SignedTransaction]] = [
@@ -65,16 +67,12 @@ class SubmissionTest(unittest.TestCase):
 
     def test_copies_in_doubt_keep_their_height(self) -> None:
         with members(LOST, Answer(Disposition.STALE, "", height=9), PAUSED) as (client, copies):
-            transaction = client.sign("x")
-            for _ in range(2):
-                self.assertRaises(UnknownOutcomeError, client.submit, transaction)
+            self.assertRaises(UnknownOutcomeError, client.submit, in_doubt(client))
             self.assertEqual(set(copies), {(0, 1), (1, 1), (2, 1)})
 
     def test_old_orderers_get_no_second_copy(self) -> None:
         with members(PAUSED, LOST, LOST, is_old=True) as (client, copies), patch("ordain_client.submission.SETTLE", -9):
-            transaction = client.sign("x")
-            for _ in range(2):
-                self.assertRaises(UnknownOutcomeError, client.submit, transaction)
+            self.assertRaises(UnknownOutcomeError, client.submit, in_doubt(client))
             self.assertEqual(len([member for member, _ in copies if member]), 1)
 
     def test_refusal_after_a_lost_copy_is_an_unknown_outcome(self) -> None:
@@ -111,7 +109,7 @@ class SavedTest(unittest.TestCase):
     def test_original_and_copy_keep_the_height_of_signing(self) -> None:
         for duplicate in DUPLICATORS:
             with members(ordered(5)) as (client, copies):
-                original = client.sign("x")
+                original = prepared(client)
                 twin = duplicate(original)
                 for transaction in ("raises the known height", original, twin):
                     client.submit(transaction)
@@ -120,44 +118,19 @@ class SavedTest(unittest.TestCase):
     def test_saved_transaction_never_becomes_a_plain_copy(self) -> None:
         for duplicate in DUPLICATORS:
             with members(LOST, is_old=True) as (client, copies):
-                saved = client.sign("x")
-                saved.to_bytes()
-                for transaction in (duplicate(client.sign("x")), saved, client.prepare("x")):
+                for transaction in (duplicate(prepared(client)), client.prepare("x")):
                     self.assertRaisesRegex(UnknownOutcomeError, "lack idempotent", client.submit, transaction)
                 self.assertEqual(copies, [])
-
-    def test_reading_the_envelope_keeps_the_height_of_signing(self) -> None:
-        with members(ordered(5)) as (client, copies):
-            exposed, unexposed = client.sign("x"), client.sign("x")
-            self.assertTrue(exposed.envelope)
-            self.assertNotIn(unexposed, [client.sign(repr(unexposed))])
-            for transaction in ("raises the known height", exposed, unexposed):
-                client.submit(transaction)
-            self.assertEqual(copies[1:], [(0, 1), (0, 6)])
 
     def test_position_of_a_saved_transaction_raises_the_height_of_signing(self) -> None:
         with members(ordered(5)) as (client, copies):
             for _ in range(2):
-                client.submit(copy.copy(client.sign("x")))
+                client.submit(prepared(client))
             self.assertEqual(copies, [(0, 1), (0, 6)])
-
-    def test_pickled_original_falls_back_only_if_all_orderers_are_old(self) -> None:
-        old, with_old_leader = Answer.read(encode({1: 400}), True), Answer(Disposition.UNSUPPORTED, "")
-        for count in (3, 4):
-            with members(*[FORBIDDEN] * count, is_old=True) as (client, copies):
-                pickle.dumps(original := client.sign("x"))
-                self.assertRaises(RefusedError, client.submit, original)
-                self.assertTrue(copies and original.is_shared)
-        for other in (with_old_leader, PAUSED):
-            with members(old, old, other) as (client, copies):
-                pickle.dumps(original := client.sign("x"))
-                self.assertRaises(UnknownOutcomeError, client.submit, original)
-                self.assertTrue(all(height for _, height in copies), "a plain copy was sent")
 
     def test_saved_plain_copy_is_not_resent_after_an_upgrade(self) -> None:
         with members(LOST, is_old=True) as (client, _):
-            original = client.sign("x")
-            self.assertRaises(UnknownOutcomeError, client.submit, original)
+            original = in_doubt(client)
         for duplicate in DUPLICATORS:
             with members(ordered(5)) as (client, copies):
                 self.assertRaises(UnknownOutcomeError, client.submit, duplicate(original))
@@ -174,11 +147,11 @@ class SavedTest(unittest.TestCase):
             ([PAUSED] * 3, UnknownOutcomeError),
         ]:
             with self.subTest(answers), members(*answers) as (client, _):
-                self.assertRaises(expected, client.submit, copy.copy(client.sign("x")))
+                self.assertRaises(expected, client.submit, prepared(client))
 
     def test_only_a_genuine_envelope_is_signed_again_for_bft(self) -> None:
         with client_with() as client:
-            genuine = client.sign("genuine")
+            genuine = prepared(client, "genuine")
         forged = replace(genuine, envelope=genuine.envelope.replace(b"genuine", b"forgery"))
         for transaction, kind in ((genuine, 3), (forged, 0)):
             with members(*[ordered(5)] * 4) as (client, _):
@@ -237,14 +210,14 @@ class SavedTest(unittest.TestCase):
         with members(Answer(Disposition.INVALID, statuses.IDENTITY_EXPIRED, 400)) as (client, _):
             self.assertRaisesRegex(UnknownOutcomeError, "only revoking", client.submit, client.prepare("x"))
 
-    def test_fork_marks_only_earlier_results_of_sign(self) -> None:
+    def test_fork_replaces_the_window_and_keeps_running_calls_private(self) -> None:
         with members(ordered(5)) as (client, _):
-            signed, running = client.sign("x"), client._new_call("x").transaction
+            signed, running = prepared(client), client._new_call("x").transaction
             window = client._submissions()
             if not (child := os.fork()):
                 os._exit(0 if signed.is_shared and client._submissions() is not window else 1)
             self.assertEqual(os.waitpid(child, 0)[1], 0)
-            self.assertEqual([one.is_shared for one in (signed, running, client.sign("x"))], [True, False, False])
+            self.assertEqual([one.is_shared for one in (signed, running)], [True, False])
 
     def test_shared_cases_send_the_expected_copies(self) -> None:
         for case in json.loads((ROOT / "tests/vectors/saved/submissions.json").read_text()):

@@ -1,7 +1,6 @@
 """Limits and timeouts of concurrent calls."""
 
 import asyncio
-import copy
 import threading
 import unittest
 from concurrent.futures import Future
@@ -23,6 +22,7 @@ from .fixtures import (
     client_with,
     members,
     ordered,
+    prepared,
 )
 
 
@@ -52,7 +52,7 @@ class WindowTest(unittest.TestCase):
         with patch.object(Orderer, "_call", lambda *_, **__: threading.Event().wait()), client_with(1, 0.01) as client:
             self.assertRaises(UnavailableError, client.submit, "x")
             self.assertRaises(UnavailableError, asyncio.run, asynchronous(client).submit("x"))
-            self.assertRaises(UnknownOutcomeError, client.submit, copy.copy(client.sign("x")))
+            self.assertRaises(UnknownOutcomeError, client.submit, prepared(client))
             self.assertRaises(UnavailableError, client.prepare, "x")
             self.assertRaises(UnavailableError, client.height)
             self.assertRaises(UnavailableError, client.proof, Receipt("", 1, 0))

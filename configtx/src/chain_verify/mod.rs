@@ -264,11 +264,6 @@ impl ChainVerifier {
             .is_some_and(|bundle| bundle.orderer().has_signature_quorum())
     }
 
-    /// The name of [`has_signature_quorum`](Self::has_signature_quorum) in version 0.3.0.
-    pub fn is_bft(&self) -> bool {
-        self.has_signature_quorum()
-    }
-
     /// Number and header hash of the last block. `None` at the start and after a gap.
     pub fn tip(&self) -> Option<(BlockNumber, Hash)> {
         self.previous

@@ -9,7 +9,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Fabric,
-    /// Ordain up to 0.2.0, which differs from Fabric on rare inputs.
+    /// Other rules under which stored blocks were committed. They differ from Fabric's on rare inputs.
     Legacy,
 }
 
@@ -30,11 +30,11 @@ impl Dialect {
         }
     }
 
-    /// The nodes that apply this dialect.
+    /// Names the dialect in a refusal.
     pub(crate) fn nodes(self) -> &'static str {
         match self {
             Self::Fabric => "Fabric peers and orderers",
-            Self::Legacy => "nodes of Ordain 0.2.0",
+            Self::Legacy => "Ordain's legacy certificate rules",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The forms of certificates, revocation lists, MSP settings and encodings that a config update may introduce.
 //!
 //! A config block cannot be undone, and a peer or orderer that cannot process it halts permanently. Intake therefore
-//! accepts only forms that Fabric v2.5, Fabric v3 and Ordain 0.2.0 all read alike (`docs/spec/rules.md` §8.6). These
+//! accepts only forms that Fabric v2.5, Fabric v3 and the legacy rules all read alike (`docs/spec/rules.md` §8.6). These
 //! checks must never decide whether a block or a proposal is valid.
 //!
 //! | module | checks |

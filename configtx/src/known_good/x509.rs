@@ -111,7 +111,7 @@ pub fn check_revocation_list(file: &[u8]) -> Result<(), Rule> {
             .swap_remove(0),
     };
     let (parts, algorithm) = check_signed(&der)?;
-    // Ordain 0.2.0 ignores such a list, so it could not apply to committed blocks.
+    // The legacy rules ignore such a list, so it could not apply to committed blocks.
     require(!algorithm.is_sha1(), Rule::SignatureAlgorithm)?;
     list_layout(&parts).ok_or(Rule::Der("structure"))?;
     require(

@@ -94,7 +94,7 @@ pub enum IntakeRefusal {
     /// There would be no policy for block signatures.
     #[error("the new config has no policy {BLOCK_VALIDATION_PATH}, so blocks could no longer be verified")]
     NoBlockValidation,
-    /// Ordain 0.2.0 could not decode the update.
+    /// The update is not a known-good encoding.
     #[error(
         "the update or one of its signatures has a protobuf field with the wrong wire type; encode it again"
     )]

@@ -177,6 +177,7 @@ pub(crate) fn submission(number: usize) -> Submission {
         envelope: Envelope::from_received(Bytes::from(entry)).expect("a well-formed envelope"),
         kind: SubmissionKind::Normal,
         config_seq: ConfigSeq(0),
+        needs_save: false,
     }
 }
 

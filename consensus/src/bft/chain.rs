@@ -15,7 +15,7 @@ use super::opening::InitialState;
 use super::ordered::{OrderedRequests, TOO_OLD};
 use crate::chain::{LEADER_DOES_NOT_HEAR, ReceiveError};
 use crate::consenter::HandleChainError;
-use crate::driver::cluster;
+use crate::driver::cluster::{self, DriverIo};
 use crate::driver::shell::{ChainShell, Protocol, lock, open_core};
 use crate::lifecycle::Lifecycle;
 use crate::meter::BftState;
@@ -40,7 +40,11 @@ pub(super) struct BftProtocol {
 /// Creates a chain without starting it.
 pub(super) fn open(
     support: Arc<dyn ConsenterSupport>,
-    InitialState { start, new_log }: InitialState,
+    InitialState {
+        start,
+        new_log,
+        saver,
+    }: InitialState,
     wal: &SharedWal,
 ) -> Result<ChainShell<BftProtocol>, HandleChainError> {
     let (core, first) = open_core("BFT", || BftCore::open(start, &*support))?;
@@ -54,7 +58,9 @@ pub(super) fn open(
     };
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
-        let driver = Driver::new(support, core, first, new_log, wal, link);
+        let shared = Arc::clone(&link.shared);
+        let io = DriverIo::new(support, wal, saver, link);
+        let driver = Driver::new(core, first, new_log, io, shared);
         move || tokio::spawn(cluster::run(driver))
     }))
 }

@@ -2,12 +2,12 @@
 //! encoded size.
 
 use bytes::Bytes;
+use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
-use prost::{DecodeError, Message};
-use protos::limits::LimitError;
+use protos::limits::{BoundedDecodeError, LimitError};
 
 /// Returns the number of the first field, which must be complete.
-pub(super) fn first_field(message: &Bytes) -> Result<u32, DecodeError> {
+pub(super) fn first_field(message: &Bytes) -> Result<u32, BoundedDecodeError> {
     let mut rest = message.clone();
     let (number, wire_type) = decode_key(&mut rest)?;
     LimitError::check(

@@ -197,12 +197,6 @@ impl Notices {
         log!(self debug VERIFIER: "{reason}");
     }
 
-    /// Logs that pending envelopes were saved when the chain stopped.
-    pub(super) fn log_saved(&self, waiting: usize, when: &str) {
-        log!(self warn CHAIN:
-            "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}");
-    }
-
     pub(super) fn stopped(&self) {
         log!(self info CHAIN: "BFT chain stopped");
     }

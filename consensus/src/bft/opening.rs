@@ -4,7 +4,6 @@
 //! removal from the node, the member does not vote until the others have decided every position at which it may have
 //! voted (`docs/spec/bft.md` §3.11). The node remains a member in the meantime.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +23,12 @@ use super::ledger_only::{
 use super::options::BftConfig;
 use super::proposal::{BadProposal, Decision};
 use super::request::{Request, RequestId};
-use crate::chain::Submission;
 use crate::consenter::HandleChainError;
 use crate::member::Member;
 use crate::requirements::HistoryWindow;
+use crate::saving::{Saver, restore};
 use crate::support::{BlockReadError, ConsenterSupport, Keys};
-use crate::wal::{EnvelopeState, LogError, LogState, LogWrite, SavedEnvelopes, Wal};
+use crate::wal::{LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
 /// Time limit for ordering accepted envelopes during a shutdown, if other members can continue.
 const HALT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -84,6 +83,7 @@ pub struct InitialState {
     pub start: Start,
     /// Written together with the first record, if the log does not belong to this member yet.
     pub new_log: Option<LogWrite>,
+    pub saver: Saver,
 }
 
 /// Loads the initial state of a chain. `seed` must be unique for each chain. Performs blocking I/O.
@@ -145,13 +145,18 @@ pub fn initial_state(
         next_record: next_record(&found),
         may_have_forgotten,
         history: history(support, &newest_blocks),
-        waiting: waiting(support, found.saved),
+        waiting: waiting(support, &found.saved),
         halt_time: HALT_TIMEOUT,
         batch_interval_max: None,
         seed,
         config,
     };
-    Ok(InitialState { start, new_log })
+    let saver = Saver::new(&found.saved);
+    Ok(InitialState {
+        start,
+        new_log,
+        saver,
+    })
 }
 
 /// Returns the data to write with the first record, so that the next start recognizes the log as this member's.
@@ -235,48 +240,21 @@ fn newest_blocks(support: &(impl StoredChannel + ?Sized)) -> Vec<Block> {
     blocks
 }
 
-/// Returns the envelopes accepted in the previous run that are not yet in a block. Other members may have ordered some
-/// of them in the meantime, so all of them are dropped if a block cannot be searched.
-fn waiting(support: &(impl StoredChannel + ?Sized), left: SavedEnvelopes) -> Vec<Request> {
-    let mut waiting = BTreeMap::new();
-    for (index, one) in left.envelopes.into_iter().enumerate() {
-        let submission = Submission {
-            envelope: one.envelope,
-            kind: one.kind,
-            config_seq: one.config_seq,
-        };
-        let request = Request::new(submission)
-            .ok()
-            .filter(|_| one.state == EnvelopeState::Pending);
-        if let Some(request) = request {
-            waiting.insert(request.id, (index, request));
-        }
-    }
-    for number in left.seen.next().0..support.ledger_height().0 {
-        if waiting.is_empty() {
-            break;
-        }
-        let data = match read(support, BlockNumber(number)) {
-            Ok(block) => block.data,
-            Err(reason) => {
-                tracing::warn!(
-                    channel = %support.channel(),
-                    "Abandoned {} accepted envelopes because this node cannot check whether they were \
-                     already ordered: {reason}",
-                    waiting.len()
-                );
-                return Vec::new();
-            }
-        };
-        for entry in data.iter().flat_map(|data| &data.data) {
-            if let Some(id) = RequestId::from_entry(entry) {
-                waiting.remove(&id);
-            }
-        }
-    }
-    let mut waiting: Vec<_> = waiting.into_values().collect();
-    waiting.sort_by_key(|(index, _)| *index);
-    waiting.into_iter().map(|(_, request)| request).collect()
+/// Returns the saved envelopes that are not yet in a block.
+fn waiting(support: &(impl StoredChannel + ?Sized), saved: &SavedEnvelopes) -> Vec<Request> {
+    let (channel, height) = (support.channel(), support.ledger_height());
+    let restored = restore(
+        channel,
+        saved,
+        height,
+        |number| read(support, number),
+        RequestId::from_entry,
+    );
+    let requests = restored
+        .envelopes
+        .into_iter()
+        .map(|one| Request::new(one.into_submission()));
+    requests.flatten().collect()
 }
 
 /// Why a BFT chain cannot use the ledger, the current config or the log.

@@ -45,7 +45,7 @@ impl LogReach {
                 .dropped_below
                 .max(reach.view.saturating_add(has_left.into()));
         }
-        // Version 0.1.0 could compact a log to a `ViewChange` record, which names no sequence.
+        // A stored log can be compacted to a `ViewChange` record, which names no sequence.
         let is_view_change = |record| matches!(record, &Record::ViewChange { .. });
         if !records.is_empty() && records.iter().all(is_view_change) {
             reach.decided = last;
@@ -110,7 +110,7 @@ impl LogReach {
     /// signature on that block.
     fn covers_next(&self, signature: &Signature, proposed_in: u64, all: &[MetadataSignature]) -> bool {
         let view = signed_view(signature).unwrap_or(proposed_in);
-        // A member that finishes a proposal in a later view signs it again, and keeps only that Commit. Version 0.1.0 could do so
+        // A member that finishes a proposal in a later view signs it again, and keeps only that Commit. A stored log can show that
         // twice in one view.
         let is_kept = self.newest.as_ref().is_some_and(|newest| {
             let is_finishing = signed_view(newest).is_some_and(|later| later > proposed_in && later >= view);

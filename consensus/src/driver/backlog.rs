@@ -9,7 +9,7 @@ use crate::driver::mailbox::{MailboxItem, MailboxReceiver, Offer};
 use crate::driver::open_tickets::OpenTickets;
 use crate::driver::stopwatch::Stopwatch;
 use crate::meter::ChainMeter;
-use crate::ticket::{TicketError, TicketId};
+use crate::ticket::{TicketError, TicketId, tickets};
 
 /// Maximum number of offers received from the mailbox in one batch.
 const OFFERS_TAKEN_MAX: usize = 64;
@@ -84,9 +84,9 @@ impl<T: MailboxItem> Backlog<T> {
             let offer = self.offers.pop()?;
             self.mailbox.release(&offer);
             self.offered_at = Some(offer.at);
-            let TicketId(first) = self
-                .open
-                .open(offer.completion, offer.submissions.len(), offer.at);
+            let needs_save = offer.submissions.iter().all(|one| one.borrow().needs_save);
+            let count = offer.submissions.len();
+            let TicketId(first) = self.open.open(offer.completion, count, needs_save, offer.at);
             self.next = first;
             self.submissions = offer.submissions.into_iter();
         }
@@ -97,16 +97,14 @@ impl<T: MailboxItem> Backlog<T> {
         self.mailbox.close();
     }
 
-    /// Closes the mailbox and returns all submissions not yet passed to the core. Their tickets stay open.
-    /// Idempotent submissions are omitted: their clients resend them, and the next run could not deduplicate them.
-    pub(crate) fn take_rest(&mut self) -> Vec<Submission> {
-        self.mailbox.close();
-        let waiting: Vec<_> = std::iter::from_fn(|| self.mailbox.try_recv()).collect();
-        self.offers.splice(0..0, waiting.into_iter().rev());
-        std::iter::from_fn(|| self.take_next())
-            .map(|(_, submission)| submission.borrow().clone())
-            .filter(|submission: &Submission| submission.envelope.idempotent_height().is_none())
-            .collect()
+    /// Queues submissions of an earlier run before all others. Call this first, so that they get the tickets from 1 on.
+    pub(crate) fn restore(&mut self, submissions: Vec<T>) {
+        let (completion, _) = tickets(submissions.len());
+        self.next = self
+            .open
+            .open(completion, submissions.len(), false, Instant::now())
+            .0;
+        self.submissions = submissions.into_iter();
     }
 
     /// Resolves all open tickets. Submissions that were passed to the core may be in a block, so they resolve as

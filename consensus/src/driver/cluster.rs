@@ -7,19 +7,21 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, timeout};
 
-use crate::chain::{ChainFailure, Ended, Submission, SubmissionKind};
+use crate::chain::{ChainFailure, Submission, SubmissionKind};
 use crate::driver::backlog::{Backlog, SUBMIT_BATCH_MAX};
 use crate::driver::backlog_limit::{BacklogLimit, BacklogState};
 use crate::driver::batch_timer::{BatchTimer, halt_requested};
 use crate::driver::builds::Builds;
 use crate::driver::mailbox::MailboxItem;
+use crate::driver::saves::Saves;
 use crate::driver::shell::{DriverLink, Protocol};
 use crate::driver::stopwatch::Stopwatch;
-use crate::lifecycle::{DriverExit, NO_CONSENTER, OTHER_TYPE};
+use crate::lifecycle::DriverExit;
+use crate::saving::{SAVE_TIMEOUT, Saver, Unordered};
 use crate::support::ConsenterSupport;
-use crate::ticket::{TicketError, TicketId};
+use crate::ticket::TicketId;
 use crate::transport::Transport;
 use crate::wal::writer::{ChannelLog, Progress};
 use crate::wal::{LogError, LogWrite, SharedWal};
@@ -34,8 +36,13 @@ const TICK_ALIGNMENT: Duration = Duration::from_millis(50);
 pub(crate) trait ClusterDriver {
     type Event: Send + 'static;
     type Item: MailboxItem;
+    type Core: Unordered + Send + Sync;
 
-    fn io(&mut self) -> &mut DriverIo<Self::Event, Self::Item>;
+    fn parts(&mut self) -> (&Self::Core, &mut DriverIo<Self::Event, Self::Item>);
+
+    fn io(&mut self) -> &mut DriverIo<Self::Event, Self::Item> {
+        self.parts().1
+    }
 
     /// Executes the core's first actions. Returns the tick interval.
     fn begin(&mut self) -> Duration;
@@ -56,11 +63,10 @@ pub(crate) trait ClusterDriver {
     /// Asks the other members to replace this one, if it leads. Must not depend on a further write.
     fn resign(&mut self);
 
-    /// Returns the log write that saves pending envelopes for the next run.
-    fn last_write(&mut self, ended: &Ended) -> Option<LogWrite>;
-
-    /// Logs that `count` envelopes are saved, and `when` they will be ordered.
-    fn log_saved(&self, count: usize, when: &str);
+    /// Passes the core the envelopes that it must save although it has stopped. Returns its last write, if any.
+    fn finish(&mut self) -> Option<LogWrite> {
+        None
+    }
 
     /// Closes the inbox. Returns whether to wait for the last messages to be sent.
     fn close_inbox(&self, exit: &DriverExit) -> bool;
@@ -80,6 +86,7 @@ pub(crate) struct DriverIo<E, T = Submission> {
     /// In-flight block writes.
     pub(crate) writing: FuturesOrdered<BoxFuture<'static, E>>,
     pub(crate) log: ChannelLog,
+    pub(crate) saves: Saves,
     /// Number of the last log write, and of the last durable one.
     written: u64,
     persisted: u64,
@@ -98,9 +105,10 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
     pub(crate) fn new<P: Protocol<Item = T>>(
         support: Arc<dyn ConsenterSupport>,
         wal: &SharedWal,
+        saver: Saver,
         link: DriverLink<P>,
     ) -> Self {
-        let meter = support.meter();
+        let (meter, channel) = (support.meter(), support.channel_id().clone());
         Self {
             transport: support.transport(),
             backlog: Backlog::new(link.mailbox, Arc::clone(&meter)),
@@ -109,7 +117,8 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
             timer: BatchTimer::stopped(),
             builds: Builds::new(),
             writing: FuturesOrdered::new(),
-            log: wal.writer.channel(support.channel_id().clone()),
+            log: wal.writer.channel(channel.clone()),
+            saves: Saves::new(saver, channel, wal, Arc::clone(&link.shared.is_save_overdue)),
             written: 0,
             persisted: 0,
             log_error: None,
@@ -151,6 +160,22 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
         self.persisted < self.written
     }
 
+    pub(crate) fn save_settled(&mut self, result: Result<(), LogError>) {
+        match result {
+            Ok(()) => self.saves.finish(&mut self.backlog.open),
+            Err(error) => self.fail(ChainFailure::Log {
+                reason: error.to_string(),
+            }),
+        }
+    }
+
+    fn save_if_due(&mut self, core: &impl Unordered) {
+        if self.exit.is_none() {
+            let is_disk_idle = !self.has_open_log_write() && self.writing.is_empty();
+            self.saves.poll(is_disk_idle, core, &mut self.backlog.open);
+        }
+    }
+
     /// Returns the number of the last durable write, if it has advanced.
     pub(crate) fn log_progress(&mut self, progress: Progress) -> Option<u64> {
         if let Some(failure) = progress.failure() {
@@ -186,6 +211,8 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         }
         driver.next_event(&mut ticks).await;
         submit_backlog(&mut driver);
+        let (core, io) = driver.parts();
+        io.save_if_due(core);
         let backlog = driver.backlog();
         driver.io().backlog_limit.update(backlog, Instant::now());
     }
@@ -206,7 +233,11 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
         let Some((ticket, submission)) = io.backlog.next(&mut io.stopwatch) else {
             break;
         };
-        match submission.borrow().kind {
+        let Submission { kind, needs_save, .. } = submission.borrow();
+        if *needs_save {
+            io.saves.saver.submitted(ticket);
+        }
+        match kind {
             SubmissionKind::Normal => normal += 1,
             SubmissionKind::Config => config += 1,
         }
@@ -217,18 +248,30 @@ fn submit_backlog(driver: &mut impl ClusterDriver) {
     }
 }
 
-/// Resolves all tickets, waits for in-flight writes (another task takes over the ledger next), and saves pending
-/// envelopes unless the chain has failed.
+/// Updates the saved envelopes unless the chain has failed, resolves all tickets, and waits for in-flight writes, because
+/// another task takes over the ledger next.
 async fn shut_down(driver: &mut impl ClusterDriver, exit: &DriverExit) {
-    let last = match exit {
-        DriverExit::Ended(ended) => save_pending(driver, ended),
-        DriverExit::Failed(ChainFailure::Write(_) | ChainFailure::Log { .. }) => {
-            driver.resign();
-            None
+    let mut last = None;
+    match exit {
+        DriverExit::Ended(_) => {
+            last = driver.finish();
+            let (core, io) = driver.parts();
+            // Clients do not wait for a disk that hangs, but the chain does.
+            let in_time = timeout(SAVE_TIMEOUT, io.saves.flush(core, &mut io.backlog.open)).await;
+            let flushed = if let Ok(flushed) = in_time {
+                flushed
+            } else {
+                io.backlog.end(exit.reason());
+                io.saves.flush(core, &mut io.backlog.open).await
+            };
+            if let Err(error) = flushed {
+                tracing::error!(channel = %io.support.channel_id(), "cannot save the pending envelopes: {error}");
+            }
         }
+        DriverExit::Failed(ChainFailure::Write(_) | ChainFailure::Log { .. }) => driver.resign(),
         // The core's state may be invalid, so nothing that depends on it is sent.
-        DriverExit::Failed(_) => None,
-    };
+        DriverExit::Failed(_) => {}
+    }
     let io = driver.io();
     io.backlog.end(exit.reason());
     while io.writing.next().await.is_some() {}
@@ -236,34 +279,11 @@ async fn shut_down(driver: &mut impl ClusterDriver, exit: &DriverExit) {
         io.write_log(io.written + 1, write);
     }
     if !matches!(exit, DriverExit::Failed(ChainFailure::Log { .. })) {
-        io.log.settled(io.written).await;
+        let _ = io.log.settled(io.written).await; // the next start finds what the log lacks
     }
     if driver.close_inbox(exit) {
         sleep(LINGER_TIME).await;
     }
     driver.io().transport.set_peers(Vec::new());
     driver.log_stopped();
-}
-
-/// Returns the last write, and notifies the clients whose envelopes it saves.
-fn save_pending(driver: &mut impl ClusterDriver, ended: &Ended) -> Option<LogWrite> {
-    const AFTER_REJOIN: &str = "when this node is a consenter again";
-    let write = driver.last_write(ended)?;
-    let count = write.saved.as_ref().map_or(0, |saved| saved.waiting());
-    if count > 0 {
-        let (why, when) = match ended {
-            Ended::Halted => (
-                "the node stopped before the envelope was ordered",
-                "after the next start",
-            ),
-            Ended::NotMember => (NO_CONSENTER, AFTER_REJOIN),
-            Ended::LostLog { reason } => (&reason[..], AFTER_REJOIN),
-            Ended::OtherType => (OTHER_TYPE, "with the new consensus type"),
-        };
-        driver.log_saved(count, when);
-        let reason = format!("{why}; the envelope was saved and will be ordered {when}");
-        let outcome = Err(TicketError::Unknown { reason });
-        driver.io().backlog.open.resolve_all(&outcome);
-    }
-    Some(write)
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `mailbox`, `open_tickets`, `backlog` | the byte-bounded submission queue, and unresolved tickets |
 //! | `backlog_limit` | limits the backlog by the time needed to order it |
+//! | `saves` | writes the saves of a `Saver`, and acknowledges their envelopes |
 //! | `stopwatch` | latency measurements of a driver |
 //! | `shell` | the `Chain` of solo, Raft and BFT: start, halt and status |
 //! | `cluster` | the event loop and the shutdown of Raft and BFT |
@@ -18,5 +19,6 @@ pub(crate) mod builds;
 pub(crate) mod cluster;
 pub(crate) mod mailbox;
 mod open_tickets;
+pub(crate) mod saves;
 pub(crate) mod shell;
 pub(crate) mod stopwatch;

@@ -13,6 +13,8 @@ use crate::ticket::{Completion, Outcome, Placement, TicketId};
 pub(crate) struct OpenTickets {
     calls: VecDeque<Call>,
     last: u64,
+    /// The tickets up to this one were covered by a save.
+    saved: TicketId,
     meter: Arc<dyn ChainMeter>,
 }
 
@@ -26,6 +28,8 @@ struct Call {
     /// Number of tickets resolved by [`OpenTickets::resolve`].
     resolved: usize,
     completion: Completion,
+    /// The client accepts a save instead of a block.
+    needs_save: bool,
     /// Time at which the call entered the mailbox.
     at: Instant,
 }
@@ -49,12 +53,19 @@ impl OpenTickets {
         Self {
             calls: VecDeque::new(),
             last: 0,
+            saved: TicketId(0),
             meter,
         }
     }
 
     /// Assigns the next `count` ticket numbers to a call enqueued at time `at`. Returns the first number.
-    pub(crate) fn open(&mut self, completion: Completion, count: usize, at: Instant) -> TicketId {
+    pub(crate) fn open(
+        &mut self,
+        completion: Completion,
+        count: usize,
+        needs_save: bool,
+        at: Instant,
+    ) -> TicketId {
         let first = self.last + 1;
         self.last += count as u64;
         self.calls.push_back(Call {
@@ -63,6 +74,7 @@ impl OpenTickets {
             unresolved: count,
             resolved: 0,
             completion,
+            needs_save,
             at,
         });
         TicketId(first)
@@ -70,6 +82,32 @@ impl OpenTickets {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.calls.is_empty()
+    }
+
+    /// Acknowledges the unresolved tickets up to and including `through`, unless their clients wait for a block.
+    pub(crate) fn saved(&mut self, through: TicketId) {
+        let before = std::mem::replace(&mut self.saved, through);
+        for call in self
+            .awaiting_save(before)
+            .take_while(|call| call.first <= through.0)
+        {
+            call.completion
+                .saved(call.count_through(before)..call.count_through(through));
+        }
+    }
+
+    /// Ends the wait of the clients whose envelopes are not saved yet. The core keeps these envelopes.
+    pub(crate) fn fail_unsaved(&self, outcome: &Outcome) {
+        for call in self.awaiting_save(self.saved) {
+            call.completion
+                .resolve(call.count_through(self.saved)..call.count, outcome);
+        }
+    }
+
+    /// Returns the calls that have tickets after `saved`, and whose clients wait for a save.
+    fn awaiting_save(&self, saved: TicketId) -> impl Iterator<Item = &Call> {
+        let start = self.calls.partition_point(|call| call.end() <= saved.0 + 1);
+        self.calls.range(start..).filter(|call| call.needs_save)
     }
 
     /// Resolves all unresolved tickets up to and including `through`.
@@ -175,8 +213,8 @@ mod tests {
         let mut open = tickets_open();
         let (one, mut first) = tickets(2);
         let (two, mut second) = tickets(3);
-        assert_eq!(open.open(one, 2, Instant::now()), TicketId(1));
-        assert_eq!(open.open(two, 3, Instant::now()), TicketId(3));
+        assert_eq!(open.open(one, 2, false, Instant::now()), TicketId(1));
+        assert_eq!(open.open(two, 3, false, Instant::now()), TicketId(3));
 
         open.resolve_one(TicketId(4), &Err(TicketError::Halted));
         open.resolve(TicketId(3), &Ok(BlockNumber(8)));
@@ -194,7 +232,7 @@ mod tests {
         let mut calls = Vec::new();
         for count in [3, 0, 2, 4] {
             let (completion, waiting) = tickets(count);
-            open.open(completion, count, Instant::now());
+            open.open(completion, count, false, Instant::now());
             calls.push(waiting);
         }
         let listed = |ids: &[u64]| ids.iter().copied().map(TicketId).collect::<Vec<_>>();
@@ -215,12 +253,26 @@ mod tests {
     }
 
     #[test]
+    fn save_acknowledges_only_covered_tickets_that_ask_for_it() {
+        let mut open = tickets_open();
+        let calls = [true, false, true].map(|needs_save| {
+            let (completion, waiting) = tickets(2);
+            open.open(completion, 2, needs_save, Instant::now());
+            waiting
+        });
+        open.saved(TicketId(1));
+        open.saved(TicketId(5));
+        let acknowledged = calls.each_ref().map(|call| call.acknowledged(0).now_or_never());
+        assert_eq!(acknowledged, [Some(Ok(2)), None, Some(Ok(1))]);
+    }
+
+    #[test]
     fn an_empty_call_needs_no_outcome() {
         let mut open = tickets_open();
         let (empty, _) = tickets(0);
         let (one, mut after) = tickets(1);
-        open.open(empty, 0, Instant::now());
-        assert_eq!(open.open(one, 1, Instant::now()), TicketId(1));
+        open.open(empty, 0, false, Instant::now());
+        assert_eq!(open.open(one, 1, false, Instant::now()), TicketId(1));
         open.resolve_all(&Ok(BlockNumber(1)));
         assert_eq!(ready(&mut after), [Ok(BlockNumber(1))]);
     }

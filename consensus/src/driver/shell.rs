@@ -3,9 +3,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures::future::{BoxFuture, FutureExt};
+use protos::status::INTAKE_PAUSED;
 use protos::{ConsenterId, Envelope};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -19,6 +20,10 @@ use crate::lifecycle::{DriverExit, Lifecycle, panic_text, panicked};
 use crate::meter::{BftState, ChainLoad};
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
+
+/// Clients recognize the prefix, and try another node.
+static SAVE_OVERDUE: LazyLock<String> =
+    LazyLock::new(|| format!("{INTAKE_PAUSED}: {}", super::saves::OVERDUE));
 
 /// The state and the [`Chain`] methods that differ between consensus types.
 pub(crate) trait Protocol: Send + Sync + 'static {
@@ -70,6 +75,8 @@ pub(crate) struct SharedState<P> {
     pub(crate) lifecycle: Lifecycle,
     /// Submissions dropped since the start.
     pub(crate) dropped: AtomicU64,
+    /// See [`Saver::is_overdue`](crate::saving::Saver::is_overdue).
+    pub(crate) is_save_overdue: Arc<AtomicBool>,
     must_transfer_leadership: AtomicBool,
     published: Mutex<Published>,
     ended: OnceLock<Ended>,
@@ -128,6 +135,7 @@ impl<P: Protocol> ChainShell<P> {
             protocol,
             lifecycle: Lifecycle::new(),
             dropped: AtomicU64::new(0),
+            is_save_overdue: Arc::default(),
             must_transfer_leadership: AtomicBool::new(false),
             published: Mutex::default(),
             ended: OnceLock::new(),
@@ -164,7 +172,9 @@ impl<P: Protocol> Chain for ChainShell<P> {
     }
 
     fn refusal(&self, envelope: &Envelope) -> Option<&'static str> {
-        self.shared.protocol.refusal(envelope)
+        let is_overdue = || self.shared.is_save_overdue.load(Ordering::Relaxed);
+        let refusal = self.shared.protocol.refusal(envelope);
+        refusal.or_else(|| is_overdue().then(|| SAVE_OVERDUE.as_str()))
     }
 
     fn deduplicates(&self) -> bool {

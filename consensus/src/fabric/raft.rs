@@ -18,7 +18,7 @@ use crate::wal::{
 
 pub(super) fn import(files: &dyn LogFiles, end: &LedgerEnd<'_>) -> Result<Option<LogWrite>, Refusal> {
     let log = read(files, end.number())?;
-    if log == LogState::default() {
+    if log.is_blank() {
         let needs_log = end.own.is_some() && end.number() > BlockNumber::GENESIS;
         return if needs_log { Err(Refusal::NoLog) } else { Ok(None) };
     }

@@ -13,9 +13,10 @@ use super::inbox::Inbox;
 use super::timing::Timing;
 use crate::chain::{EnqueueError, ReceiveError, Submission};
 use crate::consenter::HandleChainError;
-use crate::driver::cluster;
+use crate::driver::cluster::{self, DriverIo};
 use crate::driver::shell::{ChainShell, Protocol, open_core};
 use crate::lifecycle::Lifecycle;
+use crate::saving::Saver;
 use crate::support::ConsenterSupport;
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
@@ -37,6 +38,7 @@ pub(super) fn open(
     if let Some(checkpoint) = &start.log.checkpoint {
         support.meter().checkpoint(checkpoint.block_number);
     }
+    let saver = Saver::new(&start.log.saved);
     let (core, first) = open_core("raft", || RaftCore::open(start))?.map_err(|error| match error {
         OpenError::LostLog { reason } => HandleChainError::LostLog { reason },
         OpenError::Unusable { reason } => HandleChainError::Unusable {
@@ -50,7 +52,9 @@ pub(super) fn open(
     };
     Ok(ChainShell::new(protocol, |link| {
         link.shared.publish(core.status(), core.members(), core.load());
-        let driver = Driver::new(support, core, first, timing, wal, link);
+        let shared = Arc::clone(&link.shared);
+        let io = DriverIo::new(support, wal, saver, link);
+        let driver = Driver::new(core, first, timing, io, shared);
         move || tokio::spawn(cluster::run(driver))
     }))
 }

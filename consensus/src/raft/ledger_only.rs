@@ -62,7 +62,7 @@ impl StoppedLog for StoppedRaft {
             Ok(log) => log.load(end.channel),
         };
         let log = match log {
-            Ok(log) if log == LogState::default() => return without_log(end),
+            Ok(log) if log.is_blank() => return without_log(end),
             Ok(log) => log,
             Err(error) => return LogCheck::Loss(error.to_string()),
         };
@@ -164,8 +164,9 @@ pub fn allow_vote(log: &LogState, id: ConsenterId, tip: &Tip) -> Option<LogWrite
             ..log.hard_state
         }),
         members: resets.then(MembersAt::default),
-        // Both records may be outdated.
-        saved: Some(Box::default()),
+        // The original of a copy orders the saved envelopes.
+        save: own.is_some_and(Identity::is_copied).then(Box::default),
+        // This record may be outdated.
         participants: Some(Box::default()),
         ..LogWrite::default()
     })

@@ -34,7 +34,7 @@ pub struct Limits {
     pub large_append_bytes: usize,
     /// Bytes of pending envelopes, sized for high-latency links. Two batches are always allowed.
     pub pending_bytes: usize,
-    /// Pending envelopes expire after this time, or after four election timeouts if that is longer.
+    /// Pending envelopes that need no save expire after this time, or after four election timeouts if that is longer.
     pub pending_timeout: Duration,
     /// The checkpoint interval if the config sets none.
     pub checkpoint_bytes: usize,

@@ -91,7 +91,7 @@ impl MemberChange {
             ),
             Self::Remove { id } => ("remove a consenter", alive_without(Some(id)), true, members + 1),
         };
-        let quorum = members / 2 + 1;
+        let quorum = configtx::raft::quorum(members);
         if matters && alive < quorum {
             return Err(QuorumLoss {
                 active: alive_without(None),

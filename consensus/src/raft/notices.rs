@@ -102,7 +102,7 @@ impl Notices {
             Notice::Dropped { reason } => emit!(warn, self, "Submissions dropped: {reason}"),
             Notice::GivenUp { count, reason } => {
                 emit!(
-                    warn,
+                    error,
                     self,
                     "Abandoned {count} accepted envelopes that were not found in any block: {reason}"
                 );
@@ -130,15 +130,6 @@ impl Notices {
             Notice::UnusableConfig { number, reason } => self.unusable_config(*number, reason),
             Notice::TypeChanged { number, kind } => self.type_changed(*number, kind),
         }
-    }
-
-    /// Logs the number of envelopes saved when the chain stops.
-    pub(super) fn log_saved(&self, waiting: usize, when: &str) {
-        emit!(
-            warn,
-            self,
-            "{waiting} accepted envelopes are not in a block yet: they were saved and will be ordered {when}"
-        );
     }
 
     /// Logs why it is still unknown whether the channel exists.

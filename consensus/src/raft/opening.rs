@@ -20,6 +20,7 @@ use super::ledger_only::{loss, new_log};
 use super::membership::needs_removed_member;
 use crate::consenter::{ConsenterMetadata, HandleChainError};
 use crate::member::Member;
+use crate::saving::{content, restore};
 use crate::support::BlockReadError;
 use crate::wal::{Identity, LogError, LogState, LogWrite, Loss, Wal};
 
@@ -67,8 +68,11 @@ pub fn open(
     };
     let is_removing = log.members.voters.iter().any(|voter| !ids.contains(voter));
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
+    let (channel, read_block) = (support.channel_id(), |number| support.read_block(number));
+    let restored = restore(channel, &log.saved, tip.height(), read_block, content).envelopes;
     Ok(Start {
-        channel: support.channel_id().clone(),
+        channel: channel.clone(),
+        restored,
         id,
         tick: settings.tick_override.unwrap_or(config.options.tick_interval),
         eviction_suspicion: settings.eviction_suspicion,
@@ -164,7 +168,7 @@ enum LostLog {
 fn lost_log(found: &LogState, tip: &Tip, id: ConsenterId, is_only_member: bool, takes_over: bool) -> LostLog {
     let Some(identity) = &found.identity else {
         return match tip.number {
-            _ if !is_only_member || *found != LogState::default() => LostLog::No,
+            _ if !is_only_member || !found.is_blank() => LostLog::No,
             _ if takes_over => LostLog::Reset,
             BlockNumber::GENESIS => LostLog::No,
             _ => LostLog::Record(Identity::unproven(id)),

@@ -112,7 +112,7 @@ impl Incoming {
         block_number(&self.message.snapshot.as_ref()?.data).map(BlockNumber)
     }
 
-    /// The commit index in a leader's message. The heartbeats of Fabric and of Ordain 0.2.0 do not contain it.
+    /// The commit index in a leader's message. Fabric's heartbeats do not contain it.
     pub(super) fn leader_commit(&self) -> Option<u64> {
         match self.class {
             MessageClass::Heartbeat => Some(self.message.index).filter(|index| *index > 0),

@@ -9,6 +9,7 @@ use protos::ConsenterId;
 
 use super::SOLO;
 use super::driver::Driver;
+use super::opening::open_log;
 use crate::chain::{Chain, ReceiveError, Submission};
 use crate::consenter::{
     ConfigChange, Consenter, ConsenterMetadata, HandleChainError, MetadataError, MetadataValidator,
@@ -18,10 +19,14 @@ use crate::lifecycle::Lifecycle;
 use crate::member::{Member, Membership};
 use crate::support::ConsenterSupport;
 use crate::transport::ClusterMessage;
+use crate::wal::SharedWal;
 
 /// Runs channels whose consensus type is `solo`.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SoloConsenter;
+#[derive(Clone, Debug, Default)]
+pub struct SoloConsenter {
+    /// Where envelopes are saved. Without a log, each envelope is acknowledged with its block.
+    pub wal: Option<SharedWal>,
+}
 
 impl Consenter for SoloConsenter {
     fn handle_chain(
@@ -30,7 +35,8 @@ impl Consenter for SoloConsenter {
         ConsenterMetadata(metadata): ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError> {
         if metadata.is_empty() {
-            let chain = ChainShell::new(SoloProtocol, |link| move || Driver::spawn(support, link));
+            let log = self.wal.as_ref().and_then(|wal| open_log(wal, &*support));
+            let chain = ChainShell::new(SoloProtocol, |link| move || Driver::spawn(support, log, link));
             return Ok(Arc::new(chain));
         }
         let bytes = metadata.len();

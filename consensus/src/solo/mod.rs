@@ -14,12 +14,16 @@
 //! |---|---|
 //! | [`core`] | [`SoloCore`](core::SoloCore): events in, actions out; pure |
 //! | `driver` | the task that runs the core |
+//! | `opening` | loads the saved envelopes |
+//! | `unwritten` | the envelopes to save until their block is durable |
 //! | `writer` | the task that creates blocks and passes them to `ConsenterSupport` |
 //! | `chain` | [`SoloConsenter`] |
 
 mod chain;
 pub mod core;
 mod driver;
+mod opening;
+mod unwritten;
 mod writer;
 
 pub use chain::SoloConsenter;

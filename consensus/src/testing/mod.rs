@@ -12,6 +12,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 use crate::chain::{Submission, SubmissionKind};
+use crate::saving::{SaveAction, Saver, Unordered};
+use crate::wal::{LogWrite, Save, SavedEnvelope, SavedEnvelopes};
 
 pub(crate) mod chains;
 pub(crate) mod spawn;
@@ -43,6 +45,35 @@ pub(crate) fn normal(name: &str, bytes: usize, config_seq: u64) -> Submission {
         envelope: envelope(name, bytes),
         kind: SubmissionKind::Normal,
         config_seq: ConfigSeq(config_seq),
+        needs_save: false,
+    }
+}
+
+/// Returns the submission as from a client at level `accepted`.
+pub(crate) fn accepted(submission: Submission) -> Submission {
+    Submission {
+        needs_save: true,
+        ..submission
+    }
+}
+
+/// Brings `log` up to date with `core`, as a save that is synced immediately.
+pub(crate) fn save(saver: &mut Saver, core: &impl Unordered, log: &mut SavedEnvelopes) {
+    if let Some(SaveAction::Write(write)) = saver.save(core) {
+        log.apply(&write);
+        saver.written();
+    }
+}
+
+/// Returns the write with which a chain saves one submission at the genesis block.
+pub(crate) fn saving(submission: &Submission) -> LogWrite {
+    let saved = SavedEnvelopes {
+        envelopes: vec![SavedEnvelope::new(1, submission).cloned()],
+        ..SavedEnvelopes::default()
+    };
+    LogWrite {
+        save: Some(Box::new(Save::replacing(saved))),
+        ..LogWrite::default()
     }
 }
 

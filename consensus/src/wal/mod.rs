@@ -5,6 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
+//! | `saved` | [`SavedEnvelopes`], [`Save`]: acknowledged envelopes that are not in a block yet |
 //! | [`storage`] | [`EngineLog`]: the implementation on disk |
 //! | `writer` | the thread that writes for all channels, batching many writes per sync |
 //! | `retire` | the part of a log that remains when its channel is removed from this node |
@@ -18,16 +19,19 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 mod retire;
+mod saved;
 mod state;
 pub mod storage;
 pub(crate) mod writer;
 
 pub use retire::retire;
 pub(crate) use retire::{change_voters, later_checkpoint};
+pub(crate) use saved::ranges;
+pub use saved::{Save, SavedEnvelope, SavedEnvelopes};
 pub(crate) use state::VoterChange;
 pub use state::{
-    Checkpoint, EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt,
-    Participants, RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
+    Checkpoint, EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt, Participants,
+    RetiredLogOrigin,
 };
 pub use storage::{BrokenLog, EngineLog};
 use writer::LogWriter;
@@ -38,7 +42,12 @@ pub trait Wal: Send + Sync {
     /// its identity, and its entries are discarded.
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError>;
 
-    /// The channels that have a log, except [retired](Self::retire) ones. Empty while the log cannot be opened.
+    /// Loads only the saved envelopes, for a channel that has no member state.
+    fn saved(&self, channel: &ChannelId) -> Result<SavedEnvelopes, LogError> {
+        Ok(self.load(channel)?.saved)
+    }
+
+    /// The channels that have member state, except [retired](Self::retire) ones. Empty while the log cannot be opened.
     fn channels(&self) -> Vec<ChannelId> {
         Vec::new()
     }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use protos::block::Hash;
 use protos::wire::raftpb;
-use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConsenterId};
 
-use crate::chain::SubmissionKind;
+use super::{Save, SavedEnvelopes};
 
 /// The stored state of one channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,13 +24,23 @@ pub struct LogState {
     pub entries: Vec<LogEntry>,
     /// Set if the channel and its ledger were removed from this node. The other fields predate the removal.
     pub retired: Option<RetiredLogOrigin>,
-    /// Envelopes that the last run accepted and did not order. Empty once the next run has restored them.
+    /// Accepted envelopes that were not seen in a block. They belong to the node, whatever its id or consensus type.
     pub saved: SavedEnvelopes,
     /// Other participants. May be stale: use [`known`](Self::known).
     pub participants: Participants,
 }
 
 impl LogState {
+    /// Whether the log has no state of a member. It may have saved envelopes.
+    pub fn is_blank(&self) -> bool {
+        let saved = self.saved.clone();
+        *self
+            == Self {
+                saved,
+                ..Self::default()
+            }
+    }
+
     /// Returns the recorded participants. They are treated as unknown if the term was advanced by a version that does
     /// not record participants.
     pub fn known(&self) -> Participants {
@@ -65,8 +75,8 @@ impl LogState {
         if let Some(retired) = write.retires.as_deref() {
             self.retired = Some(retired.clone());
         }
-        if let Some(saved) = write.saved_after() {
-            self.saved = saved.clone();
+        if let Some(save) = write.effective_save() {
+            self.saved.apply(save);
         }
         if let Some(participants) = write.participants.as_deref() {
             self.participants = participants.clone();
@@ -193,7 +203,7 @@ impl Identity {
 /// new and has not forgotten a vote (ADR 017).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Participants {
-    /// The hard state's term when this record was written. Older versions advance the term without updating the record,
+    /// The hard state's term when this record was written. A stored log can have advanced the term without this record,
     /// so a mismatch means that the record is stale.
     pub term: u64,
     /// `ids` is complete from this id on.
@@ -221,57 +231,6 @@ pub struct RetiredLogOrigin {
     pub first: Option<Hash>,
     /// Consensus metadata of the last config, which lists the other members.
     pub members: Bytes,
-}
-
-/// Accepted envelopes that were not yet in a block at a graceful shutdown. Their clients may have received SUCCESS, so
-/// the next run resumes ordering them (ADR 023).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SavedEnvelopes {
-    /// The last term in which the run forwarded envelopes.
-    pub term: u64,
-    /// Distinguishes this run from others in that term.
-    pub incarnation: u64,
-    /// How many forwarding numbers were assigned in `term`.
-    pub numbers: u64,
-    /// Number of leading `envelopes` that were forwarded to the leader of that term.
-    pub forwarded: u64,
-    /// The last block that was searched for the envelopes.
-    pub seen: BlockNumber,
-    /// The saved envelopes, in order of arrival.
-    pub envelopes: Vec<SavedEnvelope>,
-}
-
-impl SavedEnvelopes {
-    /// Returns the number of envelopes that are not yet in a block.
-    pub fn waiting(&self) -> usize {
-        let is_pending = |saved: &&SavedEnvelope| saved.state == EnvelopeState::Pending;
-        self.envelopes.iter().filter(is_pending).count()
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SavedEnvelope {
-    /// The envelope, in its most recently validated form.
-    pub envelope: Envelope,
-    pub kind: SubmissionKind,
-    /// The config sequence at which the envelope was last validated.
-    pub config_seq: ConfigSeq,
-    /// The envelope's forwarding number in the saved term, if the envelope may need to be retransmitted.
-    pub number: Option<u64>,
-    /// The newest block at the time the envelope was first forwarded to a leader, or `None` if the envelope was never
-    /// forwarded.
-    pub forwarded_at: Option<BlockNumber>,
-    pub state: EnvelopeState,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EnvelopeState {
-    /// The envelope is not in any of the searched blocks.
-    Pending,
-    /// The envelope is in a block. Only versions up to 0.2.0 save such envelopes.
-    Ordered,
-    /// The envelope was abandoned. Only versions up to 0.2.0 save such envelopes.
-    GivenUp,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -375,8 +334,8 @@ pub struct LogWrite {
     pub entries: Vec<LogEntry>,
     /// Entries below this index may be deleted. Never above the checkpoint's index + 1.
     pub compact_below: Option<u64>,
-    /// `resets` and `retires` clear the stored envelopes. Boxed like `retires`.
-    pub saved: Option<Box<SavedEnvelopes>>,
+    /// `retires` clears the saved envelopes, and `resets` keeps them. Boxed like `retires`.
+    pub save: Option<Box<Save>>,
     /// Boxed like `retires`.
     pub participants: Option<Box<Participants>>,
 }
@@ -389,23 +348,20 @@ impl LogWrite {
             hard_state: Some(state.hard_state),
             members: Some(state.members.clone()),
             retires: state.retired.clone().map(Box::new),
-            saved: Some(Box::new(state.saved.clone())),
+            save: Some(Box::new(Save::replacing(state.saved.clone()))),
             participants: Some(Box::new(state.participants.clone())),
             ..Self::default()
         }
     }
 
-    /// Returns the saved envelopes after this write, or `None` if the write leaves them unchanged.
-    pub fn saved_after(&self) -> Option<&SavedEnvelopes> {
-        static NONE: SavedEnvelopes = SavedEnvelopes {
-            term: 0,
-            incarnation: 0,
-            numbers: 0,
-            forwarded: 0,
-            seen: BlockNumber(0),
-            envelopes: Vec::new(),
+    /// Returns the change of the saved envelopes, if any.
+    pub fn effective_save(&self) -> Option<&Save> {
+        static CLEAR: Save = Save {
+            extends: 0,
+            searched: BlockNumber::GENESIS,
+            pending: Vec::new(),
+            added: Vec::new(),
         };
-        let is_discarded = self.resets || self.retires.is_some();
-        self.saved.as_deref().or(is_discarded.then_some(&NONE))
+        self.save.as_deref().or(self.retires.is_some().then_some(&CLEAR))
     }
 }

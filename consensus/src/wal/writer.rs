@@ -1,4 +1,4 @@
-//! The thread that writes the logs of all channels of a node, for raft and BFT.
+//! The thread that writes the logs of all channels of a node, for all consensus types.
 //!
 //! Writes that arrive during a sync are batched into the next sync, so 500 channels cost little more disk time than
 //! one.
@@ -66,7 +66,8 @@ impl Job {
         let entries = self.write.entries.iter();
         let entries: usize = entries.map(|entry| entry.data.len() + WRITE_OVERHEAD_BYTES).sum();
         let checkpoint = self.write.checkpoint.as_ref();
-        WRITE_OVERHEAD_BYTES + entries + checkpoint.map_or(0, |checkpoint| checkpoint.block.len())
+        let saved = self.write.save.as_ref().map_or(0, |save| save.bytes());
+        WRITE_OVERHEAD_BYTES + entries + saved + checkpoint.map_or(0, |checkpoint| checkpoint.block.len())
     }
 }
 
@@ -115,9 +116,18 @@ impl ChannelLog {
     }
 
     /// Completes when the write with this number is durable or has failed permanently.
-    pub(crate) async fn settled(&mut self, number: u64) {
+    pub(crate) async fn settled(&mut self, number: u64) -> Result<(), LogError> {
         let settled = |progress: &Progress| progress.persisted >= number || progress.failure().is_some();
-        let _ = self.seen.wait_for(settled).await;
+        let progress = self
+            .seen
+            .wait_for(settled)
+            .await
+            .map_err(|_| LogError::WriterStopped)?;
+        progress
+            .failure()
+            .filter(|_| progress.persisted < number)
+            .cloned()
+            .map_or(Ok(()), Err)
     }
 }
 
@@ -280,7 +290,7 @@ mod tests {
         }
         drop(gate);
         for channel in &mut channels {
-            channel.settled(4).await;
+            channel.settled(4).await.unwrap();
             assert_eq!(channel.progress.borrow().persisted, 4);
         }
         let calls = log.calls.lock().unwrap();
@@ -303,15 +313,15 @@ mod tests {
             bad.write(number, write(number));
         }
         drop(gate);
-        good.settled(2).await;
-        bad.settled(2).await;
+        good.settled(2).await.unwrap();
+        bad.settled(2).await.unwrap_err();
         assert_eq!(good.progress.borrow().persisted, 2);
         let progress = bad.seen.borrow().clone();
         assert_eq!(progress.persisted, 0);
         assert_eq!(progress.failure().unwrap().to_string(), "wal: a gap");
         bad.write(3, write(3));
         good.write(3, write(3));
-        good.settled(3).await;
+        good.settled(3).await.unwrap();
         let calls = log.calls.lock().unwrap();
         let tried = |wanted: u64| {
             calls

@@ -5,7 +5,6 @@
 //!            chains/<channel>/                  a channel's segment files
 //!            chains/.import-<channel>/          an unfinished import
 //!            index-v2/                          block locations, one database for all channels
-//!            index/                             the index of earlier versions, kept for downgrades
 //!            pendingops/remove/<channel>.remove a removal in progress
 //! ```
 
@@ -38,8 +37,6 @@ pub const LOCK_FILE: &str = "ordain.lock";
 const CHAINS: &str = "chains";
 /// The index folder. Its content can be rebuilt from the chains.
 pub const INDEX: &str = "index-v2";
-/// The index folder of earlier versions.
-pub const OLDER_INDEX: &str = "index";
 const PENDING: &str = "pendingops";
 const PENDING_REMOVE: &str = "remove";
 
@@ -468,7 +465,7 @@ fn make_folders(root: &Arc<dyn Directory>) -> io::Result<(Arc<dyn Directory>, Ar
 /// Opens the index. An unusable one is deleted and rebuilt from the blocks.
 fn open_index(location: &Path) -> (Arc<dyn Index>, IndexState) {
     let path = location.join(INDEX);
-    let open = || SledIndex::open_with_legacy_path(&path, location.join(OLDER_INDEX));
+    let open = || SledIndex::open(&path);
     let first = match open() {
         Ok(index) => return (Arc::new(index), IndexState::Opened),
         Err(error @ IndexError::InUse(_)) => return in_memory(&error),

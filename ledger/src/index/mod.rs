@@ -11,12 +11,9 @@
 //! |---|---|
 //! | [`memory`] | an in-memory index |
 //! | [`on_disk`] | the persistent index of a node |
-//! | `older` | the index of earlier versions, if it still exists |
 
 pub mod memory;
 pub mod on_disk;
-
-mod older;
 
 use protos::{BlockNumber, ChannelId, Height};
 
@@ -35,9 +32,6 @@ pub enum IndexError {
     /// Another process has the index open.
     #[error("block index: {0}")]
     InUse(#[source] sled::Error),
-    /// The entries may be stale.
-    #[error("block index: outdated because the data directory was used by an earlier version")]
-    Outdated,
     #[error("block index: closed after a failed write")]
     Closed,
     #[error("block index: {0}")]

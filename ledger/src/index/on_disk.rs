@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use protos::{BlockNumber, ChannelId};
 
-use super::{Entry, Index, IndexError, kept, older, with_last_entry};
+use super::{Entry, Index, IndexError, kept, with_last_entry};
 use crate::disk::RealDisk;
 use crate::segment::RecordLocation;
 
@@ -19,8 +19,6 @@ const LOCK_TRIES: u32 = 200;
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 /// The name of sled's log file.
 const SLED_FILE: &str = "db";
-/// Key of the older index's fingerprint. Channels have trees of their own.
-const OLDER_KEY: &str = "older index";
 /// Size of an encoded location: three 8-byte integers.
 const LOCATION_BYTES: usize = 24;
 
@@ -49,8 +47,6 @@ pub struct SledIndex {
     ///
     /// Calls take turns and use no batch. Otherwise sled may not wake a flush that waits for a write that has failed.
     database: Mutex<Option<Database>>,
-    /// The folder in which earlier versions keep their index.
-    older: Option<PathBuf>,
 }
 
 /// Catches the panic of sled's destructor after a failed sync.
@@ -95,37 +91,15 @@ impl SledIndex {
     /// Opens or creates the database in the folder `path`. Also fails if sled cannot recover an existing database and
     /// would start from scratch.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
+        let database = Database::open(path)?;
+        if !database.was_recovered() {
+            // A new database that was never flushed would be unreadable after a crash.
+            guarded(|| database.flush())?;
+        }
         Ok(Self {
             path: path.to_owned(),
-            database: Mutex::new(Some(Database::open(path)?)),
-            older: None,
+            database: Mutex::new(Some(database)),
         })
-    }
-
-    /// Like [`open`](Self::open), for a data folder in which earlier versions keep their index in `older`.
-    ///
-    /// Also fails if the older index has changed since this one was last open. An earlier version has then run in
-    /// between and may have recreated a channel, so this index cannot be trusted.
-    pub fn open_with_legacy_path(path: &Path, older: PathBuf) -> Result<Self, IndexError> {
-        let fingerprint = older::fingerprint(&older);
-        let index = Self {
-            older: Some(older),
-            ..Self::open(path)?
-        };
-        match index.read(|database| database.get(OLDER_KEY))? {
-            None => index.write(&mut index.lock(), |database| index.remember_older(database))?,
-            Some(known) if *known == *fingerprint => {}
-            Some(_) => return Err(IndexError::Outdated),
-        }
-        Ok(index)
-    }
-
-    /// Also flushes the database.
-    fn remember_older(&self, database: &sled::Db) -> sled::Result<()> {
-        if let Some(older) = &self.older {
-            database.insert(OLDER_KEY, older::fingerprint(older))?;
-        }
-        database.flush().map(drop)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Database>> {
@@ -208,10 +182,9 @@ impl Index for SledIndex {
     /// Deletes the whole index if it is corrupt. The next start could otherwise report the channel's blocks as lost.
     fn forget(&self, channel: &ChannelId) -> Result<(), IndexError> {
         let mut slot = self.lock();
-        self.older.as_deref().map_or(Ok(()), older::remove)?;
         let forgotten = self.write(&mut slot, |database| {
             database.drop_tree(channel.as_str())?;
-            self.remember_older(database)
+            database.flush().map(drop)
         });
         match forgotten {
             Err(error) if !error.is_temporary() => Ok(std::fs::remove_dir_all(&self.path)?),

@@ -1,5 +1,3 @@
-use std::path::PathBuf;
-
 use super::*;
 
 /// Blocks per file, and the length of a record.
@@ -97,41 +95,4 @@ fn a_forgotten_channel_has_no_entry_and_others_keep_theirs() {
         assert_eq!(entries(index), [0_u64; 0]);
         assert_eq!(index.height(&other).unwrap(), Height(1));
     });
-}
-
-/// Creates a folder that holds a current index of 100 blocks and a legacy index.
-fn with_an_older_one() -> (tempfile::TempDir, PathBuf, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, older) = (folder.path().join("ours"), folder.path().join("older"));
-    std::fs::create_dir(&older).unwrap();
-    std::fs::write(older.join("db"), b"entries").unwrap();
-    insert(
-        &SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap(),
-        0..100,
-    );
-    (folder, ours, older)
-}
-
-#[test]
-fn index_is_outdated_after_older_index_changes() {
-    let (_folder, ours, older) = with_an_older_one();
-    let index = SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap();
-    assert_eq!(index.height(&channel()).unwrap(), Height(100));
-    drop(index);
-    std::fs::write(older.join("db"), b"ENTRIES").unwrap();
-    assert!(matches!(
-        SledIndex::open_with_legacy_path(&ours, older),
-        Err(IndexError::Outdated)
-    ));
-}
-
-#[test]
-fn forgetting_a_channel_deletes_the_older_index() {
-    let (_folder, ours, older) = with_an_older_one();
-    let index = SledIndex::open_with_legacy_path(&ours, older.clone()).unwrap();
-    index.forget(&ChannelId::parse("gone").unwrap()).unwrap();
-    assert!(!older.exists());
-    drop(index);
-    let index = SledIndex::open_with_legacy_path(&ours, older).unwrap();
-    assert_eq!(index.height(&channel()).unwrap(), Height(100));
 }

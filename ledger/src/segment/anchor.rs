@@ -29,7 +29,7 @@ pub(crate) fn write(
     file.write_at(0, &[position.as_flattened(), block.hash()])
 }
 
-/// Ledgers of Ordain up to 0.2.0 have no anchor until their next block, and a power failure can leave it empty.
+/// A stored ledger can lack the anchor until its next block, and a power failure can leave it empty.
 pub(crate) fn exists(folder: &dyn Directory) -> bool {
     folder
         .open(NAME)

@@ -53,6 +53,8 @@ struct OrderRequest {
 pub enum MessageError {
     #[error("cannot decode the message: {0}")]
     Decode(#[from] prost::DecodeError),
+    #[error("message {0}")]
+    Limit(#[from] LimitError),
     #[error("message is neither a Submit nor a Consensus request")]
     NeitherKind,
 }
@@ -60,11 +62,7 @@ pub enum MessageError {
 /// The metadata of a Raft message lists consenter IDs, each of which can take eight times its size when it is decoded.
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
-fn consensus_message(
-    payload: Bytes,
-    metadata: &[u8],
-    received: usize,
-) -> Result<ClusterMessage, prost::DecodeError> {
+fn consensus_message(payload: Bytes, metadata: &[u8], received: usize) -> Result<ClusterMessage, LimitError> {
     LimitError::check(metadata.len(), METADATA_BYTES_MAX, "bytes of metadata")?;
     Ok(ClusterMessage::Consensus {
         payload: unpadded(payload, received),

@@ -90,7 +90,7 @@ impl Refusal {
 
     pub(super) fn undecodable(error: &MessageError) -> Self {
         let reason = match error {
-            MessageError::Decode(_) => RefusalReason::Undecodable,
+            MessageError::Decode(_) | MessageError::Limit(_) => RefusalReason::Undecodable,
             MessageError::NeitherKind => RefusalReason::NeitherKind,
         };
         Self::new(reason, Status::invalid_argument(error.to_string()))

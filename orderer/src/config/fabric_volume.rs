@@ -81,7 +81,7 @@ impl fmt::Display for FabricVersion {
 pub(crate) fn keys_unknown_to_fabric(
     file: &Path,
 ) -> Result<Vec<(&'static str, Option<FabricVersion>)>, SettingsError> {
-    let text = ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+    let text = input::file::read_to_string(file).map_err(|source| SettingsError::Unreadable {
         file: file.to_owned(),
         source,
     })?;

@@ -212,7 +212,7 @@ pub struct Authentication {
 /// When Broadcast responds with SUCCESS. The metadata `x-acknowledge` overrides this per stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// Once the chain has accepted the envelope, as in Fabric.
+    /// Once the envelope is synced to this node's disk, or is committed.
     #[default]
     Accepted,
     /// Once the envelope's block is durable on this node and committed by the quorum.
@@ -269,7 +269,7 @@ pub struct Debug {
 impl Config {
     /// Reads `file` and the `ORDERER_*` variables of `environment`, which take precedence, and checks everything.
     pub fn read(file: &Path, environment: &Environment) -> Result<Self, ConfigError> {
-        let text = ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+        let text = input::file::read_to_string(file).map_err(|source| SettingsError::Unreadable {
             file: file.to_owned(),
             source,
         })?;
@@ -301,7 +301,7 @@ impl Config {
         key_variables.remove(fabric_volume::VERSION_VARIABLE);
         let values = keys::TABLE.read(file, text, &key_variables)?;
         let invalid = |problems| SettingsError::invalid(file, problems);
-        // Not a key of the file, which earlier versions would reject after a rollback.
+        // The environment states this, because it depends on the deployment.
         let is_firewalled = environment
             .get("ORDAIN_OPERATIONS_FIREWALLED")
             .is_some_and(|value| value == "true");

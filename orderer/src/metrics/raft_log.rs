@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use consensus::wal::{LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
+use consensus::wal::{LogError, LogState, LogWrite, RetiredLogOrigin, SavedEnvelopes, Wal};
 use protos::ChannelId;
 
 use super::Metrics;
@@ -36,6 +36,10 @@ impl TimedLog {
 impl Wal for TimedLog {
     fn load(&self, channel: &ChannelId) -> Result<LogState, LogError> {
         self.log.load(channel)
+    }
+
+    fn saved(&self, channel: &ChannelId) -> Result<SavedEnvelopes, LogError> {
+        self.log.saved(channel)
     }
 
     fn channels(&self) -> Vec<ChannelId> {

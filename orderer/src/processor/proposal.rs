@@ -83,7 +83,7 @@ impl Rules {
         self.check_channel(&opened)?;
         // A later view may have to finish this proposal after the signer's certificate has expired.
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
-        // The writer skips a mistyped field, but nodes and clients of version 0.2.0 cannot read the block.
+        // The writer skips a mistyped field, but all members must reach the same verdict on a proposal, so it stays invalid.
         #[allow(clippy::disallowed_types, reason = "names the schema, and decodes nothing")]
         let mistyped = configtx::decode::first_mistyped::<protos::wire::common::ConfigEnvelope>(&opened.data);
         if mistyped.is_some() {

@@ -173,7 +173,7 @@ impl Rules {
         signer
             .check_as_fabric()
             .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
-        // The MSPs skip mistyped fields, but clients and nodes of Ordain 0.2.0 cannot decode such a creator.
+        // The MSPs skip mistyped fields, but a reader with a strict decoder could not name such a creator.
         opened
             .signature_header()
             .and_then(|header| SerializedIdentity::decode(header.creator))

@@ -140,6 +140,7 @@ fn config_that_intake_refuses_gets_a_vote_but_cannot_be_forwarded() {
         envelope,
         kind: consensus::SubmissionKind::Config,
         config_seq: rules.bundle().sequence(),
+        needs_save: false,
     };
     let mut verdicts = rules.check_forwarded(&[forwarded], &proposer, &BatchVerifier::default());
     assert_eq!(verdicts.remove(0).unwrap_err().to_string(), refusal.to_string());
@@ -301,7 +302,7 @@ fn rules_for_registered_type(name: &'static str, requirements: Requirements) -> 
         }
     }
 
-    let mut known = ConsenterType::new(SoloConsenter);
+    let mut known = ConsenterType::new(SoloConsenter::default());
     known.membership = Arc::new(Declares(requirements));
     consensus::register_consenter(name, known).unwrap();
     let mut genesis = Genesis::solo("ch");

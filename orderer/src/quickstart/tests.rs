@@ -4,12 +4,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use client::connection_file::ConnectionFile;
 use devnet::arguments::ClusterConsensus;
 use devnet::ports::address;
 use devnet::quickstart::layout::{Layout, LayoutError, NodeCount, PortChange, WantedNetwork};
 use devnet::quickstart::settings::{HEAD, SettingsError, change_ports};
 use devnet::settings::{NodeIdentity, NodeSettings};
+use sdk::connection_file::ConnectionFile;
 
 use super::*;
 use crate::config::MetricsProvider;

@@ -8,11 +8,12 @@ use consensus::meter::ChainLoad;
 use consensus::wal::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
+use sdk::participation::{Relation, Status};
 use sdk::tls::expiry::{absent_roles, days_by_role};
 
 use super::expiry::LoadedCertificates;
 use super::key_rotation::{KeyRotation, new_key_files};
-use crate::api::admin::{ChannelInfo, Participation, Registrar as _, Relation, Status};
+use crate::api::admin::{ChannelInfo, Participation, Registrar as _};
 use crate::cluster::onboarding::FollowerStatus;
 use crate::cluster::{Cluster, RefusalReason};
 use crate::config::Config;
@@ -228,13 +229,13 @@ fn forget_consensus(families: &Families, channel: &str) {
 /// Returns Fabric's numeric codes for relation and status (`docs/spec/behaviour.md` §4.2).
 fn codes(info: &ChannelInfo) -> (f64, f64) {
     let relation = match info.relation {
-        Relation::Other => 0.0,
+        Relation::Other | Relation::Unknown(_) => 0.0,
         Relation::Consenter => 1.0,
         Relation::Follower => 2.0,
         Relation::ConfigTracker => 3.0,
     };
     let status = match info.status {
-        Status::Inactive => 0.0,
+        Status::Inactive | Status::Unknown(_) => 0.0,
         Status::Active => 1.0,
         Status::Onboarding => 2.0,
         Status::Failed => 3.0,

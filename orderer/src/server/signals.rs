@@ -7,8 +7,8 @@
 //! | SIGHUP | files are reloaded |
 //! | SIGQUIT | logs the report, then exits immediately with [`QUIT_STATUS`] |
 //!
-//! After a second signal, the exit status is that of a killed process: 128 plus the signal number. Data acknowledged as
-//! durable is not lost.
+//! After a second signal, the exit status is that of a killed process: 128 plus the signal number. No acknowledged
+//! envelope is lost.
 
 use std::io;
 use std::sync::{Arc, OnceLock};

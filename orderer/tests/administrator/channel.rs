@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::msp_folder::signing_identity;
 use configtx::block_verify::verify_signatures;
 use configtx::identity::SigningIdentity;
 use configtx::update::Update;
@@ -26,6 +25,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{Block, ConfigGroup, HeaderType};
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, SealedBlock, block};
+use sdk::msp_folder::signing_identity;
 use tempfile::TempDir;
 
 use crate::consortium::{CHANNEL, Consortium};

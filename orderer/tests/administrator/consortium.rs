@@ -6,10 +6,10 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use client::genesis::{BatchSpec, BftConsenterSpec, ConsensusSpec, ConsenterSpec, GenesisOrg, GenesisSpec};
-use client::msp_folder::signing_identity;
 use configtx::identity::SigningIdentity;
 use protos::ChannelId;
 use protos::wire::common::Block;
+use sdk::msp_folder::signing_identity;
 use tempfile::TempDir;
 
 use crate::generator::Organisation;

@@ -20,7 +20,7 @@ channels: []
 # OnDelete: an upgrade restarts nothing, and you delete the pods yourself.
 updateStrategy: RollingUpdate
 
-# The image of the coordinator and of the upgrade check. The default is the nodes' image, which must then be newer than 0.2.0.
+# The image of the coordinator and of the upgrade check. The default is the nodes' image.
 coordinatorImage: ""
 
 # 0 forbids evictions. Any other number allows the eviction of one ready pod at a time, and of every unready pod. The default is 1
@@ -52,7 +52,6 @@ agent: false
 # Additional settings, as environment variables (docs/operating/configuration.md).
 settings: {}
 #  FABRIC_LOGGING_SPEC: info
-#  ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE: committed
 #  AWS_REGION: eu-central-1
 
 # Added to the node's container and pod, in Kubernetes syntax: for archive credentials, or an HSM's library and PIN.

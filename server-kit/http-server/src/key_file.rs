@@ -7,18 +7,16 @@ use std::path::Path;
 
 use rustix::process::geteuid;
 
-/// Reads a file, undoing any re-encoding by a Windows editor. If permission is denied, the error reports the process's
+/// Reads a text file as UTF-8, or a binary file unchanged. If permission is denied, the error reports the process's
 /// user and the file's owner.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    input::file::read(path)
-        .map(settings::pasted::normalize_key)
-        .map_err(|error| {
-            if error.kind() != io::ErrorKind::PermissionDenied {
-                return error;
-            }
-            let owner = fs::metadata(path).ok().map(|file| (file.uid(), file.mode()));
-            io::Error::new(error.kind(), refusal(&error, geteuid().as_raw(), owner))
-        })
+    input::file::read_text_or_binary(path).map_err(|error| {
+        if error.kind() != io::ErrorKind::PermissionDenied {
+            return error;
+        }
+        let owner = fs::metadata(path).ok().map(|file| (file.uid(), file.mode()));
+        io::Error::new(error.kind(), refusal(&error, geteuid().as_raw(), owner))
+    })
 }
 
 fn refusal(error: &io::Error, user: u32, owner: Option<(u32, u32)>) -> String {

@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use crate::text;
+
 /// The default limit. It is enough for a large block in JSON, and also bounds an endless stream.
 pub const BYTES_MAX: u64 = 256 << 20;
 
@@ -12,9 +14,14 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_at_most(path.as_ref(), BYTES_MAX)
 }
 
-/// Like [`read`], for UTF-8 text.
+/// Like [`read`], for [text](text::decode).
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
-    String::from_utf8(read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    text::decode(&read(path)?)
+}
+
+/// Like [`read`], for a file that may be [text or binary](text::decode_unless_binary), such as PEM or DER.
+pub fn read_text_or_binary(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read(path).map(text::decode_unless_binary)
 }
 
 /// Reads a file of at most `bytes_max` bytes, a whole number of MiB. A larger regular file is refused unread.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use yaml::{Entry, Map, Node, Value, YamlError, YamlFault, blanks};
+use yaml::{Entry, Map, Node, Value, YamlError, YamlFault};
 
 use crate::SettingsError;
 
@@ -45,8 +45,8 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
         line,
         what,
     };
-    let document = yaml::parse_untrimmed(file, text)
-        .map_err(|error| broken(error.line.unwrap_or(1), what_is_broken(&error)))?;
+    let document =
+        yaml::parse(file, text).map_err(|error| broken(error.line.unwrap_or(1), what_is_broken(&error)))?;
     if let Some(line) = document.second_document() {
         return Err(broken(line, "unexpected second YAML document".to_owned()));
     }
@@ -61,13 +61,7 @@ pub(crate) fn settings(file: &Path, text: &str) -> Result<Vec<Setting>, Settings
             }
         }
     }
-    let mut odd = found
-        .iter()
-        .filter(|setting| setting.path.contains(blanks::is_odd));
-    match odd.find_map(|setting| blanks::find(text, setting.line..=setting.line)) {
-        Some(blank) => Err(broken(blank.line, blank.to_string())),
-        None => Ok(found),
-    }
+    Ok(found)
 }
 
 fn what_is_broken(error: &YamlError) -> String {
@@ -108,7 +102,7 @@ fn walk(prefix: &str, map: &Map, depth: usize, found: &mut Vec<Setting>) {
 fn raw(value: &Value) -> Raw {
     match value {
         value if is_empty(value) => Raw::Empty,
-        Value::Scalar(scalar) => Raw::Text(scalar.text.trim().to_owned()),
+        Value::Scalar(scalar) => Raw::Text(scalar.text.trim_ascii().to_owned()),
         Value::Map(_) => Raw::Section,
         Value::List(elements) => {
             let texts: Option<Vec<String>> = elements.iter().map(text).collect();
@@ -145,7 +139,7 @@ fn text(node: &Node) -> Option<String> {
 /// Whether the value is missing, null or empty.
 fn is_empty(value: &Value) -> bool {
     match value {
-        Value::Scalar(scalar) => scalar.text.trim().is_empty() || scalar.is_null(),
+        Value::Scalar(scalar) => scalar.text.trim_ascii().is_empty() || scalar.is_null(),
         Value::List(elements) => elements.is_empty(),
         Value::Map(map) => map.entries.is_empty(),
     }

@@ -48,7 +48,7 @@ pub(crate) fn parse(kind: Kind, text: &str) -> Result<Value, String> {
 }
 
 fn records(text: &str) -> Result<Vec<BTreeMap<String, String>>, String> {
-    let settings = file::settings(Path::new(""), &format!("list: {text}")).unwrap_or_default();
+    let settings = yaml(&format!("list: {text}"), NO_RECORDS)?;
     match settings.into_iter().next().map(|setting| setting.raw) {
         Some(Raw::Records(records)) => Ok(records),
         Some(Raw::Empty) => Ok(Vec::new()),
@@ -57,8 +57,17 @@ fn records(text: &str) -> Result<Vec<BTreeMap<String, String>>, String> {
 }
 
 fn map(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let parts = file::settings(Path::new(""), text);
-    texts(parts.map_err(|_| NO_MAP.to_owned())?)
+    texts(yaml(text, NO_MAP)?)
+}
+
+/// Parses a value that is itself YAML. The error is `expected`, and any lookalike that may have caused it.
+fn yaml(text: &str, expected: &str) -> Result<Vec<Setting>, String> {
+    file::settings(Path::new(""), text).map_err(|_| {
+        match text.split([' ', '[', '{']).find_map(input::lookalike::find) {
+            Some(found) => format!("{expected}; the value contains {found}"),
+            None => expected.to_owned(),
+        }
+    })
 }
 
 /// Returns the values by lower-case path. List elements are joined with commas.
@@ -149,7 +158,7 @@ fn list(text: &str) -> Vec<String> {
     let elements: Vec<&str> = inner.map_or_else(|| vec![text], |inner| inner.split(',').collect());
     elements
         .into_iter()
-        .map(|element| yaml::pasted::trim(element).trim_matches(['"', '\'']).to_owned())
+        .map(|element| element.trim_ascii().trim_matches(['"', '\'']).to_owned())
         .filter(|element| !element.is_empty())
         .collect()
 }

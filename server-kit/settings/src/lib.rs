@@ -44,7 +44,6 @@ pub use error::{Origin, Problem, SettingsError};
 pub use listener::{CertificatePair, Keepalive, Limits, Listen, ServerTls};
 pub use table::Table;
 pub use values::Values;
-pub use yaml::pasted;
 
 pub type Environment = BTreeMap<String, String>;
 

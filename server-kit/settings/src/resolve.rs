@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use yaml::pasted;
+use input::lookalike;
 
 use crate::Environment;
 use crate::error::{Origin, Problem};
@@ -74,6 +74,13 @@ struct Resolver<'a> {
 impl Resolver<'_> {
     fn take(&mut self, setting: Setting) {
         let lower = setting.path.to_lowercase();
+        // The YAML parser accepts any character in quotes, but no setting begins or ends with a space.
+        if let Raw::Text(text) = &setting.raw
+            && let Some(found) = lookalike::find_at_ends(text)
+        {
+            let what = format!("{}: the value contains {found}", setting.path);
+            self.problem(Origin::Line(setting.line), what);
+        }
         if self.is_in_map(&lower) {
             self.parts.push(Setting {
                 path: lower,
@@ -126,11 +133,11 @@ impl Resolver<'_> {
     /// If the key expects the path of a PEM file and the file contains PEM, the value is the file's path.
     fn content(&mut self, key: &str, named: &str, origin: &Origin) -> Option<String> {
         let path = self.folder.join(named);
-        match pasted::read_to_string(&path) {
+        match input::file::read_to_string(&path) {
             Ok(text) if text.trim_start().starts_with("-----BEGIN") && self.names_files(key) => {
                 Some(path.display().to_string())
             }
-            Ok(text) => Some(pasted::trim(&text).to_owned()),
+            Ok(text) => Some(self.unquoted(key, &text, origin)),
             Err(error) => {
                 self.problem(origin.clone(), format!("cannot read {}: {error}", path.display()));
                 None
@@ -201,7 +208,7 @@ impl Resolver<'_> {
     /// Reads `PREFIX_…_FILE`, unless the key is set otherwise.
     fn named_file(&mut self, key: &Key, environment: &Environment) -> Option<RawValue> {
         let variable = format!("{}_FILE", self.table.variable(key));
-        let named = environment.get(&variable).map(|text| pasted::trim(text));
+        let named = environment.get(&variable).map(|text| text.trim_ascii());
         let named = named.filter(|text| !text.is_empty())?;
         let origin = Origin::Variable(variable);
         let content = self.content(&key.path.to_lowercase(), named, &origin)?;
@@ -212,16 +219,30 @@ impl Resolver<'_> {
     }
 
     /// Returns the value from the environment, which takes precedence over the file.
-    fn overriding(&self, key: &Key, environment: &Environment) -> Option<RawValue> {
+    fn overriding(&mut self, key: &Key, environment: &Environment) -> Option<RawValue> {
         let variable = self.table.variable(key);
         let text = environment
             .get(&variable)
-            .map(|text| pasted::trim(text))
-            .filter(|text| !text.is_empty())?;
+            .filter(|text| !text.trim_ascii().is_empty())?;
+        let origin = Origin::Variable(variable);
         Some(RawValue {
-            raw: Raw::Text(text.to_owned()),
-            origin: Origin::Variable(variable),
+            raw: Raw::Text(self.unquoted(&key.path.to_lowercase(), text, &origin)),
+            origin,
         })
+    }
+
+    /// Trims a value from a variable or from its own file, and reports a lookalike in it, as the YAML parser would.
+    fn unquoted(&mut self, lower: &str, text: &str, origin: &Origin) -> String {
+        let text = text.trim_ascii();
+        let found = match self.table.find(lower).map(|key| key.kind) {
+            // A secret may contain any character, and the other two may contain quoted text.
+            Some(Kind::Secret | Kind::Map | Kind::Records) => lookalike::find_at_ends(text),
+            _ => lookalike::find(text),
+        };
+        if let Some(found) = found {
+            self.problem(origin.clone(), format!("the value contains {found}"));
+        }
+        text.to_owned()
     }
 
     fn names_files(&self, lower: &str) -> bool {

@@ -172,10 +172,44 @@ fn space_lookalike_is_reported_with_location() {
             "2: not valid YAML: column 12",
         ),
         ("Follow:\n  Patience\u{a0}: 5s\n", "2: not valid YAML: column 11"),
+        ("Follow:\n  Patience: 5s\u{a0}\n", "2: not valid YAML: column 15"),
     ] {
         let error = read(text, &[]).unwrap_err().to_string();
         assert_eq!(error, format!("/etc/agent.yaml:{location} {blank}"));
     }
+}
+
+#[test]
+fn lookalike_in_a_variable_is_reported() {
+    for (key, text, cause) in [
+        ("LISTEN_ADDRESS", ":1\u{200b}", "an invisible character"),
+        ("LISTEN_ADDRESS", "“:1”", "a typographic quote"),
+        ("FOLLOW_FRIENDS", "[a,\u{a0}b]", "a no-break space"),
+        ("FOLLOW_HABITS", "{a: b}\u{a0}", "a no-break space"),
+        ("FOLLOW_HABITS", "{a: “b”}", "a typographic quote"),
+    ] {
+        let variable = format!("ORDAIN_AGENT_{key}");
+        let error = read("", &[(&variable, text)]).unwrap_err().to_string();
+        assert!(error.contains(&variable) && error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn no_break_space_at_the_end_of_a_quoted_value_is_reported() {
+    let error = read("Listen:\n  Address: 'a\u{a0}'\n", &[]).unwrap_err();
+    let expected = "/etc/agent.yaml:2: Listen.Address: the value contains a no-break space";
+    assert!(error.to_string().starts_with(expected), "{error}");
+}
+
+#[test]
+fn quoted_no_break_space_and_windows_line_endings_are_accepted() {
+    let variables = [
+        ("ORDAIN_AGENT_FOLLOW_PATIENCE", "1m\r"),
+        ("ORDAIN_AGENT_FOLLOW_HABITS", "{a: 'b\u{a0}c'}"),
+    ];
+    let values = read("Listen:\r\n  Address: 'a\u{a0}b'\r\n", &variables).unwrap();
+    assert_eq!(values.text("Listen.Address"), "a\u{a0}b");
+    assert_eq!(values.duration("Follow.Patience"), Duration::from_mins(1));
 }
 
 #[test]

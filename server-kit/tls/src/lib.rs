@@ -10,7 +10,6 @@
 //! | [`session`] | keys derived from the session of a connection, for clients and servers |
 
 pub mod authorities;
-#[doc(hidden)]
 pub mod expiry;
 pub mod fault;
 pub mod names;
@@ -119,8 +118,7 @@ impl ClientTls {
             return Ok(Self::from_config(config, cas, None));
         };
         let chain = certificates(client.certificate).map_err(TlsError::Certificate)?;
-        let key =
-            PrivateKeyDer::from_pem_slice(without_byte_order_mark(client.key)).map_err(TlsError::Key)?;
+        let key = PrivateKeyDer::from_pem_slice(client.key).map_err(TlsError::Key)?;
         let shown = certified(chain, key).map_err(TlsError::Pair)?;
         Self::showing(Arc::new(shown), Authorities::new(trusted))
     }
@@ -170,7 +168,6 @@ impl ClientTls {
     }
 
     /// Lists the client certificate and the original CAs, which were loaded from these files.
-    #[doc(hidden)]
     pub fn certificates(&self, ca_file: &Path, own_file: &Path) -> Vec<expiry::ExpiringCertificate> {
         let mut all = expiry::authorities(&ca_file.display().to_string(), &self.cas);
         if let Some(der) = &self.certificate {
@@ -275,13 +272,8 @@ fn certified(
     Ok(CertifiedKey::new(chain, key))
 }
 
-fn without_byte_order_mark(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
-}
-
 /// Repairs PEM files that were concatenated without a newline, or with a byte order mark between them. The parser would
 /// silently skip the second certificate.
-#[doc(hidden)]
 pub fn separate_certificates(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem).replace('\u{feff}', "");
     text.replace("-----END CERTIFICATE-----", "-----END CERTIFICATE-----\n")

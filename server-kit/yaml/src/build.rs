@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
+use input::lookalike;
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use crate::{
-    BYTES_MAX, DEPTH_MAX, Document, Entry, Map, NODE_BYTES, Node, Scalar, Value, YamlError, YamlFault, blanks,
+    BYTES_MAX, DEPTH_MAX, Document, Entry, Map, NODE_BYTES, Node, Scalar, Value, YamlError, YamlFault,
 };
 
-/// Parses the first document of `text`. With `checks_blanks`, rejects unquoted scalars with space lookalikes that
-/// change the meaning.
-pub(super) fn document(file: &Path, text: &str, checks_blanks: bool) -> Result<Document, YamlError> {
+/// Parses the first document of `text`. `file` is the file name shown in errors.
+pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
     let document = |root, second| Document {
         file: file.to_owned(),
         root,
@@ -24,7 +24,7 @@ pub(super) fn document(file: &Path, text: &str, checks_blanks: bool) -> Result<D
         anchors: BTreeMap::new(),
         path: Vec::new(),
         bytes_left: BYTES_MAX,
-        checks_blanks,
+        parsed: Marker::new(0, 1, 0),
     };
     loop {
         match builder.next()? {
@@ -53,7 +53,8 @@ struct Builder<'a> {
     /// The keys and list indexes that lead to the current node.
     path: Vec<String>,
     bytes_left: usize,
-    checks_blanks: bool,
+    /// The end of the last event.
+    parsed: Marker,
 }
 
 impl<'a> Builder<'a> {
@@ -61,30 +62,47 @@ impl<'a> Builder<'a> {
         match self.parser.next_event() {
             None => Ok((Event::StreamEnd, 0)),
             Some(Ok((event, span))) => {
-                let line = span.start.line();
-                if self.checks_blanks && is_oddly_blank(&event) {
-                    self.check_blanks(line, span.end.line())?;
+                if matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if lookalike::find(text).is_some())
+                {
+                    self.check_lookalikes(span.start, span.end.line(), |_| true)?;
                 }
-                Ok((event, line))
+                self.parsed = span.end;
+                Ok((event, span.start.line()))
             }
             Some(Err(error)) => {
+                // A lookalike joins lines to one scalar, so the parser may fail some lines below it.
                 let line = error.marker().line();
-                self.check_blanks(1, line)?;
+                self.check_lookalikes(self.parsed, line, ends_unquoted)?;
                 Err(self.wrong(line, self.syntax(&error)))
             }
         }
     }
 
-    /// Reports space lookalikes, which the user cannot see.
-    fn check_blanks(&self, first: usize, last: usize) -> Result<(), YamlError> {
-        match blanks::find(self.text, first..=last) {
-            // The current path may be wrong because of the lookalike.
-            Some(blank) => Err(YamlError {
-                path: String::new(),
-                ..self.wrong(blank.line, YamlFault::Syntax(blank.to_string()))
-            }),
-            None => Ok(()),
+    /// Reports the first lookalike from `start` to the end of `last_line`. `is_syntax` receives the text before it in
+    /// its line.
+    fn check_lookalikes(
+        &self,
+        start: Marker,
+        last_line: usize,
+        is_syntax: fn(&str) -> bool,
+    ) -> Result<(), YamlError> {
+        let rest: String = self.text.chars().skip(start.index()).collect();
+        for (line, text) in (start.line()..=last_line).zip(rest.lines()) {
+            let value = text.trim_start_matches([' ', ':', '-', ',', '[', '{']);
+            if let Some(found) = lookalike::find(value)
+                && let before = &text[..text.len() - value.len() + found.offset]
+                && is_syntax(before)
+            {
+                let skipped = if line == start.line() { start.col() } else { 0 };
+                let column = skipped + before.chars().count() + 1;
+                // The current path may be wrong because of the lookalike.
+                return Err(YamlError {
+                    path: String::new(),
+                    ..self.wrong(line, YamlFault::Syntax(format!("column {column} is {found}")))
+                });
+            }
         }
+        Ok(())
     }
 
     /// Adds the name of an unknown alias, which the parser does not give.
@@ -244,9 +262,9 @@ fn is_quoted(style: ScalarStyle, tag: Option<&Tag>) -> bool {
     }
 }
 
-/// Whether an unquoted scalar contains space lookalikes.
-fn is_oddly_blank(event: &Event<'_>) -> bool {
-    matches!(event, Event::Scalar(text, ScalarStyle::Plain, ..) if text.contains(blanks::is_odd))
+/// Whether this part of a line ends outside of quotes and comments.
+fn ends_unquoted(text: &str) -> bool {
+    !text.contains('#') && text.matches(['"', '\'']).count().is_multiple_of(2)
 }
 
 fn is_merge_key(event: &Event<'_>) -> bool {

@@ -23,8 +23,6 @@ pub struct YamlError {
 pub enum YamlFault {
     #[error("cannot be read: {0}")]
     Unreadable(std::io::Error),
-    #[error("is not UTF-8 text")]
-    NotText,
     #[error("not valid YAML: {0}")]
     Syntax(String),
     #[error("duplicate key, first used on line {first_line}")]

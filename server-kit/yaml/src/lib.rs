@@ -6,8 +6,6 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`blanks`] | characters that look like spaces |
-//! | [`pasted`] | normalizes text altered by editors and mail clients |
 //! | [`typo`] | suggestions for unknown names |
 //!
 //! Types are not inferred. A scalar keeps its text and whether it was quoted, because different file formats interpret
@@ -15,21 +13,21 @@
 //!
 //! * only the first document of a file is read;
 //! * duplicate keys are errors;
+//! * a [lookalike](input::lookalike) in an unquoted key or value is an error;
 //! * aliases are expanded, within [`BYTES_MAX`] and [`DEPTH_MAX`] for the whole tree;
 //! * merge keys (`<<`): an explicit key wins regardless of its position, even if null; among several merged maps the
 //!   first wins; nested maps are not merged recursively.
 //!
 //! Out of scope: the keys of any particular file.
 
-pub mod blanks;
 mod build;
 mod cursor;
 mod error;
-pub mod pasted;
 pub mod typo;
 
 use std::path::{Path, PathBuf};
 
+pub use build::parse;
 pub use cursor::Cursor;
 pub use error::{BYTES_MAX, DEPTH_MAX, YamlError, YamlFault};
 
@@ -123,25 +121,13 @@ impl Document {
 }
 
 pub fn read(file: &Path) -> Result<Document, YamlError> {
-    let whole = |fault| YamlError {
+    let text = input::file::read_to_string(file).map_err(|error| YamlError {
         file: file.to_owned(),
         line: None,
         path: String::new(),
-        fault,
-    };
-    let bytes = input::file::read(file).map_err(|error| whole(YamlFault::Unreadable(error)))?;
-    let text = pasted::decode(&bytes).ok_or_else(|| whole(YamlFault::NotText))?;
+        fault: YamlFault::Unreadable(error),
+    })?;
     parse(file, &text)
-}
-
-/// Parses `text`. `file` is the file name shown in errors.
-pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
-    build::document(file, text, true)
-}
-
-/// Like [`parse`], but values may end with [space lookalikes](blanks), which the caller trims.
-pub fn parse_untrimmed(file: &Path, text: &str) -> Result<Document, YamlError> {
-    build::document(file, text, false)
 }
 
 #[cfg(test)]

@@ -262,15 +262,50 @@ fn space_lookalike_is_reported_with_location() {
         ("a:\n  b:\u{a0}1\n  c: 2\n", "f.yaml:2: not valid YAML: column 5"),
         ("a: 1\nb\u{a0}: 2\n", "f.yaml:2: not valid YAML: column 2"),
         ("a: one\u{a0}\nb: 2\n", "f.yaml:1: not valid YAML: column 7"),
+        ("a: one\u{a0}two\n", "f.yaml:1: not valid YAML: column 7"),
+        ("a: it's\u{a0}# comment\n", "f.yaml:1: not valid YAML: column 8"),
+        ("a: 'x'\u{a0}\n", "f.yaml:1: not valid YAML: column 7"),
+        ("a: [x,\u{a0}y]\n", "f.yaml:1: not valid YAML: column 7"),
+        ("a:\n  -\u{a0}b: 1\n", "f.yaml:2: not valid YAML: column 4"),
+        ("a: one\n  \u{a0}two\n", "f.yaml:2: not valid YAML: column 3"),
+        (
+            "# é\u{a0}é\r\né: 'é'\r\nb: é\u{a0}\r\n",
+            "f.yaml:3: not valid YAML: column 5",
+        ),
+        (
+            "a: |\n  éé\u{a0}é\nb: é\u{a0}\n",
+            "f.yaml:3: not valid YAML: column 5",
+        ),
     ] {
         assert_eq!(refused(text), format!("{location} {blank}"));
     }
-    let untrimmed = parse_untrimmed(Path::new("f.yaml"), "a: one\u{a0}\n").unwrap();
-    assert_eq!(shown(untrimmed.root().unwrap().node()), "{a: one\u{a0}}");
+}
+
+#[test]
+fn typographic_characters_and_code_fences_are_reported() {
+    for (text, line, cause) in [
+        ("a: 1\nb: “x”\n", 2, "column 4 is a typographic quote (U+201C)"),
+        ("a: “x: y”\n", 1, "column 4 is a typographic quote (U+201C)"),
+        ("a:\n  – x\n  – y\n", 2, "column 3 is a typographic dash (U+2013)"),
+        ("a: 1\u{200b}\n", 1, "column 5 is an invisible character (U+200B)"),
+        ("```yaml\na: 1\n```\n", 1, "column 1 is a Markdown code fence"),
+        ("a: 1\n```\n", 2, "column 1 is a Markdown code fence"),
+    ] {
+        let error = refused(text);
+        let start = format!("f.yaml:{line}: not valid YAML: {cause}");
+        assert!(error.starts_with(&start), "{error}");
+    }
+}
+
+#[test]
+fn lookalikes_in_quotes_blocks_and_comments_are_text() {
     assert_eq!(
-        tree("a: one\u{a0}two\nb: ' x\u{a0}'\n"),
-        "{a: one\u{a0}two, b: ' x\u{a0}'}"
+        tree("# a:\u{a0}1\na: O’Neil # \u{a0}\nb: ' x\u{a0}'\nc: \"“x”\"\nd: |-\n  x\u{a0}\n"),
+        "{a: O’Neil, b: ' x\u{a0}', c: '“x”', d: 'x\u{a0}'}"
     );
+    for text in ["a: 'x\u{a0}' y\n", "a: 1\n# \u{a0}\n b: 2\n"] {
+        assert!(!refused(text).contains("no-break"), "{text:?}");
+    }
 }
 
 #[test]
@@ -279,12 +314,9 @@ fn binary_or_missing_file_is_reported() {
     let file = folder.path().join("f.yaml");
     assert!(read(&file).unwrap_err().to_string().contains("cannot be read"));
     std::fs::write(&file, [b'a', b':', 0xff]).unwrap();
-    assert!(
-        read(&file)
-            .unwrap_err()
-            .to_string()
-            .ends_with("f.yaml: is not UTF-8 text")
-    );
+    assert!(read(&file).unwrap_err().to_string().ends_with(
+        "f.yaml: cannot be read: line 1, column 3 is not valid UTF-8; save the file as UTF-8 text"
+    ));
     std::fs::write(&file, "a: 1").unwrap();
     assert_eq!(read(&file).unwrap().file(), file);
 }

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::connection_file::ConnectionFile;
 use ledger::{BlockStore, LedgerFactory, LedgerOptions};
 use prost::Message as _;
 use protos::{BlockNumber, SealedBlock, block};
+use sdk::connection_file::ConnectionFile;
 use sdk::envelope::EnvelopeSigner;
 use services::account::{Account, AccountKey, ChannelTag, Claim, Purpose};
 use services::fold::{Source as _, record_key, sign};

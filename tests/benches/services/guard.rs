@@ -11,12 +11,12 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
-use client::connection_file::ConnectionFile;
 use devnet::process::READY;
 use devnet::{Log, Process};
 use prost::Message as _;
 use rustix::process::Signal;
+use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use sdk::connection_file::ConnectionFile;
 use services::account::AccountKey;
 use services::fold::{Code, Writes};
 use services::member::{Member, MemberSettings, OWN};

@@ -7,10 +7,11 @@ use services::account::{AccountKey, ChannelTag};
 use services::store::Store;
 use services::watch::channel::Events;
 use services::watch::local::Watcher;
-use services::watch::{Ct, SignedState, StatesPub, Watcher as _};
+use services::watch::{SignedState, StatesPub, Watcher as _};
 use services::wire::settlement::Signed;
 use tempfile::TempDir;
 use tokio::time::{Instant, interval_at};
+use tokio_util::sync::CancellationToken;
 
 use super::pair::Pair;
 use super::{channel, per_second, row};
@@ -63,7 +64,9 @@ async fn client(guard: &Watcher, tag: &ChannelTag, number: u64) -> (StatesPub, V
         sub: None,
         state: None,
     };
-    let watched = guard.start_watching_ledger_channel(Ct::new(), first).await;
+    let watched = guard
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     let (states, _events) = watched.expect("the payment channel should be watched");
     (
         states,
@@ -79,7 +82,7 @@ async fn publish(guard: StatesPub, states: Vec<Signed>, first: Instant) -> Vec<D
         due.tick().await;
         let called = Instant::now();
         guard
-            .publish(Ct::new(), state)
+            .publish(CancellationToken::new(), state)
             .await
             .expect("the state should be newer");
         times.push(called.elapsed());

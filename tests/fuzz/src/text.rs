@@ -34,7 +34,7 @@ pub fn run(input: &Input) {
             }
             BINARY => round_trip(&step.name, &step.data, options),
             YAML => {
-                let text = yaml::pasted::decode(&step.data);
+                let text = input::text::decode(&step.data).ok();
                 text.and_then(|text| accepted(yaml::parse(file, &text)));
             }
             SETTINGS => drop(accepted(Config::parse(file, &text(), &Environment::new()))),

@@ -69,10 +69,9 @@ test('close ends follow and later calls fail', async () => {
 test('rejected envelopes fail no other call of their stream', async () => {
   const client = new Client(join(process.argv[2], 'connection.json'), { patience: 0 });
   const start = (await client.submitWithReceipt('first')).block + 1;
-  const forged = Buffer.from(client.sign('forged').envelope);
-  forged[forged.indexOf('forged')] ^= 1;
-  const invalid = () =>
-    assert.rejects(client.submit(Object.assign(client.sign(''), { envelope: forged })), RefusedError);
+  const forged = await client.prepare('forged');
+  forged.envelope[forged.envelope.indexOf('forged')] ^= 1;
+  const invalid = () => assert.rejects(client.submit({ ...forged }), RefusedError);
   const calls = Array.from({ length: 100 }, (_, number) => (number % 10 === 3 ? invalid() : client.submit('valid')));
   const [submitted, ordered] = [(await Promise.all(calls)).filter(Boolean), []];
   for await (const { txId } of open('connection').follow(start, { until: 'end' })) ordered.push(txId);

@@ -109,7 +109,7 @@ async fn order(folder: &Path) -> [Node; 2] {
     let genesis = Bytes::from(fs::read(network::genesis_file(folder)).unwrap());
     for (admin, relation) in admins.iter().zip(["consenter", "follower"]) {
         let joined = admin.join(genesis.clone()).await.unwrap();
-        assert_eq!(joined.consensus_relation, relation);
+        assert_eq!(joined.consensus_relation.as_str(), relation);
     }
     let before = application::run(&file).await.unwrap();
     first.stop().await.unwrap();

@@ -5,8 +5,10 @@
 pub enum Bug {
     /// Log writes are reported as durable before they are synced.
     PersistedBeforeSync,
-    /// Envelopes that are pending at shutdown are not saved for the next run.
+    /// Saves are reported as durable, but are not written.
     PendingNotSaved,
+    /// Envelopes are acknowledged when the core receives them, before they are saved.
+    AcknowledgedFromMemory,
     /// Raft: votes are not written to the log.
     VoteNotPersisted,
     /// Raft: a node that is restored from an old copy of its disk keeps voting.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
-use client::{Connection, Target};
 use protos::block::{data_hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::{Connection, Target};
 use tests::fixture::cluster::Cluster;
 use tests::fixture::recorder::{Recorder, push};
 use tests::history::{Block, Outcome, Read, Write};

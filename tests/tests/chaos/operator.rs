@@ -5,20 +5,21 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::broadcast::{BroadcastOptions, submit_all};
 use client::config_edit::EditError;
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{self, TlsCertificates};
-use client::config_update::{UpdateEnvelope, newest_config};
-use client::envelope::EnvelopeSigner;
+use client::config_update::UpdateEnvelope;
 use client::genesis::ConsensusKind;
-use client::participation::{AdminClient, ChannelInfo};
-use client::{Address, Connection, Target};
 use configtx::compute_update::compute_update;
 use configtx::identity::SigningIdentity;
 use futures::future::join_all;
 use protos::wire::common::Config;
 use protos::{ChannelId, SealedBlock};
+use sdk::broadcast::{BroadcastOptions, submit_all};
+use sdk::config_fetch::newest_config;
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, ChannelInfo, Relation};
+use sdk::{Address, Connection, Target};
 use tests::fixture::cluster::Cluster;
 use tokio::time::{sleep, timeout};
 
@@ -205,5 +206,5 @@ impl Operator {
 }
 
 fn is_follower(info: &ChannelInfo) -> bool {
-    info.consensus_relation == "follower"
+    info.consensus_relation == Relation::Follower
 }

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::participation::ChannelInfo;
-use client::verify::ChainVerifier;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::participation::ChannelInfo;
+use sdk::verify::ChainVerifier;
 use tests::fixture::cluster::ClusterSpec;
 use tests::fixture::recorder::Recorder;
 use tests::history::{Block, HealthyPeriod, Outcome, Read};
@@ -133,6 +133,14 @@ impl Run {
     /// Injects the faults while the operator procedure runs, and then waits until all members vote.
     async fn round(&mut self, round: Round) {
         let (started, (offset, procedure)) = (Instant::now(), round.procedure);
+        let outdated = round
+            .faults
+            .iter()
+            .filter(|(_, fault)| fault.kind == Kind::Upgrade);
+        let outdated: Vec<_> = outdated
+            .map(|(_, fault)| fault.node)
+            .chain(self.schedule.outdated.iter().copied())
+            .collect();
         self.member_changes += usize::from(!matches!(procedure, Procedure::Rebuild(_)));
         let (begin, finished) = (Notify::new(), Cell::new(false));
         let inject = async {
@@ -142,6 +150,10 @@ impl Run {
                 let elapsed = started.elapsed();
                 while let Some((_, fault)) = faults.next_if(|(offset, _)| *offset <= elapsed) {
                     self.testbed.inject(fault);
+                    if fault.kind == Kind::Wipe {
+                        let now = self.recorder.now();
+                        self.recorder.history().lost_disks.push((fault.node, now));
+                    }
                 }
                 // The procedure may have the same offset as a wipe, which must come first.
                 if offset <= elapsed {
@@ -156,6 +168,12 @@ impl Run {
             finished.set(true);
         };
         tokio::join!(inject, operate);
+        // The previous release acknowledges from memory.
+        let now = self.recorder.now();
+        self.recorder
+            .history()
+            .lost_disks
+            .extend(outdated.into_iter().map(|node| (node, now)));
         self.testbed.note("all faults and the procedure have ended");
     }
 

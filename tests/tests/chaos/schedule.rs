@@ -65,13 +65,12 @@ impl Schedule {
         }
     }
 
-    /// A round wipes at most one disk, which is within the fault models of Raft and BFT. Wipes wait for the end of the
-    /// upgrade, because release 0.1.0 does not detect every lost log.
+    /// A round wipes at most one disk, which is within the fault models of Raft and BFT.
     pub(crate) fn next_round(&mut self) -> Round {
         self.rounds += 1;
         let count = self.rng.random_range(7..=11);
         let mut faults: Vec<_> = (0..count).map(|_| self.random_fault()).collect();
-        let procedure = if self.outdated.is_empty() && self.rounds.is_multiple_of(2) {
+        let procedure = if self.rounds.is_multiple_of(2) {
             let node = *self.members.choose(&mut self.rng).expect("a member");
             let (offset, wipe) = self.fault(Kind::Wipe, node);
             faults.push((offset, wipe));

@@ -5,9 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::genesis::ConsensusKind;
-use client::verify::ChainVerifier;
 use configtx::Bundle;
 use prost::Message as _;
 use protos::block::data_hash;
@@ -17,6 +15,8 @@ use protos::wire::msp::SerializedIdentity;
 use protos::{ChannelId, SealedBlock};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::verify::ChainVerifier;
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::cluster::Cluster;
 use tests::fixture::recorder::{Recorder, push};

@@ -4,8 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::participation::BlockChoice;
-use client::retention::Retention;
+use sdk::participation::{BlockChoice, Retention};
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{assert_has, ended_with};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use client::genesis::BatchSpec;
-use client::participation::ChannelInfo;
 use protos::wire::common::Status;
+use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::participation::{ChannelInfo, Status as ChannelStatus};
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -216,7 +216,9 @@ pub(crate) async fn non_member_follows_and_rejects_clients() {
     let height = cluster.equal_heights(&members, cluster.channel()).await;
     cluster.until_height(3, height).await;
     cluster
-        .until_info(3, "an active follower", |info| info.status == "active")
+        .until_info(3, "an active follower", |info| {
+            info.status == ChannelStatus::Active
+        })
         .await;
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
     let response = cluster.submit(3, envelope).await;

@@ -177,7 +177,7 @@ pub(crate) async fn proven_fork_halts_the_channel() {
     assert_eq!(status.status.code(), Some(3), "{status:?}");
 }
 
-/// The other program is Fabric's orderer or Ordain 0.2.0. Its vote requests state no spare vote.
+/// The other program is Fabric's orderer. Its vote requests state no spare vote.
 pub(crate) async fn wiped_member_elects_another_program_after_allow_vote() {
     let mut spec = ClusterSpec::with_members(2).for_fabric();
     spec.key = client::crypto::KeyType::P256;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use protos::ChannelId;
 use protos::wire::common::Block;
+use sdk::participation::Relation;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -63,9 +64,10 @@ impl World {
 
     /// Waits until the node is a follower of the first channel and reports the reason.
     async fn until_lost(&self) {
-        let is_lost = |info: &client::participation::ChannelInfo| {
+        let is_lost = |info: &sdk::participation::ChannelInfo| {
             let reason = info.reason.as_ref();
-            info.consensus_relation == "follower" && reason.is_some_and(|reason| reason.contains(LOST))
+            info.consensus_relation == Relation::Follower
+                && reason.is_some_and(|reason| reason.contains(LOST))
         };
         self.cluster.until_info(DAMAGED, LOST, is_lost).await;
     }

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
-use client::ConnectionFile;
+use sdk::ConnectionFile;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{stderr, stdout};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
 use protos::wire::common::Status;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};

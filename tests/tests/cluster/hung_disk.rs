@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::Member;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -63,7 +65,7 @@ async fn leader_is_replaced_and_recovers(spec: ClusterSpec, folder: fn(&Member) 
             .contains(&cause)
     );
     cluster.orders(&other, &oracle).await;
-    let is_replaced = |info: &client::participation::ChannelInfo| {
+    let is_replaced = |info: &sdk::participation::ChannelInfo| {
         let leader = info.consensus.as_ref().map(|consensus| consensus.leader);
         leader.is_some_and(|id| id != 0 && id != hung as u64 + 1)
     };
@@ -94,4 +96,45 @@ pub(crate) async fn raft_leader_with_hung_ledger_hands_over() {
 
 pub(crate) async fn bft_leader_with_hung_log_is_not_ready() {
     leader_is_replaced_and_recovers(ClusterSpec::bft(4), Member::wal_folder, "Consensus.WALDir").await;
+}
+
+/// The node cannot commit, because the others are paused. Its SUCCESS must therefore wait for its own sync, and then
+/// outlast a crash of all nodes.
+async fn success_follows_the_sync(spec: ClusterSpec) {
+    /// Far longer than a response from memory takes, and far shorter than the node waits for its disk.
+    const WATCHED: Duration = Duration::from_millis(300);
+    let (oracle, (mut cluster, link)) = (oracle(), start(&spec).await);
+    let all = cluster.all();
+    cluster.orders(&all, &oracle).await;
+    let node = (cluster.leader().await + 1) % spec.members;
+    for other in all.iter().filter(|other| **other != node) {
+        cluster.members[*other].node.pause();
+    }
+    let folder = cluster.members[node]
+        .wal_folder()
+        .canonicalize()
+        .expect("the folder");
+    symlink(folder, &link).expect("a link");
+    let envelope = cluster.signer().transaction("saved".into()).bytes;
+    oracle.sent(&envelope);
+    {
+        let mut response = std::pin::pin!(cluster.submit_at(node, Acknowledge::Accepted, envelope.clone()));
+        let early = tokio::time::timeout(WATCHED, &mut response).await;
+        assert!(early.is_err(), "a response before the sync: {early:?}");
+        fs::remove_file(link).expect("the link");
+        response.await.expect("SUCCESS after the sync");
+    }
+    oracle.acknowledged(&envelope);
+    cluster.members.iter_mut().for_each(|member| member.node.kill());
+    cluster.launch(&all);
+    cluster.orders(&all, &oracle).await;
+    cluster.assert_converged(&all, &oracle).await;
+}
+
+pub(crate) async fn raft_success_follows_the_sync_and_survives_a_crash() {
+    success_follows_the_sync(ClusterSpec::with_members(3).with_stable_leader()).await;
+}
+
+pub(crate) async fn bft_success_follows_the_sync_and_survives_a_crash() {
+    success_follows_the_sync(ClusterSpec::bft(4)).await;
 }

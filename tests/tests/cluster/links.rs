@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::clients::commit;
 use tests::fixture::cluster::byzantine::ByzantineStream;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
@@ -162,7 +162,7 @@ pub(crate) async fn member_fetches_a_large_block_over_slow_links() {
     let lagging = (leader + 1) % 3;
     cluster.stop(&[lagging]);
     // A leader retains entries for a follower that was recently active.
-    let is_alone = |info: &client::participation::ChannelInfo| {
+    let is_alone = |info: &sdk::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.active.len() == 2)

@@ -4,13 +4,13 @@
 //! (`docs/spec/wire.md` §1). Ordain serves blocks on both, so that members can fetch them at their cluster addresses.
 
 use bytes::Bytes;
-use client::Target;
-use client::broadcast::{BroadcastError, BroadcastOptions, submit_all};
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
 use protos::SealedBlock;
 use protos::block::Hash;
 use protos::wire::common::Status;
+use sdk::Target;
+use sdk::broadcast::{BroadcastError, BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::peer::{self, PeerConnection};
 use tests::fixture::cluster::{Cluster, ClusterSpec};

@@ -227,6 +227,8 @@ fn main() -> ExitCode {
         hung_disk::raft_leader_with_hung_log_hands_over,
         hung_disk::raft_leader_with_hung_ledger_hands_over,
         hung_disk::bft_leader_with_hung_log_is_not_ready,
+        hung_disk::raft_success_follows_the_sync_and_survives_a_crash,
+        hung_disk::bft_success_follows_the_sync_and_survives_a_crash,
         failing_disk::raft_leader_hands_over_at_its_ledger_quota,
         failing_disk::raft_leader_hands_over_without_space_for_its_log,
         failing_disk::raft_leader_hands_over_with_a_read_only_ledger,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::broadcast::Acknowledge;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};

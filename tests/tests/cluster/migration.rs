@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::Address;
 use client::config_edit::bft_consenter::{Enrolment, move_to_bft};
 use client::config_edit::settings::set_maintenance;
 use client::crypto::KeyType;
 use protos::SealedBlock;
 use protos::block::{SLOT_SIGNATURES, metadata};
+use sdk::Address;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};

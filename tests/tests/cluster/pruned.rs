@@ -6,10 +6,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::deliver::DeliverError;
 use client::genesis::ConsensusKind;
-use client::participation::BlockChoice;
 use protos::wire::common::Status;
+use sdk::deliver::DeliverError;
+use sdk::participation::BlockChoice;
 use tests::fixture::binaries;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;

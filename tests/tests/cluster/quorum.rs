@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};

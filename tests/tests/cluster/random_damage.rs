@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::participation::{Relation, Status};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
@@ -275,7 +276,7 @@ impl Repair<'_> {
             return false;
         };
         let envelope = self.cluster.signer().transaction(b"mended"[..].into()).bytes;
-        info.consensus_relation == "consenter" && info.status == "active" && {
+        info.consensus_relation == Relation::Consenter && info.status == Status::Active && {
             self.oracle.sent(&envelope);
             let response = self.cluster.submit(self.member, envelope.clone()).await;
             if response.is_ok() {

@@ -3,10 +3,10 @@
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::participation::BlockChoice;
 use protos::wire::common::Status;
 use protos::{BlockNumber, SealedBlock};
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::participation::BlockChoice;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::ordain_command;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Target;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::orderer::ForwardMark;
 use protos::wire::raftpb;
 use raftpb::{Entry, EntryType, MessageType};
+use sdk::Target;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::TlsFiles;
 use tests::fixture::cluster::peer::{self, PeerConnection};
@@ -182,7 +182,7 @@ pub(crate) async fn callers_without_member_certificate_are_rejected() {
     let ca = std::fs::read(field.member().ca).expect("a certificate");
     let target = Target {
         address: field.cluster.members[0].addresses().client.clone(),
-        tls: Some(client::tls::ClientTls::new(&ca, None).expect("TLS settings")),
+        tls: Some(sdk::tls::ClientTls::new(&ca, None).expect("TLS settings")),
     };
     let anonymous = RawConnection::open_to(&target, WINDOW_BYTES).await;
     let mut call = anonymous.call_path("/orderer.Cluster/Step").await;

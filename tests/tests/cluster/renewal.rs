@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::participation::BlockChoice;
 use prost::Message as _;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::{ConfigMetadata, Consenter};
 use protos::wire::orderer::ConsensusType;
+use sdk::participation::BlockChoice;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{assert_has, ordain, stdout};

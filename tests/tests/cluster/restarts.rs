@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use client::broadcast::Acknowledge;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::walk::{Restarts, restart_under_load};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 

@@ -5,8 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use client::participation::AdminError;
 use protos::ChannelId;
+use sdk::participation::AdminError;
 use tests::fixture::binaries;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -181,7 +181,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
 
     // With one node down, rotating another would lose the quorum.
     cluster.stop(&[2]);
-    let is_missed = |info: &client::participation::ChannelInfo| {
+    let is_missed = |info: &sdk::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.missing() == [3])
@@ -213,7 +213,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         0,
         &[],
     );
-    let is_complete = |info: &client::participation::ChannelInfo| {
+    let is_complete = |info: &sdk::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.active.len() == 3)

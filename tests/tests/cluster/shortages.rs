@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use tests::fixture::clients::commit;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};

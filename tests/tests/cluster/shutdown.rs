@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::check::{SubmitError, TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -121,9 +121,7 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
         cluster.members[node].node.resume();
     }
     cluster.members[leader].node.start();
-    // Accepted envelopes may be lost, as in a crash, so the chain is not compared with the acknowledgements.
-    cluster.orders(&cluster.all(), &oracle).await;
-    cluster.assert_no_panic();
+    cluster.assert_converged(&cluster.all(), &oracle).await;
 }
 
 /// Measures the longest interval between two envelopes ordered through `node`.

@@ -1,8 +1,8 @@
 //! Raft members whose signing identity the channel refuses (`docs/operating/recover.md`, "A refused identity").
 
 use client::config_edit::policy::set_policy;
-use client::participation::IDENTITY_REFUSED;
 use configtx::policy_rule::parse_policy;
+use sdk::participation::IDENTITY_REFUSED;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 

@@ -8,7 +8,7 @@ use client::config_edit::consenter::{TlsCertificates, add_consenter};
 use client::config_edit::organisation::{Part, add_organisation};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::{GenesisOrg, organisation_group};
-use client::participation::{AdminError, BlockChoice, ChannelInfo};
+use sdk::participation::{AdminError, BlockChoice, ChannelInfo};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::TlsFiles;
 use tests::fixture::cluster::{Cluster, ClusterSpec};

@@ -116,6 +116,7 @@ impl Member {
             tip: tip(genesis, voters, 0)?,
             config,
             log: LogState::default(),
+            restored: Vec::new(),
             origin: None,
             tick: Duration::from_millis(500),
             eviction_suspicion: Duration::from_mins(10),

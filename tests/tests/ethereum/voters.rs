@@ -156,7 +156,7 @@ impl Channel {
     fn sign(&self, setup: &Setup) -> SignedSetup {
         let (tag, body) = (self.tag(), Bytes::from(setup.encode_to_vec()));
         let sign = |files: &MemberFiles| {
-            let identity = client::msp_folder::signing_identity(&files.admin_msp, &files.name);
+            let identity = sdk::msp_folder::signing_identity(&files.admin_msp, &files.name);
             setup::sign(&identity.expect("an administrator"), &tag, &body)
         };
         let signatures = self.files.iter().map(sign).collect();

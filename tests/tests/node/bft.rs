@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::participation::{BlockChoice, ChannelInfo};
+use sdk::participation::{BlockChoice, ChannelInfo, Relation};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::wait;
@@ -41,7 +41,7 @@ async fn member_status_tracks_join_quorum_and_removal() {
 
     let address = cluster.members[3].addresses().cluster.to_string();
     cluster.configure(0, &["remove-consenter", &address]);
-    let is_follower = async || info(&cluster, 3).await.consensus_relation == "follower";
+    let is_follower = async || info(&cluster, 3).await.consensus_relation == Relation::Follower;
     wait::until("the node to become a follower", TIMEOUT, is_follower).await;
     let newest = cluster
         .admin(3)

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::Address;
 use client::config_edit::EditError;
 use client::config_edit::batch::{BatchChange, set_batch};
 use client::config_edit::consenter::{
@@ -24,6 +23,7 @@ use consensus::{ConfigChange, Members, MetadataValidator as _};
 use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::common::{Block, Config};
+use sdk::Address;
 
 const KEY_FOLDERS: [&str; 2] = ["ecdsa", "ed25519"];
 const CHANNEL: &str = "raft-three";

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use client::participation::BlockChoice;
+use sdk::participation::BlockChoice;
 use tests::fixture::binaries;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{ordain, stdout};
@@ -171,32 +171,16 @@ async fn local_doctor_reports_membership_and_peers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fabric_defaults_are_noted_until_they_are_tuned() {
-    let settings = [
-        ("500ms", 2000, "accepted", true),
-        ("100ms", 50, "committed", false),
-    ];
-    for (tick, batch_millis, acknowledge, is_noted) in settings {
+    for (tick, batch_millis, is_noted) in [("500ms", 2000, true), ("100ms", 50, false)] {
         let mut spec = ClusterSpec::with_members(3);
         tick.clone_into(&mut spec.options.tick_interval);
         spec.options.election_tick = 10;
         spec.batch.timeout = Duration::from_millis(batch_millis);
         let cluster = Cluster::start(&spec).await;
-        let remote = until(0, || ordain_doctor(&cluster));
-        let local = until(0, || {
-            Command::new(binaries::orderer())
-                .arg("doctor")
-                .env("FABRIC_CFG_PATH", cluster.members[0].folder())
-                .env("ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE", acknowledge)
-                .output()
-                .expect("orderer should run")
-        });
-        for (shown, note) in [
-            (remote, "BatchTimeout is 2s, and the election timeout is 5s"),
-            (local, "General.Broadcast.Acknowledge is accepted"),
-        ] {
-            assert_eq!(shown.contains(note), is_noted, "{shown}");
-            assert_eq!(shown.contains("migrate-tune.md"), is_noted, "{shown}");
-        }
+        let shown = until(0, || ordain_doctor(&cluster));
+        let note = "BatchTimeout is 2s, and the election timeout is 5s";
+        assert_eq!(shown.contains(note), is_noted, "{shown}");
+        assert_eq!(shown.contains("migrate-tune.md"), is_noted, "{shown}");
     }
 }
 

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::Connection;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
-use client::envelope::EnvelopeSigner;
 use protos::wire::common::Status;
+use sdk::Connection;
+use sdk::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::network::{Network, NetworkSpec};

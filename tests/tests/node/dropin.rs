@@ -7,12 +7,12 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use client::Address;
-use client::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
 use protos::SealedBlock;
+use sdk::Address;
+use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::clients::commit;
 use tests::fixture::cpu::CpuTimes;
 use tests::fixture::network::{Network, NetworkSpec};

@@ -1,13 +1,13 @@
 //! A node that is repeatedly killed under load loses nothing that it has acknowledged.
 //!
-//! Clients submit at level `committed`, and one client follows the blocks. The process gets SIGKILL after some
+//! Clients submit at either level, and one client follows the blocks. The process gets SIGKILL after some
 //! acknowledgements, while at least a block's worth of envelopes is in flight. It is then restarted on the unmodified
 //! folder. Finally, the whole chain is read, verified and compared with all responses that the clients received.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::broadcast::{Acknowledge, BroadcastError};
+use sdk::broadcast::{Acknowledge, BroadcastError};
 use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::network::{Network, NetworkSpec};
@@ -32,7 +32,19 @@ const ACKNOWLEDGED_MIN: usize = 200;
 const DELIVERED_MIN: usize = 3;
 
 #[test]
-fn killed_node_loses_nothing_acknowledged_or_delivered() {
+fn killed_node_loses_nothing_committed_or_delivered() {
+    kill_repeatedly(LOAD);
+}
+
+#[test]
+fn killed_node_orders_each_accepted_envelope_once() {
+    kill_repeatedly(LoadSpec {
+        acknowledge: Acknowledge::Accepted,
+        ..LOAD
+    });
+}
+
+fn kill_repeatedly(load: LoadSpec) {
     let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
     let spec = NetworkSpec::default();
     let block_size = usize::try_from(spec.batch.max_message_count).expect("a small number");
@@ -42,7 +54,7 @@ fn killed_node_loses_nothing_acknowledged_or_delivered() {
     runtime.block_on(network.join());
     let mut counted = 0;
     for kill in 0..KILLS_MAX {
-        let in_flight = runtime.block_on(kill_under_load(&mut network, &oracle, kill));
+        let in_flight = runtime.block_on(kill_under_load(&mut network, &oracle, load, kill));
         network.node.start();
         counted += u64::from(in_flight >= block_size);
         if counted == KILLS {
@@ -53,6 +65,10 @@ fn killed_node_loses_nothing_acknowledged_or_delivered() {
         counted, KILLS,
         "too few of {KILLS_MAX} kills happened while {block_size} envelopes were in flight"
     );
+    // A graceful shutdown orders the restored envelopes.
+    network.node.terminate();
+    assert!(network.node.wait_for_end(TIMEOUT).success());
+    network.node.start();
     let chain = runtime.block_on(read_chain(&network));
     assert_eq!(
         oracle.check(&chain),
@@ -69,9 +85,9 @@ fn killed_node_loses_nothing_acknowledged_or_delivered() {
 
 /// Kills the node under load and waits until every client has stopped. Returns the number of envelopes that were sent
 /// but got no response.
-async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, kill: u64) -> usize {
+async fn kill_under_load(network: &mut Network, oracle: &Arc<Oracle>, load: LoadSpec, kill: u64) -> usize {
     let before = oracle.counts();
-    let load = Load::start(network, oracle, LOAD).await;
+    let load = Load::start(network, oracle, load).await;
     until("acknowledgements and blocks under load", TIMEOUT, || {
         let now = oracle.counts();
         now.acknowledged >= before.acknowledged + ACKNOWLEDGED_MIN

@@ -4,10 +4,10 @@ use std::future::poll_fn;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::{Address, Target};
 use futures::future::join_all;
 use h2::client::{Connection, SendRequest};
 use h2::{Ping, Reason};
+use sdk::{Address, Target};
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::http::Caller;

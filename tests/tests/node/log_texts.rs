@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use prost::Message as _;
 use protos::wire::raftpb::{self, MessageType};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::Member;
 use tests::fixture::cluster::peer::{self, PeerConnection};
@@ -377,9 +377,9 @@ async fn expired_client_is_logged_by_both_services() {
     let expired = network.expired_signer();
     let envelope = expired.transaction(Bytes::from_static(b"x")).bytes;
     let connection = network.connect().await;
-    let sent = client::broadcast::submit_all(
+    let sent = sdk::broadcast::submit_all(
         &connection,
-        client::broadcast::BroadcastOptions::default(),
+        sdk::broadcast::BroadcastOptions::default(),
         [envelope],
     );
     assert!(sent.await.is_err());

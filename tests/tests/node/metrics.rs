@@ -14,11 +14,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use orderer::metrics::Metrics;
 use orderer::metrics::family::Kind;
 use protos::ChannelId;
+use sdk::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::clients::read_chain;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};

@@ -3,11 +3,12 @@
 
 use std::time::SystemTime;
 
-use client::connection_file::ConnectionFile;
 use client::crypto::{KeyType, OrgKind, OrgSpec};
 use client::genesis::BatchSpec;
-use devnet::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, NodeSpec, Organisation};
+use client::genesis::ConsensusKind;
+use devnet::network::{self, ChannelCapability, NetworkSpec, NodeSpec, Organisation};
 use protos::ChannelId;
+use sdk::connection_file::ConnectionFile;
 use tests::fixture::page::{Shell, Step};
 use tests::fixture::ports;
 

@@ -8,9 +8,9 @@ use std::process::{Command, Output};
 use std::time::{Duration, SystemTime};
 
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
-use client::participation::AdminClient;
-use client::tls::{ClientCertificate, ClientTls};
-use client::{Address, Target};
+use sdk::participation::AdminClient;
+use sdk::tls::{ClientCertificate, ClientTls};
+use sdk::{Address, Target};
 use tempfile::TempDir;
 use tests::fixture::binaries;
 use tests::fixture::clients::until;

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::Connection;
-use client::broadcast::{self, Acknowledge, BroadcastOptions};
-use client::envelope::EnvelopeSigner;
+use sdk::Connection;
+use sdk::broadcast::{self, Acknowledge, BroadcastOptions};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::network::{Network, NetworkSpec};
 
 /// Maximum number of rate measurements.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
-use client::verify::ChainVerifier;
 use protos::block::{data_hash, is_config_block};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::verify::ChainVerifier;
 use sdk::{Client, ConnectionFile, Options};
 use tests::fixture::recorder::{Recorder, push};
 use tests::history::{Block, Outcome, Read, Violation, Write};

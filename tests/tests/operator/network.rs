@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::ConnectionFile;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::ConnectionFile;
 use tests::fixture::recorder::Recorder;
 use tests::fixture::{ports, process};
 use tokio::runtime::Runtime;

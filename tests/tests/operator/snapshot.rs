@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::participation::{AdminClient, BlockChoice};
 use protos::ChannelId;
+use sdk::participation::{AdminClient, BlockChoice};
 
 use crate::network::{Network, SYSTEM_CHANNEL, Site};
 

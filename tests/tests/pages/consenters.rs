@@ -6,11 +6,12 @@ use std::time::SystemTime;
 
 use client::config_edit::bft_consenter::{Enrolment, move_to_bft};
 use client::config_update::UpdateEnvelope;
-use client::{Address, ConnectionFile, msp_folder};
+use client::msp_folder;
 use configtx::Bundle;
 use configtx::compute_update::compute_update;
 use prost::Message as _;
 use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
+use sdk::{Address, ConnectionFile};
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 

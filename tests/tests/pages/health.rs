@@ -48,7 +48,7 @@ fn doctor_reports_revoked_administrator_and_lost_key() {
     assert!(!network.run("ordain doctor || true").contains("cannot sign"));
     network.run("ordain config revoke Org1MSP --user Admin --sign-as users/carol/msp --yes");
     assert!(!network.run("ordain doctor || true").contains("cannot sign"));
-    // Version 0.4.0 appointed no successor.
+    // A stored directory can lack the appointed successor.
     network.run("rm crypto/*/*/administrator");
     assert_reports(&mut network, "ordain doctor", "cannot sign for Org1MSP");
     assert!(

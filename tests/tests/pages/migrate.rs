@@ -19,16 +19,13 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     book.follow("Take over a node", 2);
     book.run(&format!("{TAKE_OVER} systemctl start orderer"));
     book.verify("Take over a node", 4);
-    book.follow("Shorten the timeouts", 0);
+    book.run("ordain config set-batch --timeout 2s --yes");
+    let lowered = book.follow("Set the batch timeout", 0);
+    assert!(lowered.contains("blockToLive"), "{lowered}");
+    book.follow("Shorten the election timeout", 0);
     book.run("systemctl stop orderer; rm -r $DATA/chains/?Ordain*");
     book.follow("If files were deleted", 0);
-    let settings = [
-        ("Set the node variables", 1),
-        ("Set the node variables", 2),
-        ("Tune the peers", 1),
-    ]
-    .map(|(heading, step)| book.follow(heading, step))
-    .concat();
+    let settings = book.follow("Tune the peers", 1);
     assert!(!settings.contains("do not match any key"), "{settings}");
     book.run("systemctl start orderer; order; ordain deliver > before");
     book.follow("Hand back a node", 1);
@@ -84,7 +81,7 @@ fn one_plan_replaces_a_node_without_an_ordain_directory() {
 
     // A founder that the connection file omits must stay a consenter.
     let path = network.folder.path().join("connection.json");
-    let mut file = client::ConnectionFile::read(&path).expect("the connection file");
+    let mut file = sdk::ConnectionFile::read(&path).expect("the connection file");
     file.orderers.retain(|node| node.address != nodes[1]);
     std::fs::write(&path, file.to_json(&path).expect("JSON")).expect("a file");
     let admin = file

@@ -114,9 +114,8 @@ fn try_and_tune(book: &mut Runbook) {
         book.run("check_commits");
     }
 
-    book.follow("Set the node variables", 1);
-    book.follow("Shorten the timeouts", 0);
-    book.follow("Set the node variables", 2);
+    book.follow("Set the batch timeout", 0);
+    book.follow("Shorten the election timeout", 0);
     book.follow("Tune the peers", 1);
     book.run("for node in 1 2 3; do on_node $node; systemctl restart orderer; check_commits; done");
     book.follow("Status and backups", 0);

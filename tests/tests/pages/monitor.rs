@@ -179,7 +179,6 @@ fn assert_has_runbook(alert: &str) {
         runbook.contains("**") && shows_output && runbook.contains("You are done when"),
         "{runbook}"
     );
-    // Released rules link to the troubleshooting page.
     let link = format!("(runbooks.md#{})", alert.to_lowercase());
     let is_entry = |row: &str| row.contains(&format!("</a>{alert} |")) && row.contains(&link);
     assert!(read(TROUBLESHOOTING).lines().any(is_entry), "{alert}");

@@ -85,6 +85,44 @@ fn author_and_signers_are_warned_of_a_raised_capability() {
 }
 
 #[test]
+fn author_and_signers_are_warned_of_a_lower_batch_timeout() {
+    let mut network = Network::ordering(1, "");
+    for change in ["--timeout 2s", "--max-messages 600"] {
+        let printed = network.run(&format!("ordain config set-batch {change} --yes"));
+        assert!(!printed.contains("blockToLive"), "{printed}");
+    }
+    for command in [
+        "set-batch --timeout 250ms --output lower.pb",
+        "explain lower.pb",
+        "sign lower.pb --sign-as $ORDERERS",
+    ] {
+        let printed = network.run(&format!("ordain config {command}"));
+        for part in ["falls from 2s to 250ms", "blockToLive", "twice the slowest peer"] {
+            assert!(printed.contains(part), "{command}:\n{printed}");
+        }
+    }
+
+    network.run("ordain config set-batch --max-messages 700 --output count.pb; stop_node 1");
+    let sign = |file| format!("ordain config sign {file} --sign-as OrdererMSP=$ORDERERS");
+    network.assert_prints(&sign("lower.pb"), "sets BatchTimeout to 250ms. If that is lower");
+    let printed = network.run(&sign("count.pb"));
+    assert!(!printed.contains("blockToLive"), "{printed}");
+}
+
+#[test]
+fn bft_batch_interval_is_warned_of_like_a_batch_timeout() {
+    let mut network = Network::ordering(1, "");
+    network.run("ordain config set-batch --timeout 2s --yes");
+    network.assert_prints("ordain config migrate-to-bft --yes", "falls from 2s to 20ms");
+    network.assert_prints(
+        "ordain config set-options RequestBatchMaxInterval=10ms --dry-run",
+        "(RequestBatchMaxInterval) falls from 20ms to 10ms",
+    );
+    let printed = network.run("ordain config set-batch --timeout 1ms --dry-run");
+    assert!(!printed.contains("blockToLive"), "{printed}");
+}
+
+#[test]
 fn capability_that_no_peer_knows_gets_a_warning() {
     let mut network = Network::ordering(1, "");
     for name in ["V2_1", "v2_5", "V3_0"] {

@@ -6,9 +6,10 @@ use std::{fs, io, thread};
 
 use client::config_edit::consenter::{TlsChange, replace_consenter};
 use client::config_update::UpdateEnvelope;
-use client::{ConnectionFile, msp_folder};
+use client::msp_folder;
 use configtx::compute_update::compute_update;
 use configtx::validator::consenters::{address, entries};
+use sdk::ConnectionFile;
 use tests::fixture::ports;
 
 use super::consenters::{AS_ADMIN, Network, ORDERERS};

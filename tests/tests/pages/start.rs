@@ -1,8 +1,8 @@
 //! Runs the commands of `docs/start.md` verbatim in a shell, in an empty folder, with the real binaries and without
 //! pauses, as if they were all pasted together.
 
-use client::Address;
-use client::connection_file::ConnectionFile;
+use sdk::Address;
+use sdk::connection_file::ConnectionFile;
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
 

@@ -1,7 +1,7 @@
 //! Deployment folders from Fabric's tools, with three nodes in separate network namespaces. The nodes dial each other
 //! by the host names in the channel config, which are in their hosts file.
 
-use client::broadcast::Acknowledge;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::Cluster;
 use tests::fixture::cluster::deployment::{DeploymentSpec, KeySet, SettingsFile, named_addresses};
 use tests::fixture::cluster::netns::Net;

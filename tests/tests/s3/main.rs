@@ -8,7 +8,7 @@ mod server;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use server::{Fault, Relay, Server, archiving_at};
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};

@@ -66,7 +66,7 @@ pub(crate) async fn index_is_deleted_unless_the_files_are_as_recorded() {
         |data| fs::remove_file(data.join("chains/second/blockfile_000001")).expect("a file");
     let add_channel: Change = |data| fs::create_dir(data.join("chains/gone")).expect("a folder");
     let remove_channel: Change = |data| fs::remove_dir(data.join("chains/gone")).expect("a folder");
-    // Ordain 0.6.0 recorded no positions.
+    // A volume can lack the recorded positions.
     let forget: Change =
         |data| fs::remove_file(data.with_file_name("wal/_ordain/fenced/positions.json")).expect("a file");
     for (under_fabric, under_ordain) in [
@@ -87,7 +87,7 @@ pub(crate) async fn index_is_deleted_unless_the_files_are_as_recorded() {
     }
 }
 
-/// Ordain 0.6.0 took over such volumes.
+/// A takeover refuses such a volume, but Ordain can already own one.
 pub(crate) async fn index_on_another_mount_is_emptied() {
     let mut cluster = sole_node();
     let data = cluster.members[0].data_folder();

@@ -66,6 +66,7 @@ fn main() -> ExitCode {
         refusals::deleted_fence_or_owner_stops_both_conversions,
         refusals::hand_back_needs_a_stopped_node_and_its_original_log,
         refusals::hand_back_needs_a_version_that_runs_all_channels,
+        refusals::hand_back_after_a_crash_finds_saved_envelopes_in_blocks,
         refusals::hand_back_discards_accepted_envelopes_only_on_request,
         interruptions::crash_at_each_write_loses_nothing,
         interruptions::full_disk_at_each_write_loses_nothing,

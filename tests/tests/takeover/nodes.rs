@@ -8,10 +8,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
 use client::crypto::KeyType;
 use protos::ChannelId;
 use protos::block::Hash;
+use sdk::broadcast::Acknowledge;
 use tempfile::TempDir;
 use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::{Cluster, ClusterSpec};

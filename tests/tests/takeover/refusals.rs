@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
 use client::genesis::ConsensusKind;
+use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::ended_with;
 
@@ -251,6 +251,22 @@ pub(crate) async fn hand_back_needs_a_version_that_runs_all_channels() {
         .expect("a removal");
     cluster.stop(&[0]);
     cluster.set_ledger(0, "FabricVersion", "3");
+    hand_back(&mut cluster, 0).await.expect("a hand-back");
+}
+
+/// The log still has the saved envelope, because the node records the block only at its next tick.
+pub(crate) async fn hand_back_after_a_crash_finds_saved_envelopes_in_blocks() {
+    let mut spec = ClusterSpec::with_members(1).with_ledger("FabricVersion", "3");
+    "1h".clone_into(&mut spec.options.tick_interval);
+    spec.batch.timeout = std::time::Duration::from_millis(300);
+    let mut cluster = start_empty(spec).await;
+    let envelope = cluster.signer().transaction(Bytes::from_static(b"saved")).bytes;
+    cluster
+        .submit_at(0, Acknowledge::Accepted, envelope)
+        .await
+        .expect("an accepted envelope");
+    cluster.until_height(0, 2).await;
+    cluster.members[0].node.kill();
     hand_back(&mut cluster, 0).await.expect("a hand-back");
 }
 

@@ -37,13 +37,24 @@ pub fn command<P: CommandFactory>() -> Command {
     P::command().arg(json)
 }
 
+/// A lookalike in an argument is no error, because the argument may be a payload or a file name.
+fn lookalike_warning(argument: &str) -> Option<String> {
+    let found = if argument.ends_with('\r') {
+        "a carriage return; save the script with Unix line endings".to_owned()
+    } else {
+        input::lookalike::find(argument)?.to_string()
+    };
+    Some(format!("the argument {argument:?} contains {found}"))
+}
+
 /// Parses the arguments of this process and selects the output format.
 ///
 /// # Errors
 /// Returns the exit status after printing help, the version, or a usage error. A usage error returns `usage_status`.
 pub fn parse<P: Parser>(usage_status: u8) -> Result<P, ExitCode> {
-    crate::pasted::warn_about_arguments();
     let arguments: Vec<_> = std::env::args_os().collect();
+    let texts = arguments.iter().skip(1).filter_map(|argument| argument.to_str());
+    output::warn(&texts.filter_map(lookalike_warning).collect::<Vec<_>>());
     let parsed = command::<P>()
         .try_get_matches_from(&arguments)
         .and_then(|matches| {
@@ -114,6 +125,17 @@ fn names_of(argument: &Arg) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lookalike_in_an_argument_is_named() {
+        for (argument, cause) in [("eur\r", "carriage return"), ("–channel", "dash")] {
+            assert!(
+                lookalike_warning(argument).unwrap().contains(cause),
+                "{argument:?}"
+            );
+        }
+        assert_eq!(lookalike_warning("a\nb"), None);
+    }
 
     #[derive(Debug, Parser)]
     #[command(name = "tool")]

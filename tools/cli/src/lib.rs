@@ -7,7 +7,6 @@
 //! | [`output`] | results on standard output: text, JSON |
 //! | [`table`] | rows in columns, colours |
 //! | [`prompt`] | confirmation of irreversible actions |
-//! | [`pasted`] | warnings about invisible and typographic characters in arguments |
 //! | [`progress`] | progress bars |
 //! | [`manual`] | completions and man pages, and the rules for help texts |
 //!
@@ -17,7 +16,6 @@ pub mod convention;
 pub mod failure;
 pub mod manual;
 pub mod output;
-pub mod pasted;
 pub mod progress;
 pub mod prompt;
 pub mod table;

@@ -109,3 +109,9 @@ macro_rules! note {
         $crate::output::note(format_args!($($argument)+))
     };
 }
+
+/// Returns the count with its noun, such as `1 node` or `2 nodes`.
+pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}

@@ -15,9 +15,9 @@ use std::path::Path;
 
 use configtx::Bundle;
 use protos::SealedBlock;
+use sdk::ConnectionFile;
+use sdk::connection_file::IdentityFiles;
 
-use crate::ConnectionFile;
-use crate::connection_file::IdentityFiles;
 use crate::crypto::{Manifest, ManifestOrg, OrgKind};
 
 /// Returns the administrator of the file's own organisation, unless that administrator is already the file's identity.
@@ -58,8 +58,7 @@ fn member_of(config: &Bundle, msp: &Path, file: &ConnectionFile) -> Option<Ident
     })
 }
 
-/// Returns the organisation of a user's MSP folder, if the folder is in a tree of `ordain crypto`. Not part of the API.
-#[doc(hidden)]
+/// Returns the organisation of a user's MSP folder, if the folder is in a tree of `ordain crypto`.
 pub fn manifest_entry(msp: &Path) -> Option<ManifestOrg> {
     // ROOT/ordererOrganizations/DOMAIN/users/NAME/msp
     let (folder, root) = (msp.ancestors().nth(3)?, msp.ancestors().nth(5)?);

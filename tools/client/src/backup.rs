@@ -17,8 +17,7 @@ use protos::block::{Hash, header_hash};
 use protos::block_file::{self, HEADER_BYTES_MAX, NUMBER_BYTES_MAX};
 use protos::wire::common::BlockHeader;
 use protos::{BlockNumber, SealedBlock};
-
-use crate::verify::{ChainVerifier, VerifyError};
+use sdk::verify::{ChainVerifier, VerifyError};
 
 /// A new copy is readable only by its owner, because the channel's policies decide who may read blocks.
 const FILE_MODE: u32 = 0o600;

@@ -7,10 +7,10 @@ use std::time::SystemTime;
 use fakeorderer::CHANNEL;
 pub(crate) use fakeorderer::{FakeOrderer, Faults};
 use protos::ChannelId;
+use sdk::connection::Target;
+use sdk::envelope::EnvelopeSigner;
 
-use crate::connection::Target;
 use crate::crypto::{self, KeyType, OrgKind, OrgSpec};
-use crate::envelope::EnvelopeSigner;
 use crate::msp_folder;
 
 /// Returns a signer for the channel `test`.

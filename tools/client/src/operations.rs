@@ -3,111 +3,16 @@
 
 use std::time::Duration;
 
-use protos::block::Hash;
 use reqwest::{Method, StatusCode};
+use sdk::connection::Address;
+use sdk::participation::{AdminError, answer, http, refused};
+use sdk::readiness::Readiness;
+use sdk::tls::ClientTls;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::connection::Address;
-use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
-use crate::tls::ClientTls;
-
 /// Request timeout. A healthy node responds much faster.
 const TIMEOUT: Duration = Duration::from_secs(6);
-
-/// A node's response to `/readyz`. Fabric's orderers lack this endpoint.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Readiness {
-    /// `ready`, `not_ready`, `starting` or `stopping`.
-    pub status: String,
-    /// The node's clock, in RFC 3339.
-    pub time: String,
-    /// The node's version.
-    pub version: String,
-    /// Problems that affect the whole node.
-    #[serde(default)]
-    pub reasons: Vec<Reason>,
-    /// File systems that the node writes to.
-    #[serde(default)]
-    pub disks: Vec<Disk>,
-    /// The node's own certificates.
-    #[serde(default)]
-    pub certificates: Vec<Certificate>,
-    /// The node's channels.
-    #[serde(default)]
-    pub channels: Vec<ChannelReadiness>,
-}
-
-/// A channel in the response to `/readyz`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChannelReadiness {
-    /// Whether the node can order or serve the channel.
-    pub ready: bool,
-    /// Number of blocks that the node knows to be missing.
-    #[serde(default)]
-    pub behind: u64,
-    /// Problems that affect the channel.
-    #[serde(default)]
-    pub reasons: Vec<Reason>,
-    /// Channel information, as in the admin API.
-    #[serde(flatten)]
-    pub info: ChannelInfo,
-}
-
-impl ChannelReadiness {
-    /// Time since the node received its last block, if reported.
-    pub fn since_block(&self) -> Option<Duration> {
-        let seconds = self.info.more.get("seconds_since_block")?.as_u64()?;
-        Some(Duration::from_secs(seconds))
-    }
-
-    /// Header hash of the node's newest block, if reported.
-    pub fn newest_hash(&self) -> Option<Hash> {
-        let text = self.info.more.get("newest_hash")?.as_str()?;
-        hex::decode(text).ok()?.try_into().ok()
-    }
-}
-
-/// A problem reported by a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reason {
-    /// Machine-readable code, such as `no_leader`.
-    pub code: String,
-    /// Human-readable description.
-    pub message: String,
-    /// Whether the problem makes the node not ready; otherwise it is a warning.
-    pub blocking: bool,
-}
-
-/// A file system that a node writes to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Disk {
-    /// The data that the node stores there.
-    #[serde(rename = "use")]
-    pub purpose: String,
-    /// The folder.
-    pub folder: String,
-    /// Free space for the node.
-    pub free_bytes: u64,
-    /// Total size.
-    pub total_bytes: u64,
-}
-
-/// A certificate of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Certificate {
-    /// The setting that specifies the certificate.
-    #[serde(rename = "use")]
-    pub purpose: String,
-    /// Path of the certificate file.
-    pub file: String,
-    /// The certificate's subject.
-    pub subject: String,
-    /// Expiry time.
-    pub not_after: String,
-    /// Whole days until expiry; negative if expired.
-    pub days_left: i64,
-}
 
 /// An orderer's response to `/version`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -230,28 +135,4 @@ fn refuse_without_certificate(status: StatusCode) -> Result<(), AdminError> {
         status: status.as_u16(),
         reason: "the listener requires a client certificate".to_owned(),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn readiness_response_is_parsed_with_channels() {
-        let text = r#"{"status":"not_ready","time":"2026-11-21T01:00:00Z","version":"0.1.0","reasons":[],
-            "disks":[{"use":"blocks","folder":"/data","free_bytes":5,"total_bytes":10}],
-            "certificates":[{"use":"General.TLS.Certificate","file":"/s.crt","subject":"CN=a",
-                             "not_after":"2027-01-01T00:00:00Z","days_left":40}],
-            "channels":[{"ready":false,"name":"ch","url":"/u","consensusRelation":"consenter","status":"active",
-                         "height":3,"consensus":{"type":"etcdraft","id":1,"leader":0,"term":2},
-                         "reasons":[{"code":"no_leader","message":"nobody","blocking":true}]}]}"#;
-        let readiness: Readiness = serde_json::from_str(text).unwrap();
-        let channel = &readiness.channels[0];
-        assert!(!channel.ready);
-        assert_eq!(channel.info.name, "ch");
-        assert_eq!(channel.info.consensus.as_ref().unwrap().term, 2);
-        assert!(channel.info.more.is_empty(), "{:?}", channel.info.more);
-        assert_eq!(channel.reasons[0].code, "no_leader");
-        assert_eq!(readiness.disks[0].free_bytes, 5);
-    }
 }

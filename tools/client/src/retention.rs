@@ -1,16 +1,13 @@
-//! A node's pruning and archive status for a channel, and prune requests (`docs/operating/retention.md`). Fabric's
-//! orderers support neither.
+//! Requests to prune a channel or accept its archive (`docs/operating/retention.md`). Fabric's orderers support neither.
 
 use std::time::Duration;
 
 use protos::ChannelId;
 use reqwest::Method;
+use sdk::connection::Address;
+use sdk::participation::{AdminError, ArchiveAcceptance, PruneReport, answer, http, refused};
+use sdk::tls::ClientTls;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-
-use crate::connection::Address;
-use crate::participation::{AdminError, ChannelInfo, answer, http, refused};
-use crate::tls::ClientTls;
 
 /// Request timeout. A node may have to wait several minutes for its archive.
 const TIMEOUT: Duration = Duration::from_mins(15);
@@ -32,61 +29,6 @@ pub fn parse_age(text: &str) -> Option<Duration> {
         .map(Duration::from_secs)
 }
 
-/// The storage locations of a channel's blocks on a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Retention {
-    /// First block from which all later blocks are on disk.
-    pub first_block: u64,
-    /// The value of `FileLedger.Retain`; `None` keeps everything.
-    pub retain: Option<String>,
-    /// First block in the archive; `None` without an archive.
-    pub archived_from: Option<u64>,
-    /// Number of the last archived block, plus one.
-    pub archived_height: Option<u64>,
-    /// Pruned blocks that are missing or unreadable in the node's archive.
-    #[serde(default)]
-    pub missing: Vec<BlockRange>,
-    /// Describes the member that prevents further pruning.
-    pub held_back: Option<String>,
-    /// The error that prevents archiving or pruning.
-    pub trouble: Option<String>,
-}
-
-/// Consecutive blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct BlockRange {
-    /// The first block.
-    pub from: u64,
-    /// The last block.
-    pub to: u64,
-}
-
-/// An archive that a node has accepted, or would accept.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ArchiveAcceptance {
-    /// Path or URL of the archive; `None` if the node has no archive.
-    pub location: Option<String>,
-    /// Pruned blocks that are missing from the archive.
-    pub missing: Vec<BlockRange>,
-}
-
-impl Retention {
-    /// Returns `None` if the node has and keeps all blocks, and has no archive.
-    pub fn of(info: &ChannelInfo) -> Option<Self> {
-        Self::deserialize(info.more.get("retention")?).ok()
-    }
-
-    /// Returns the first block from which the node serves all later blocks.
-    pub fn serves_from(&self) -> u64 {
-        let after_gaps = self.missing.last().map_or(0, |gap| gap.to.saturating_add(1));
-        self.archived_from.unwrap_or(self.first_block).max(after_gaps)
-    }
-}
-
 /// Which blocks to prune.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruneRequest {
@@ -96,30 +38,6 @@ pub struct PruneRequest {
     pub dry_run: bool,
     /// Also prune blocks that neither the archive nor another orderer has.
     pub last_copy: bool,
-}
-
-/// The blocks that were pruned from a node's disk, or would be.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct PruneReport {
-    /// First block on disk before pruning.
-    pub from: u64,
-    /// First block on disk after pruning.
-    pub first_block: u64,
-    /// Size of the pruned files.
-    pub bytes: u64,
-    /// Location of another copy of the blocks: `the archive`, or an orderer's address.
-    pub copy: Option<String>,
-    /// Describes the member that prevents further pruning.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub held_back: Option<String>,
-    /// A consequence that the operator should confirm, such as that the volume cannot return to Fabric.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
-    /// Whether another request is needed; a node prunes for only a few seconds per request.
-    #[serde(skip_serializing)]
-    pub unfinished: bool,
 }
 
 /// Asks the admin listener of a node to prune.
@@ -168,7 +86,7 @@ impl PruneClient {
     }
 
     /// Makes the node adopt its configured archive and restore the missing blocks from other nodes, in the background.
-    /// [`Retention::missing`] shows the progress.
+    /// [`Retention::missing`](sdk::participation::Retention::missing) shows the progress.
     pub async fn rebuild_archive(&self, channel: &ChannelId) -> Result<ArchiveAcceptance, AdminError> {
         let url = format!("{}/participation/v1/channels/{channel}/archive", self.base);
         self.send(Method::POST, url).await

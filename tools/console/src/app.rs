@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::status::NodeAccess;
-use client::tls::ClientTls;
 use configtx::Bundle;
 use parking_lot::{Mutex, RwLock};
 use protos::SealedBlock;
+use sdk::tls::ClientTls;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use transaction_index::TransactionIndex;

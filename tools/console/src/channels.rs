@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::ConnectionFile;
 use client::status::NodeAccess;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protos::ChannelId;
+use sdk::ConnectionFile;
 use serde::Serialize;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;

@@ -43,13 +43,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::connection_file::ConnectionFileError;
 use client::status::NodeAccess;
-use client::tls::ClientTls;
-use client::{ConnectionFile, HostPort};
 use http_server::http1;
 use http_server::tls::{Acceptor, Bounds, Incoming, TlsError, bind};
+use sdk::connection_file::ConnectionFileError;
 use sdk::deliver::DeliverService;
+use sdk::tls::ClientTls;
+use sdk::{ConnectionFile, HostPort};
 use settings::{Listen, ServerTls};
 use tokio_util::sync::CancellationToken;
 

@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use client::connection_file::ConnectionFileError;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 use sdk::connection::ConnectError;
+use sdk::connection_file::ConnectionFileError;
 use sdk::deliver::{BlockReader, DeliverService, Position, Seek};
 use sdk::proof::Proof;
 use sdk::tls::expiry::ExpiringCertificate;

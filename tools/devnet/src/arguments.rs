@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::ValueEnum;
 use client::crypto::KeyType;
-
-use crate::network::ConsensusKind;
+use client::genesis::ConsensusKind;
 
 /// The consensus type of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -7,11 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use client::crypto::{KeyType, ManifestOrg, OrgKind, OrgSpec};
 use client::genesis::BatchSpec;
+use client::genesis::ConsensusKind;
 use protos::ChannelId;
 
-use crate::network::{
-    self, ChannelCapability, ConsensusKind, NetworkError, NetworkSpec, NodeSpec, Organisation,
-};
+use crate::network::{self, ChannelCapability, NetworkError, NetworkSpec, NodeSpec, Organisation};
 use crate::ports::{self, Ports};
 
 /// The organisation that runs the node.

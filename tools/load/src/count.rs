@@ -42,18 +42,6 @@ pub struct LedgerCount {
     pub repeated: u64,
 }
 
-/// The former name of [`SentEnvelopes`].
-#[deprecated(note = "renamed to SentEnvelopes")]
-pub type Account = SentEnvelopes;
-
-/// The former name of [`LedgerCounter`].
-#[deprecated(note = "renamed to LedgerCounter")]
-pub type Count<'a> = LedgerCounter<'a>;
-
-/// The former name of [`LedgerCount`].
-#[deprecated(note = "renamed to LedgerCount")]
-pub type Counted = LedgerCount;
-
 impl LedgerCounter<'_> {
     /// Counts the envelopes in `block`.
     pub fn take(&mut self, block: &SealedBlock) {

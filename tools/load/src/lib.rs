@@ -23,7 +23,7 @@
 //! The load generator often runs on the node's machine, so it does little work per envelope: everything is signed and
 //! serialized before the clock starts, responses are compared as bytes, and blocks are only split into their entries.
 //!
-//! Applications use this crate as `client::load`, where its tests are too.
+//! Applications use this crate as `load`, where its tests are too.
 
 #![warn(missing_docs)]
 
@@ -50,8 +50,6 @@ use sdk::connection::ConnectError;
 use sdk::deliver::DeliverError;
 use sdk::verify::ChainVerifier;
 
-#[allow(deprecated, reason = "former names")]
-pub use count::{Account, Count, Counted};
 pub use count::{LedgerCount, LedgerCounter, SentEnvelopes};
 pub use cpu::cpu_time;
 pub use progress::Progress;
@@ -146,7 +144,6 @@ impl Load {
     }
 
     /// Like [`prepare`](Self::prepare), but `fill` writes the payload of the envelope with each index.
-    #[doc(hidden)]
     pub async fn prepare_with_payloads(
         spec: &LoadSpec,
         progress: &Arc<Progress>,

@@ -1,10 +1,10 @@
 //! Default TLS settings for admin listeners, when a connection file omits them. Many networks use the same CAs and
 //! client certificate for all listeners.
 
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, TlsFiles};
 use client::diagnostics::dial::speaks_tls;
-use client::participation::AdminClient;
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, TlsFiles};
+use sdk::participation::AdminClient;
 
 use super::Failure;
 

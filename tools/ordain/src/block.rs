@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::deliver::{DeliverError, DeliverService, Position, Seek};
 use protos::BlockNumber;
 use protos::wire::common::Block;
 use sdk::blocks::BlockSource;
+use sdk::deliver::{DeliverError, DeliverService, Position, Seek};
 
 use crate::connect::{ConnectionArgs, choose};
 use crate::failover::on_any_node;

@@ -33,12 +33,12 @@ pub(crate) fn blocks(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the DER content of a binary or base64 file, or of its PEM blocks that have one of the `labels`.
 pub(crate) fn der_blocks(path: &Path, labels: &[&str]) -> Result<Vec<Vec<u8>>, Failure> {
-    let content = files::read(path)?;
+    let content = files::read_text_or_binary(path)?;
     if matches!(content[..], [SEQUENCE, 0x80..0x85, ..]) {
         return Ok(vec![content]);
     }
     // Comments around the blocks may be in any encoding.
-    let text = files::text(&content).unwrap_or_else(|_| String::from_utf8_lossy(&content).into_owned());
+    let text = String::from_utf8_lossy(&content);
     let decode = |text: &str| STANDARD.decode(text.split_whitespace().collect::<String>()).ok();
     let mut found = Vec::from_iter(decode(&text).filter(|der| der.first() == Some(&SEQUENCE)));
     for block in text.split("-----BEGIN ").skip(1) {

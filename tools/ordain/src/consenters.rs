@@ -1,13 +1,13 @@
 //! Compares consenters, queries the running ones, and explains why a change to the consenters is refused.
 
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::connection::Target;
 use client::consenters::{RunningNodes, UpdateError};
-use client::tls::ClientTls;
 use configtx::Bundle;
 use configtx::validator::consenters::{ConsenterError, address, entries, has_same_key};
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::tls::ClientTls;
 
 use crate::connect::silence::is_silent;
 use crate::connect::{is_same_address, tls_for};

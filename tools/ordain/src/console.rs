@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::connection_file::ConnectionFile;
-use client::deliver::DeliverService;
 use ordain_console::{Console, Options};
+use sdk::connection_file::ConnectionFile;
+use sdk::deliver::DeliverService;
 use settings::{Listen, ServerTls};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;

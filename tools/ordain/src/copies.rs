@@ -3,13 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::deliver::{DeliverError, DeliverService, Position, Resume, Seek};
-use client::participation::{AdminClient, ChannelInfo};
-use client::retention::Retention;
 use futures::future::join_all;
 use protos::{BlockNumber, ChannelId};
+use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
+use sdk::deliver::{DeliverError, DeliverService, Position, Resume, Seek};
+use sdk::participation::{AdminClient, ChannelInfo, Retention};
 use tokio::time::timeout;
 
 use crate::connect::{includes, is_own_node, is_same_address, lenient_client};
@@ -31,7 +30,7 @@ pub(crate) struct Copies {
 }
 
 pub(crate) fn serves_from(info: &ChannelInfo) -> u64 {
-    Retention::of(info).unwrap_or_default().serves_from()
+    info.retention.as_ref().map_or(0, Retention::serves_from)
 }
 
 impl Copies {

@@ -1,6 +1,6 @@
 //! `ordain decode`
 
-use client::json::{self, Options};
+use protojson::Options;
 
 use super::files::{Input, Output};
 use super::{Failure, output};
@@ -39,7 +39,7 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let Some(type_name) = self.type_name.or(self.type_flag).filter(|_| !self.list) else {
-            let types = json::type_names();
+            let types = protojson::type_names();
             return output::result(types.join("\n"), &serde_json::json!({"types": types}));
         };
         let text = decoded(&type_name, &self.input.read()?, self.lenient)?;
@@ -50,8 +50,8 @@ impl Args {
 /// Decodes a message. The error mentions `--lenient` if that would succeed.
 pub(super) fn decoded(type_name: &str, bytes: &[u8], lenient: bool) -> Result<String, Failure> {
     let options = |lenient| Options { lenient };
-    json::decode(type_name, bytes, options(lenient)).map_err(|error| {
-        let lenient_does = !lenient && json::decode(type_name, bytes, options(true)).is_ok();
+    protojson::decode(type_name, bytes, options(lenient)).map_err(|error| {
+        let lenient_does = !lenient && protojson::decode(type_name, bytes, options(true)).is_ok();
         let failure = Failure::from(error);
         if lenient_does {
             return failure.hint("pass --lenient to show such content as base64");

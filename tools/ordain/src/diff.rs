@@ -60,9 +60,9 @@ impl Args {
 
 fn config(path: &Path) -> Result<Config, Failure> {
     let content = files::read(path)?;
-    let checked = configtx::limits::check_config(&content).map_err(prost::DecodeError::from);
+    let checked = configtx::limits::check_config(&content).map_err(protos::limits::BoundedDecodeError::from);
     checked
-        .and_then(|()| Config::decode(&content[..]))
+        .and_then(|()| Ok(Config::decode(&content[..])?))
         .map_err(|error| {
             Failure::new(format!("{}: not a common.Config: {error}", path.display()))
                 .hint("convert a JSON config to this format with ordain encode common.Config")

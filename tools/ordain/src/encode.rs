@@ -1,9 +1,9 @@
 //! `ordain encode`
 
-use client::json::{self, Options};
+use protojson::Options;
 
 use super::Failure;
-use super::files::{self, Input, Output};
+use super::files::{Input, Output};
 
 /// Convert JSON to a protobuf message (like configtxlator).
 ///
@@ -39,9 +39,9 @@ pub(super) struct Args {
 impl Args {
     pub(super) fn run(self) -> Result<(), Failure> {
         let type_name = self.type_name.or(self.type_flag).unwrap_or_default();
-        let content = self.input.read()?;
+        let text = input::text::decode(&self.input.read()?)?;
         let lenient = self.lenient;
-        let bytes = json::encode(&type_name, &files::text(&content)?, Options { lenient })?;
+        let bytes = protojson::encode(&type_name, &text, Options { lenient })?;
         self.output.write_binary(&bytes)
     }
 }

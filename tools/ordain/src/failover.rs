@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use client::deliver::{Position, Seek};
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::BlockSource;
+use sdk::deliver::{Position, Seek};
 
 use crate::Failure;
 

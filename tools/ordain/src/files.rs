@@ -81,30 +81,12 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     input::file::read(path).map_err(|error| Failure::unreadable(path, &error))
 }
 
-/// Returns the text of a file in UTF-8 or UTF-16, without a byte-order mark and without a surrounding code fence.
-pub(super) fn text(content: &[u8]) -> Result<String, Failure> {
-    let text = yaml::pasted::decode(content)
-        .ok_or_else(|| Failure::new("not valid UTF-8 or UTF-16").hint("save the file as UTF-8"))?;
-    Ok(inside_fence(&text).map(str::to_owned).unwrap_or(text))
-}
-
-/// Returns the content of a Markdown code block. The closing fence is missing from a truncated copy.
-fn inside_fence(text: &str) -> Option<&str> {
-    let (_language, content) = text.trim().strip_prefix("```")?.split_once('\n')?;
-    Some(content.trim_end_matches('`'))
-}
-
-/// Reads a file as [`text`].
 pub(super) fn read_text(path: &Path) -> Result<String, Failure> {
-    text(&read(path)?).map_err(|failure| failure.context(format!("cannot read {}", path.display())))
+    input::file::read_to_string(path).map_err(|error| Failure::unreadable(path, &error))
 }
 
-/// Reads a file that may be text or binary, such as PEM or DER. Returns text in the form of [`text`].
 pub(super) fn read_text_or_binary(path: &Path) -> Result<Vec<u8>, Failure> {
-    let content = read(path)?;
-    let is_binary = |character: char| character.is_control() && !character.is_whitespace();
-    let text = text(&content).ok().filter(|text| !text.contains(is_binary));
-    Ok(text.map_or(content, String::into_bytes))
+    read(path).map(input::text::decode_unless_binary)
 }
 
 /// Replaces the advice of a failure to decode the binary `content`, if there is an ordinary explanation.
@@ -292,11 +274,7 @@ mod tests {
             read_text_or_binary(file.path()).unwrap()
         };
         let utf16 = |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };
-        for saved in [
-            "\u{feff}zwölf\r\n".into(),
-            utf16("\u{feff}zwölf\r\n"),
-            "\r\n```json\r\nzwölf\r\n```\r\n".into(),
-        ] {
+        for saved in ["\u{feff}zwölf\r\n".into(), utf16("\u{feff}zwölf\r\n")] {
             assert_eq!(read(&saved), "zwölf\r\n".as_bytes());
         }
         for binary in [b"\x30\x82\x01".to_vec(), utf16("\u{feff}\n\u{2}ab")] {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::deliver::{DeliverError, DeliverService};
+use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
+use sdk::deliver::{DeliverError, DeliverService};
 use serde::Serialize;
 use tokio::time::timeout;
 use transaction_index::{

@@ -3,41 +3,33 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::operations::Reason;
-use client::participation::ChannelInfo;
-use client::status::{ClusterStatus, NodeAccess, Verdict};
+use client::status::{ClusterStatus, NodeAccess, Verdict, maintenance_warning};
 use configtx::Bundle;
 use configtx::maintenance::stops_clients;
 use protos::ChannelId;
+use sdk::ConnectionFile;
+use sdk::participation::{ChannelInfo, Status};
 use tokio::time::{Instant, timeout_at};
 
 use crate::lookup::channels::{config_on_node, in_time};
 use crate::lookup::session::{Login, open};
 use crate::nodes::Nodes;
 
-/// The warning code for maintenance mode, and the field of a node's report that states the mode.
-pub(crate) const MAINTENANCE: &str = "maintenance";
-pub(crate) const IN_MAINTENANCE: &str = "the channel is in maintenance mode, so clients cannot write";
 /// How long the configs of all channels may delay a status.
 const CONFIGS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Like [`Nodes::status`], but reads the config if no node reports whether a channel is in maintenance mode. Admin
-/// listeners, Fabric's orderers and Ordain 0.4.0 do not report it.
+/// listeners and Fabric's orderers do not report it.
 pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
     let mut status = Box::pin(nodes.status()).await;
     let deadline = Instant::now() + CONFIGS_TIMEOUT;
     for (name, access) in by_channel(&nodes.access, &status) {
         let channels = status.nodes.iter_mut().flat_map(|node| &mut node.channels);
-        let reports = channels.map(|channel| &mut channel.said);
+        let reports = channels.map(|channel| &mut channel.report);
         let reports: Vec<_> = reports
             .filter(|report| report.info.name == name && has_current_config(&report.info))
             .collect();
-        if reports.is_empty()
-            || reports
-                .iter()
-                .any(|report| report.info.more.contains_key(MAINTENANCE))
-        {
+        if reports.is_empty() || reports.iter().any(|report| report.maintenance.is_some()) {
             continue;
         }
         let Ok(config) = timeout_at(deadline, newest_config(&name, &access, nodes.file.as_ref())).await
@@ -48,11 +40,7 @@ pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
         if config.is_ok_and(|config| stops_clients(config.orderer())) {
             status.verdict = status.verdict.max(Verdict::NotReady);
             for report in reports {
-                report.reasons.push(Reason {
-                    code: MAINTENANCE.to_owned(),
-                    message: IN_MAINTENANCE.to_owned(),
-                    blocking: false,
-                });
+                report.reasons.push(maintenance_warning());
             }
         }
     }
@@ -61,7 +49,7 @@ pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
 
 /// A node that is still fetching blocks has an old config.
 pub(crate) fn has_current_config(info: &ChannelInfo) -> bool {
-    info.status == "active"
+    info.status == Status::Active
 }
 
 /// Groups the nodes by channel, sorted by descending height.
@@ -72,7 +60,7 @@ pub(crate) fn by_channel<'a>(
     let mut found: BTreeMap<String, Vec<(u64, &NodeAccess)>> = BTreeMap::new();
     for (node, access) in status.nodes.iter().zip(access) {
         for channel in &node.channels {
-            let nodes = found.entry(channel.said.info.name.clone()).or_default();
+            let nodes = found.entry(channel.report.info.name.clone()).or_default();
             nodes.push((channel.lag, access));
         }
     }

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use client::connection::{Address, Target};
-use client::connection_file::{ConnectionFile, TlsFiles};
 use client::operations::OperationsClient;
-use client::participation::AdminClient;
 use client::status::{ClusterStatus, NodeAccess, cluster_status};
-use client::tls::ClientTls;
-use client::tls::expiry::ExpiringCertificate;
+use sdk::connection::{Address, Target};
+use sdk::connection_file::{ConnectionFile, TlsFiles};
+use sdk::participation::AdminClient;
+use sdk::tls::ClientTls;
+use sdk::tls::expiry::ExpiringCertificate;
 
 use crate::connect::{TlsArgs, connection_file, lenient_client, tls_for};
 use crate::lookup::verified_config::config_from_founders;

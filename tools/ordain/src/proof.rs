@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use client::ConnectionFile;
-use client::deliver::DeliverService;
+use sdk::ConnectionFile;
+use sdk::deliver::DeliverService;
 use serde_json::json;
 use transaction_index::IdPrefix;
 
@@ -13,8 +13,8 @@ use super::{Failure, find, output, verify};
 
 /// Write a proof of a transaction that anyone can verify offline.
 ///
-/// The proof discloses the transaction and the channel's configs. If the orderers do not sign statements (Fabric, or
-/// Ordain 0.2.0), it also discloses the other transactions of the block, and the command warns.
+/// The proof discloses the transaction and the channel's configs. If the orderers do not sign statements (Fabric),
+/// it also discloses the other transactions of the block, and the command warns.
 ///
 /// The transaction is looked up as in `ordain find`. If its signer used the id several times, the first transaction is
 /// proven; select another one with --block and --index. With a receipt, these flags also avoid the search.

@@ -68,14 +68,9 @@ fn key_warning(config: &Bundle, entry: &Consenter) -> Option<String> {
     if is_p256(&certificate) && is_p256(issuer) {
         return None;
     }
-    let released = if certificate.has_rsa_signature() {
-        "; Ordain 0.4.0 refuses an RSA CA in an update, so upgrade all nodes first"
-    } else {
-        ""
-    };
     Some(format!(
         "consenter {} excludes Fabric's BFT orderers from this channel, because they need P-256 keys in its \
-         enrolment certificate and in its CA{released}",
+         enrolment certificate and in its CA",
         plain(&address(entry))
     ))
 }

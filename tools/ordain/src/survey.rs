@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::connection::Target;
-use client::deliver::{DeliverError, Position};
-use client::envelope::EnvelopeSigner;
-use client::participation::{AdminClient, AdminError};
 use client::status::NodeAccess;
 use configtx::validator::consenters::address;
 use futures::future::join_all;
 use protos::ChannelId;
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::deliver::{DeliverError, Position};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, AdminError};
 use tokio::time::timeout;
 
 use crate::Failure;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use client::crypto::{KeyType, OrgKind, OrgSpec, make};
-use client::envelope::EnvelopeSigner;
 use client::msp_folder;
 use protos::ChannelId;
+use sdk::envelope::EnvelopeSigner;
 
 /// Returns a signer for an `Org1MSP` user on the channel `test`.
 pub(crate) fn signer() -> EnvelopeSigner {

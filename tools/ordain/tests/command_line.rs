@@ -185,7 +185,7 @@ fn user_of_the_only_organisation_writes_but_signs_no_blocks() {
     let msp = folder
         .path()
         .join("crypto/ordererOrganizations/a/users/User1@a/msp");
-    let user = client::msp_folder::signing_identity(&msp, "A").unwrap();
+    let user = sdk::msp_folder::signing_identity(&msp, "A").unwrap();
     let satisfied = ["/Channel/Writers", "/Channel/Orderer/BlockValidation"].map(|path| {
         let signers = [config.identify(user.serialized()).unwrap()];
         config.policy(path).unwrap().evaluate_identities(&signers).is_ok()

@@ -113,7 +113,7 @@ fn configs_are_accepted_as_json_and_protobuf() {
     };
     let bytes = prost::Message::encode_to_vec(&config("new.block"));
     std::fs::write(folder.path().join("new.pb"), &bytes).unwrap();
-    let text = client::json::decode("common.Config", &bytes, client::json::Options::default()).unwrap();
+    let text = protojson::decode("common.Config", &bytes, protojson::Options::default()).unwrap();
     std::fs::write(folder.path().join("new.json"), text).unwrap();
     let expected = succeed(folder.path(), "config diff old.block new.block");
     for file in ["new.pb", "new.json"] {

@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use client::ConnectionFile;
-use client::connection_file::{IdentityFiles, OrdererAddresses};
+use sdk::ConnectionFile;
+use sdk::connection_file::{IdentityFiles, OrdererAddresses};
 use serde_json::Value;
 
 /// An address with no listener.

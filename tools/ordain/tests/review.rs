@@ -101,12 +101,25 @@ fn plan_saved_by_other_tools_is_recognised() {
     for saved in [
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.into_bytes(),
-        format!("```json\r\n{plan}\r\n```\r\n").into_bytes(),
     ] {
         assert!(channel.sign(&saved, "").contains(TAKEOVER));
         fs::write(channel.folder.path().join("file"), &saved[..100]).unwrap();
         let error = stderr(&ordain(channel.folder.path(), SIGN));
         assert!(error.contains("is not a valid plan"), "{error}");
+    }
+    for (damaged, cause) in [
+        (
+            format!("```json\r\n{plan}\r\n```\r\n"),
+            "begins with a Markdown code fence",
+        ),
+        (
+            plan.replace("  ", "\u{a0}"),
+            "line 2 column 1, found a no-break space",
+        ),
+    ] {
+        fs::write(channel.folder.path().join("file"), damaged).unwrap();
+        let error = stderr(&ordain(channel.folder.path(), SIGN));
+        assert!(error.contains(cause), "{error}");
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use yaml::blanks;
-
-use super::{DEPTH_MAX, TEXT_DEPTH_MAX};
+use super::DEPTH_MAX;
 
 /// Maximum number of input characters quoted in an error message.
 const REPEATED_MAX: usize = 100;
@@ -33,16 +31,9 @@ pub enum JsonError {
         /// The requested name.
         name: String,
     },
-    /// The input is not valid JSON.
-    #[error("line {line}, column {column}: {reason}")]
-    Syntax {
-        /// The line, starting at 1.
-        line: usize,
-        /// The column in characters, starting at 1.
-        column: usize,
-        /// The cause of the error.
-        reason: SyntaxError,
-    },
+    /// The input is not valid JSON, or exceeds a limit. The text includes the line and the column.
+    #[error("{0}")]
+    Syntax(String),
     /// A JSON member or message field is invalid.
     #[error("{path}: {reason}")]
     Member {
@@ -88,32 +79,6 @@ impl fmt::Display for MemberPath {
     }
 }
 
-/// A JSON syntax error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SyntaxError {
-    /// The input ends prematurely.
-    #[error("unexpected end of input")]
-    End,
-    /// A different token was expected.
-    #[error("expected {0}")]
-    Expected(&'static str),
-    /// A character that looks like a space but is not JSON whitespace.
-    #[error("unexpected character: {}", blanks::described(*.0))]
-    Blank(char),
-    /// An invalid number.
-    #[error("invalid number")]
-    Number,
-    /// An invalid escape sequence.
-    #[error("invalid escape sequence")]
-    Escape,
-    /// An unescaped character below U+0020 in a string.
-    #[error("control characters must be escaped")]
-    Control,
-    /// Lists and objects are nested deeper than any message requires.
-    #[error("nested more than {TEXT_DEPTH_MAX} levels deep")]
-    TooDeep,
-}
-
 /// The reason why a member or field is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
@@ -124,6 +89,14 @@ pub enum Reason {
         type_name: String,
         /// The decoding error.
         source: prost::DecodeError,
+    },
+    /// The message is too large to convert.
+    #[error("the {type_name} {source}")]
+    TooLarge {
+        /// The message type.
+        type_name: String,
+        /// The limit.
+        source: protos::limits::LimitError,
     },
     /// Messages are nested too deeply.
     #[error("messages are nested more than {DEPTH_MAX} levels deep")]

@@ -54,7 +54,7 @@ use opaque::{FieldView, View};
 use read::Read;
 use show::Show;
 
-pub use error::{JsonError, MemberPath, Reason, SyntaxError};
+pub use error::{JsonError, MemberPath, Reason};
 pub use schema::type_names;
 
 /// Maximum message nesting, including through opaque fields. The deepest real block needs a tenth of this.

@@ -10,8 +10,6 @@ use super::error::Reason;
 
 /// Maximum number of values in a JSON document. A config has about 200 per organisation.
 pub(super) const VALUES_MAX: usize = 1_000_000;
-/// The error text for too many values, which must be a static string.
-pub(super) const VALUES_EXPECTED: &str = "at most 1000000 values in the input";
 
 /// Minimum number of bytes per field in a message with more than [`LIST_ELEMENTS_FLOOR`] fields. Any signed envelope is
 /// larger than this minimum.
@@ -74,9 +72,9 @@ impl OutputBudget {
 }
 
 pub(super) fn exceeded(type_name: &str, error: LimitError) -> Reason {
-    Reason::NotProtobuf {
+    Reason::TooLarge {
         type_name: type_name.to_owned(),
-        source: error.into(),
+        source: error,
     }
 }
 

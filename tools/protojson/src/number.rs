@@ -4,7 +4,7 @@
 
 use super::error::{JsonError, Reason};
 use super::read::expected;
-use super::text::{Json, number_length};
+use super::text::Json;
 
 /// No field accepts more digits. Longer numbers are rejected before any arithmetic.
 const DIGITS_MAX: i64 = 25;
@@ -23,9 +23,7 @@ pub(super) fn read<T: TryFrom<i128>>(json: &Json, wanted: &'static str) -> Resul
 
 /// Parses `text` as an integer. Returns `None` if it is not an integer or is too large for any field.
 fn whole(text: &str) -> Option<i128> {
-    if number_length(text)? != text.len() {
-        return None;
-    }
+    text.parse::<serde_json::Number>().ok()?;
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (digits, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let (sign, digits) = digits

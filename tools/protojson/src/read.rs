@@ -111,7 +111,7 @@ impl Read {
         depth: Depth,
     ) -> Result<Bytes, JsonError> {
         match &json {
-            // Earlier releases showed plain bytes here.
+            // A saved JSON file can have plain bytes here.
             Json::Text(text) if self.options.lenient || view == View::Plain => return bytes(text),
             Json::Object(_) => {}
             other => return Err(expected("an object", other)),

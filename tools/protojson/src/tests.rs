@@ -71,8 +71,11 @@ fn errors_name_member_and_reason() {
 #[test]
 fn errors_truncate_quoted_input() {
     let long = "9".repeat(100_000);
+    assert_eq!(
+        read_error("common.BlockHeader", &format!(r#"{{"number":{long}}}"#)),
+        "number out of range at line 1 column 100010"
+    );
     for (type_name, text) in [
-        ("common.BlockHeader", format!(r#"{{"number":{long}}}"#)),
         ("common.BlockHeader", format!(r#"{{"number":"{long}"}}"#)),
         ("common.BlockHeader", format!(r#"{{"{long}":1}}"#)),
         ("common.BlockHeader", format!(r#"{{"data_hash":"é{long}"}}"#)),

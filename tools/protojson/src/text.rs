@@ -1,22 +1,24 @@
 //! Parses and formats JSON.
 //!
-//! Numbers are kept as written, so no precision is lost. For duplicate keys, the last one wins. A lone surrogate
-//! becomes U+FFFD. Only the first value of the input is read (`docs/spec/tools.md` §3.3).
+//! For duplicate keys, the last one wins. Only the first value of the input is read (`docs/spec/tools.md` §3.3).
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
-use yaml::blanks;
+use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
 use super::TEXT_DEPTH_MAX;
-use super::error::{JsonError, SyntaxError, shortened};
-use super::limits::{VALUES_EXPECTED, VALUES_MAX};
+use super::error::{JsonError, shortened};
+use super::limits::VALUES_MAX;
+
+/// A number with a fraction or an exponent is parsed as a float, which could round a larger one to another integer.
+const FLOAT_MAX: f64 = 1e15;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Json {
     Null,
     Bool(bool),
-    /// A number, exactly as written in the input.
     Number(String),
     Text(String),
     List(Vec<Json>),
@@ -41,234 +43,100 @@ impl Json {
     }
 }
 
-/// Parses the first value of `text`, skipping any byte-order mark.
+/// Parses the first value of `text`.
 pub(super) fn parse(text: &str) -> Result<Json, JsonError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut reader = Reader {
-        text,
-        at: 0,
-        values: 0,
+    let mut parser = serde_json::Deserializer::from_str(text);
+    // The library's limit of 128 levels is lower than `TEXT_DEPTH_MAX`.
+    parser.disable_recursion_limit();
+    let builder = Builder {
+        depth: 0,
+        values: &Cell::new(0),
     };
-    reader.value(TEXT_DEPTH_MAX).map_err(|reason| {
-        let odd = reader.rest().chars().next().filter(|next| blanks::is_odd(*next));
-        let reason = odd.map_or(reason, SyntaxError::Blank);
-        let before = text.get(..reader.at).unwrap_or(text);
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-        JsonError::Syntax {
-            line: before.matches('\n').count() + 1,
-            column: before.get(line_start..).map_or(0, |line| line.chars().count()) + 1,
-            reason,
-        }
-    })
+    let json = builder.deserialize(&mut parser);
+    json.map_err(|error| JsonError::Syntax(input::json::explain(text, error).to_string()))
 }
 
-struct Reader<'a> {
-    text: &'a str,
-    /// The current offset, which is always on a character boundary.
-    at: usize,
-    values: usize,
+/// Builds a value within the limits on depth and on the number of values.
+#[derive(Clone, Copy)]
+struct Builder<'a> {
+    depth: usize,
+    values: &'a Cell<usize>,
 }
 
-impl<'a> Reader<'a> {
-    fn value(&mut self, depth: usize) -> Result<Json, SyntaxError> {
-        self.skip_blanks();
-        self.values += 1;
-        if self.values > VALUES_MAX {
-            return Err(SyntaxError::Expected(VALUES_EXPECTED));
+impl Builder<'_> {
+    fn below<E: de::Error>(self) -> Result<Self, E> {
+        if self.depth == TEXT_DEPTH_MAX {
+            return Err(E::custom(format!(
+                "nested more than {TEXT_DEPTH_MAX} levels deep"
+            )));
         }
-        match self.peek() {
-            None => Err(SyntaxError::End),
-            Some(b'{') => self.object(depth),
-            Some(b'[') => self.list(depth),
-            Some(b'"') => self.string().map(Json::Text),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(_) => self.word(),
-        }
-    }
-
-    fn object(&mut self, depth: usize) -> Result<Json, SyntaxError> {
-        let depth = depth.checked_sub(1).ok_or(SyntaxError::TooDeep)?;
-        let mut members = BTreeMap::new();
-        self.at += 1;
-        self.skip_blanks();
-        if self.take(b'}') {
-            return Ok(Json::Object(members));
-        }
-        loop {
-            self.skip_blanks();
-            self.wanted(b'"', "a key in double quotes")?;
-            let key = self.string()?;
-            self.skip_blanks();
-            self.wanted(b':', "a colon")?;
-            self.at += 1;
-            members.insert(key, self.value(depth)?);
-            self.skip_blanks();
-            if self.take(b'}') {
-                return Ok(Json::Object(members));
-            }
-            self.wanted(b',', "',' or '}'")?;
-            self.at += 1;
-        }
-    }
-
-    fn list(&mut self, depth: usize) -> Result<Json, SyntaxError> {
-        let depth = depth.checked_sub(1).ok_or(SyntaxError::TooDeep)?;
-        let mut items = Vec::new();
-        self.at += 1;
-        self.skip_blanks();
-        if self.take(b']') {
-            return Ok(Json::List(items));
-        }
-        loop {
-            items.push(self.value(depth)?);
-            self.skip_blanks();
-            if self.take(b']') {
-                return Ok(Json::List(items));
-            }
-            self.wanted(b',', "',' or ']'")?;
-            self.at += 1;
-        }
-    }
-
-    fn word(&mut self) -> Result<Json, SyntaxError> {
-        let words = [
-            ("null", Json::Null),
-            ("true", Json::Bool(true)),
-            ("false", Json::Bool(false)),
-        ];
-        let rest = self.rest();
-        for (word, value) in words {
-            if rest.starts_with(word) {
-                self.at += word.len();
-                return Ok(value);
-            }
-        }
-        Err(SyntaxError::Expected("a value"))
-    }
-
-    fn number(&mut self) -> Result<Json, SyntaxError> {
-        let length = number_length(self.rest()).ok_or(SyntaxError::Number)?;
-        let text = self.rest().get(..length).unwrap_or_default().to_owned();
-        self.at += length;
-        Ok(Json::Number(text))
-    }
-
-    /// Reads a string, starting at its opening quote.
-    fn string(&mut self) -> Result<String, SyntaxError> {
-        self.at += 1;
-        let mut text = String::new();
-        loop {
-            let rest = self.rest();
-            let plain = rest.find(|c| c == '"' || c == '\\' || c < ' ').ok_or_else(|| {
-                self.at = self.text.len();
-                SyntaxError::End
-            })?;
-            text.push_str(rest.get(..plain).unwrap_or_default());
-            self.at += plain;
-            match self.peek() {
-                Some(b'"') => {
-                    self.at += 1;
-                    return Ok(text);
-                }
-                Some(b'\\') => text.push(self.escape()?),
-                _ => return Err(SyntaxError::Control),
-            }
-        }
-    }
-
-    /// Reads an escape sequence, starting at its backslash.
-    fn escape(&mut self) -> Result<char, SyntaxError> {
-        let letter = self.text.as_bytes().get(self.at + 1).ok_or(SyntaxError::End)?;
-        let plain = match letter {
-            b'"' => '"',
-            b'\\' => '\\',
-            b'/' => '/',
-            b'b' => '\u{8}',
-            b'f' => '\u{c}',
-            b'n' => '\n',
-            b'r' => '\r',
-            b't' => '\t',
-            b'u' => return self.unicode(),
-            _ => return Err(SyntaxError::Escape),
-        };
-        self.at += 2;
-        Ok(plain)
-    }
-
-    /// Reads a `\u` escape, or two that form a surrogate pair.
-    fn unicode(&mut self) -> Result<char, SyntaxError> {
-        let first = self.unit().ok_or(SyntaxError::Escape)?;
-        self.at += 6;
-        if (0xD800..0xDC00).contains(&first)
-            && let Some(second @ 0xDC00..0xE000) = self.unit()
-        {
-            self.at += 6;
-            let code = 0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00);
-            return Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER));
-        }
-        Ok(char::from_u32(first).unwrap_or(char::REPLACEMENT_CHARACTER))
-    }
-
-    /// Returns the code unit after `\u`, if four hexadecimal digits follow.
-    fn unit(&self) -> Option<u32> {
-        let digits = self.rest().strip_prefix("\\u")?.get(..4)?;
-        let hexadecimal = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        hexadecimal.then(|| u32::from_str_radix(digits, 16).ok())?
-    }
-
-    fn skip_blanks(&mut self) {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
-        }
-    }
-
-    fn wanted(&self, byte: u8, name: &'static str) -> Result<(), SyntaxError> {
-        match self.peek() {
-            Some(found) if found == byte => Ok(()),
-            Some(_) => Err(SyntaxError::Expected(name)),
-            None => Err(SyntaxError::End),
-        }
-    }
-
-    fn take(&mut self, byte: u8) -> bool {
-        let there = self.peek() == Some(byte);
-        self.at += usize::from(there);
-        there
-    }
-
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
-    }
-
-    fn rest(&self) -> &'a str {
-        self.text.get(self.at..).unwrap_or_default()
+        let depth = self.depth + 1;
+        Ok(Self { depth, ..self })
     }
 }
 
-/// Returns the length of the JSON number that `text` starts with.
-pub(super) fn number_length(text: &str) -> Option<usize> {
-    let bytes = text.as_bytes();
-    let digits_from = |start: usize| {
-        let digits = bytes.iter().skip(start).take_while(|byte| byte.is_ascii_digit());
-        match digits.count() {
-            0 => None,
-            count => Some(start + count),
+impl<'de> DeserializeSeed<'de> for Builder<'_> {
+    type Value = Json;
+
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Json, D::Error> {
+        if self.values.replace(self.values.get() + 1) == VALUES_MAX {
+            return Err(de::Error::custom(format!("expected at most {VALUES_MAX} values")));
         }
-    };
-    let start = usize::from(bytes.first() == Some(&b'-'));
-    let mut end = if bytes.get(start) == Some(&b'0') {
-        start + 1
-    } else {
-        digits_from(start)?
-    };
-    if bytes.get(end) == Some(&b'.') {
-        end = digits_from(end + 1)?;
+        parser.deserialize_any(self)
     }
-    if matches!(bytes.get(end), Some(b'e' | b'E')) {
-        let signed = matches!(bytes.get(end + 1), Some(b'+' | b'-'));
-        end = digits_from(end + 1 + usize::from(signed))?;
+}
+
+impl<'de> Visitor<'de> for Builder<'_> {
+    type Value = Json;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
     }
-    Some(end)
+
+    fn visit_unit<E>(self) -> Result<Json, E> {
+        Ok(Json::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Json, E> {
+        Ok(Json::Bool(value))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Json, E> {
+        Ok(Json::Number(value.to_string()))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Json, E> {
+        Ok(Json::Number(value.to_string()))
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<Json, E> {
+        if value.abs() > FLOAT_MAX {
+            return Err(E::custom(
+                "this number is too large to be read exactly; put it in quotes",
+            ));
+        }
+        Ok(Json::Number(format!("{value:?}")))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Json, E> {
+        Ok(Json::Text(value.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Json, A::Error> {
+        let (below, mut items) = (self.below()?, Vec::new());
+        while let Some(item) = list.next_element_seed(below)? {
+            items.push(item);
+        }
+        Ok(Json::List(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Json, A::Error> {
+        let (below, mut members) = (self.below()?, BTreeMap::new());
+        while let Some(key) = object.next_key()? {
+            members.insert(key, object.next_value_seed(below)?);
+        }
+        Ok(Json::Object(members))
+    }
 }
 
 /// Writes `json` with tabs and sorted keys, and one line break at the end.
@@ -376,15 +244,32 @@ mod tests {
             round(r#"{"b":1,"a":[],"b":{}}"#),
             "{\n\t\"a\": [],\n\t\"b\": {}\n}\n"
         );
-        assert_eq!(round("[1, -2.50e+7]"), "[\n\t1,\n\t-2.50e+7\n]\n");
     }
 
     #[test]
-    fn bom_is_skipped_and_space_lookalikes_are_reported() {
-        assert_eq!(round("\u{feff}1"), "1\n");
+    fn numbers_are_exact_or_rejected() {
+        assert_eq!(round("[1, -2.50e+7]"), "[\n\t1,\n\t-25000000.0\n]\n");
+        for exact in [
+            "18446744073709551615",
+            "-9223372036854775808",
+            "999999999999999.0",
+        ] {
+            assert_eq!(round(exact), format!("{exact}\n"));
+        }
+        for inexact in ["9007199254740993.0", "18446744073709551616", "-1e16"] {
+            assert!(
+                refusal(inexact).contains("put it in quotes at line 1"),
+                "{inexact}"
+            );
+        }
+    }
+
+    #[test]
+    fn space_lookalikes_are_reported_outside_of_strings() {
         assert_eq!(
             refusal("{\n\u{a0}\"a\": 1}"),
-            "line 2, column 1: unexpected character: a no-break space (U+00A0); replace it with an ordinary space, or delete it"
+            "key must be a string at line 2 column 1, found a no-break space (U+00A0); replace it with an ordinary \
+             space, or delete it"
         );
         assert_eq!(round("\"\u{a0}\""), "\"\u{a0}\"\n");
     }
@@ -395,16 +280,15 @@ mod tests {
     }
 
     #[test]
-    fn surrogates_pair_up_or_are_replaced() {
+    fn surrogates_pair_up_or_are_rejected() {
         let text = |json| match parse(json) {
             Ok(Json::Text(text)) => text,
             other => panic!("{other:?}"),
         };
         assert_eq!(text(r#""\ud83d\ude00""#), "😀");
-        assert_eq!(
-            text(r#""\ud83d.\ude00\ud83d\u0041""#),
-            "\u{fffd}.\u{fffd}\u{fffd}A"
-        );
+        for lone in [r#""\ud83d.""#, r#""\ude00""#, r#""\ud83d\u0041""#] {
+            assert!(refusal(lone).contains("hex escape at line 1"), "{lone}");
+        }
     }
 
     #[test]
@@ -417,23 +301,32 @@ mod tests {
 
     #[test]
     fn errors_give_line_and_column() {
-        assert_eq!(refusal("{\n \"é\": tru}"), "line 2, column 7: expected a value");
-        assert_eq!(refusal("{\"a\":"), "line 1, column 6: unexpected end of input");
-        assert_eq!(refusal(""), "line 1, column 1: unexpected end of input");
-        assert_eq!(
-            refusal("\"a\nb\""),
-            "line 1, column 3: control characters must be escaped"
+        for (text, error) in [
+            ("{\n \"e\": tru}", "expected ident at line 2 column 10"),
+            ("{\"a\":", "EOF while parsing a value at line 1 column 5"),
+            ("", "EOF while parsing a value at line 1 column 0"),
+            (
+                "\"a\tb\"",
+                r"control character (\u0000-\u001F) found while parsing a string at line 1 column 3",
+            ),
+            ("-x", "invalid number at line 1 column 2"),
+            (r#""\u12g4""#, "invalid escape at line 1 column 7"),
+            ("{1:2}", "key must be a string at line 1 column 2"),
+            ("[1 2]", "expected `,` or `]` at line 1 column 4"),
+        ] {
+            assert_eq!(refusal(text), error);
+        }
+    }
+
+    #[test]
+    fn number_of_values_is_bounded() {
+        let list = |values: usize| format!("[{}null]", "null,".repeat(values - 2));
+        assert!(parse(&list(VALUES_MAX)).is_ok());
+        let error = refusal(&list(VALUES_MAX + 1));
+        assert!(
+            error.starts_with("expected at most 1000000 values at line 1"),
+            "{error}"
         );
-        assert_eq!(refusal("-"), "line 1, column 1: invalid number");
-        assert_eq!(
-            refusal(r#""\u12g4""#),
-            "line 1, column 2: invalid escape sequence"
-        );
-        assert_eq!(
-            refusal("{1:2}"),
-            "line 1, column 2: expected a key in double quotes"
-        );
-        assert_eq!(refusal("[1 2]"), "line 1, column 4: expected ',' or ']'");
     }
 
     #[test]

@@ -160,7 +160,7 @@ impl Client {
     /// Submits a transaction, and returns its position once it is in a block. The transaction is committed at most
     /// once.
     ///
-    /// The orderers deduplicate, so the client resends after any failure. Fabric and Ordain 0.2.0 do not: the client then
+    /// The orderers deduplicate, so the client resends after any failure. Fabric's do not: the client then
     /// sends one copy and searches the blocks for it. Returns [`Error::Unknown`] if the outcome is not known in time.
     ///
     /// Concurrent calls share a stream, and are ordered in any order. Dropping the future stops the sending, but a copy
@@ -186,7 +186,7 @@ impl Client {
     /// Submits a prepared transaction, and returns its only position. Safe to repeat at any time, in any process.
     ///
     /// Reads the blocks since its preparation if the orderers have forgotten them. [`Error::Refused`] means that no copy is
-    /// in a block or pending. After [`Error::Unknown`], call it again. Fabric and Ordain 0.2.0 order no prepared transaction.
+    /// in a block or pending. After [`Error::Unknown`], call it again. Fabric orders no prepared transaction.
     ///
     /// If the channel was restored to an earlier height, the outcome is unknown until the channel regains the height at
     /// which the transaction was prepared.
@@ -213,14 +213,14 @@ impl Client {
         Watch::open(self.channel().await).await
     }
 
-    /// Submits a transaction, and returns as soon as an orderer has accepted it. The transaction may be lost if that
-    /// orderer crashes. It is sent only once; returns [`Error::Unknown`] if the outcome is unknown.
+    /// Submits a transaction, and returns at level [`Accepted`](Acknowledge::Accepted), which may be before it is in a
+    /// block. It is sent only once; returns [`Error::Unknown`] if the outcome is unknown.
     pub async fn send(&self, data: impl Into<Bytes>) -> Result<TxId, Error> {
         self.discovered().await.send(data.into()).await
     }
 
-    /// Submits a prebuilt envelope. It may be lost after it was accepted, but sending it again can order it twice,
-    /// even if it is in no block yet. [`prepare`](Self::prepare) avoids both.
+    /// Like [`send`](Self::send), for a prebuilt envelope. Sending it again can order it twice, even if it is in no
+    /// block yet. [`prepare`](Self::prepare) avoids that.
     pub async fn send_envelope(&self, envelope: &SignedEnvelope) -> Result<(), Error> {
         self.discovered().await.send_envelope(envelope, None).await
     }

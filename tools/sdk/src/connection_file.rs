@@ -169,13 +169,9 @@ pub(crate) fn io_error(path: &Path) -> impl FnOnce(io::Error) -> ConnectionFileE
 }
 
 /// Reads a connection file or a profile. The limit allows for the inline certificates of thousands of nodes.
-pub(crate) fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_limited(path: &Path) -> io::Result<String> {
     const BYTES_MAX: u64 = 4 << 20;
-    let text = input::file::read_at_most(path, BYTES_MAX)?;
-    // Windows PowerShell writes UTF-16.
-    #[cfg(feature = "admin")]
-    let text = ::yaml::pasted::decode(&text).map_or(text, String::into_bytes);
-    Ok(text)
+    input::text::decode(&input::file::read_at_most(path, BYTES_MAX)?)
 }
 
 impl ConnectionFile {
@@ -185,9 +181,7 @@ impl ConnectionFile {
         if let Some(profile) = ConnectionProfile::parse(path, &text)? {
             return profile.connection_file(None);
         }
-        // Editors on Windows may write a byte-order mark.
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-        let mut file: Self = serde_json::from_slice(text).map_err(|source| ConnectionFileError::Parse {
+        let mut file: Self = input::json::parse(&text).map_err(|source| ConnectionFileError::Parse {
             path: path.to_owned(),
             source,
         })?;
@@ -357,7 +351,7 @@ impl TlsFiles {
 
     /// Reads the certificates and keys.
     pub fn load(&self) -> Result<ClientTls, ConnectionFileError> {
-        let read = |path: &Path| input::file::read(path).map_err(io_error(path));
+        let read = |path: &Path| input::file::read_text_or_binary(path).map_err(io_error(path));
         let profile = ConnectionProfile::read(&self.ca);
         let pair = match (&self.certificate, &self.key, &profile) {
             (Some(certificate), Some(key), _) => Some((read(certificate)?, read(key)?)),
@@ -435,13 +429,16 @@ mod tests {
     }
 
     #[test]
-    fn byte_order_mark_is_ignored() {
+    fn file_saved_on_windows_is_read_like_a_clean_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("connection.json");
         sample(folder.path()).write(&path).unwrap();
-        let text = fs::read_to_string(&path).unwrap();
-        fs::write(&path, format!("\u{feff}{text}")).unwrap();
-        assert_eq!(ConnectionFile::read(&path).unwrap(), sample(folder.path()));
+        let text = format!("\u{feff}{}", fs::read_to_string(&path).unwrap()).replace('\n', "\r\n");
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [utf16, text.into_bytes()] {
+            fs::write(&path, saved).unwrap();
+            assert_eq!(ConnectionFile::read(&path).unwrap(), sample(folder.path()));
+        }
     }
 
     #[test]

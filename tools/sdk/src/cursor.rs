@@ -68,8 +68,8 @@ pub struct Cursor {
 impl Cursor {
     /// Reads `path`. If the file does not exist, starts before the first transaction.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
-        let position = match input::file::read(path) {
-            Ok(text) => Some(serde_json::from_slice(&text).map_err(|error| invalid_cursor(path, &error))?),
+        let position = match input::file::read_to_string(path) {
+            Ok(text) => Some(input::json::parse(&text).map_err(|error| invalid_cursor(path, &error))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(invalid_cursor(path, &error)),
         };

@@ -36,7 +36,7 @@
 //! | [`atomic_file`] | crash-safe replacement of a file |
 //! | [`backoff`] | delays between retries |
 //! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
-//! | `participation`, `config_fetch`, `yaml` | with the feature `admin`: the admin API, the unverified newest config, and a type shared by operator tools |
+//! | `participation`, `readiness`, `config_fetch` | with the feature `admin`: the admin API, the report of `/readyz`, and the unverified newest config |
 //!
 //! This crate does not include the command line or operator functions. See the `client` crate for operator functions.
 
@@ -75,12 +75,14 @@ pub mod participation;
 #[cfg(feature = "pkcs11")]
 pub mod pkcs11;
 pub mod proof;
+#[cfg(feature = "admin")]
+pub mod readiness;
 mod repeats;
 mod saved_file;
+#[cfg(feature = "admin")]
+mod string_enum;
 mod submit;
 pub mod verify;
-#[cfg(feature = "admin")]
-pub mod yaml;
 
 pub use ordain_tls as tls;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
 
 #[cfg(feature = "admin")]
-use crate::yaml::YamlError;
+use yaml::YamlError;
 
 /// The file that identifies the token holding the key, used instead of `keystore` (`docs/operating/hsm.md`).
 pub const PKCS11_FILE: &str = "pkcs11.yaml";
@@ -77,7 +77,7 @@ pub(crate) fn with_matching_key(
 ) -> Result<SigningIdentity, MspFolderError> {
     let (mut unreadable, mut refused) = (None, None);
     for path in files(keystore)? {
-        match input::file::read(&path)
+        match input::file::read_text_or_binary(&path)
             .map(|key| SigningIdentity::new(msp_id, certificate, &String::from_utf8_lossy(&key)))
         {
             Ok(Ok(identity)) => return Ok(identity),
@@ -111,7 +111,8 @@ fn in_token(_: &Path, _: &str, _: Certificate) -> io::Result<SigningIdentity> {
 /// Reads the first certificate in `folder`, ignoring other files.
 pub(crate) fn first_certificate(folder: &Path) -> Result<String, MspFolderError> {
     for path in files(folder)? {
-        let file = input::file::read(&path).map_err(|source| MspFolderError::Read { path, source })?;
+        let file = input::file::read_text_or_binary(&path)
+            .map_err(|source| MspFolderError::Read { path, source })?;
         if let Some(text) = Certificate::pem_text(&file) {
             return Ok(text);
         }

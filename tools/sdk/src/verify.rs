@@ -14,15 +14,6 @@ use protos::{BlockNumber, SealedBlock};
 
 pub use configtx::chain_verify::ChainError as VerifyError;
 
-/// Verifies a block that need not be the next one in `chain`, by its signatures under the active config. A config block
-/// must directly follow its predecessor. After an error, `chain` must not be used again.
-///
-/// Like [`jump`](crate::history::jump), this does not prove that the block belongs to the chain.
-pub fn check_after_gap(chain: &mut chain_verify::ChainVerifier, block: &SealedBlock) -> Result<(), String> {
-    crate::history::jump(chain, block).map_err(|fault| fault.to_string())?;
-    chain.check(block).map(drop).map_err(|fault| fault.to_string())
-}
-
 /// Returns the member that has signed an envelope for the channel of `config`, or the reason why there is none. Every
 /// reader calls this before it names a signer. Not part of the API.
 #[doc(hidden)]

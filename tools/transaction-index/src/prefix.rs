@@ -34,10 +34,13 @@ impl FromStr for IdPrefix {
     /// Accepts either case, surrounding white space, a leading `0x`, and the ellipsis that tables append. A whole id
     /// may also be in base64, as Fabric's tools print hashes.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if let Some(id) = whole_id(text) {
+        if let Some(id) = whole_id(text.trim_ascii()) {
             return Ok(Self(hex::encode(id)));
         }
-        let text = text.trim().trim_end_matches(['…', '.']).to_ascii_lowercase();
+        let text = text
+            .trim_ascii()
+            .trim_end_matches(['…', '.'])
+            .to_ascii_lowercase();
         let digits = text.strip_prefix("0x").unwrap_or(&text);
         if let Some(other) = digits.chars().find(|char| !char.is_ascii_hexdigit()) {
             return Err(IdPrefixError::Character(other));
@@ -49,15 +52,8 @@ impl FromStr for IdPrefix {
     }
 }
 
-/// Ignores what is copied along with an id: a JSON key, quotes, brackets, line breaks and colons. Prefixes are read
-/// strictly, or a search for `"lot":7731` would be a lookup.
-fn whole_id(text: &str) -> Option<Vec<u8>> {
-    let value = text.split_once("\":").map_or(text, |(_, value)| value);
-    let is_added = |char: char| char.is_whitespace() || "\"'`“”[]():,.\u{200b}\u{feff}".contains(char);
-    let text = value.replace(is_added, "");
-    let id = hex::decode(text.trim_start_matches("0x"))
-        .or_else(|_| STANDARD.decode(&text))
-        .or_else(|_| URL_SAFE.decode(&text));
+fn whole_id(base64: &str) -> Option<Vec<u8>> {
+    let id = STANDARD.decode(base64).or_else(|_| URL_SAFE.decode(base64));
     id.ok().filter(|id| id.len() * 2 == DIGITS_MAX)
 }
 

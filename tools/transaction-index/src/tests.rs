@@ -222,17 +222,23 @@ fn prefix(id: &[u8]) -> IdPrefix {
 }
 
 #[test]
-fn prefixes_are_read_as_pasted_or_rejected_with_the_cause() {
+fn prefixes_are_parsed_or_rejected_with_the_cause() {
     for text in ["3f2a9", " 0x3F2A9\r\n", "3f2a9…"] {
         assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "3f2a9");
     }
     let base64 = format!("{}+/s=", "+/v7".repeat(10));
+    for (text, character) in [
+        (format!(r#""previous_hash": "{base64}","#), '"'),
+        (format!("[{}]", "fb".repeat(32)), '['),
+        (["FB"; 32].join(":"), ':'),
+        (format!("{}\u{a0}", "fb".repeat(32)), '\u{a0}'),
+    ] {
+        assert_eq!(text.parse::<IdPrefix>(), Err(IdPrefixError::Character(character)));
+    }
     for text in [
-        format!(r#""previous_hash": "{base64}","#),
         base64.replace('+', "-").replace('/', "_"),
         base64,
-        format!("[{}]", "fb".repeat(32)),
-        ["FB"; 32].join(":"),
+        "FB".repeat(32),
     ] {
         assert_eq!(text.parse::<IdPrefix>().unwrap().to_string(), "fb".repeat(32));
     }

@@ -42,8 +42,8 @@ use services::listeners::{EventStore, ListenError, Service, Settings};
 use services::modules::resolution::release::contract_of;
 use services::modules::setup;
 use services::replica::Replica;
-use services::watch::Ct;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use deposits::{Chain, Deposits, Escrow};
@@ -60,7 +60,11 @@ pub(crate) use settings::FILES;
 pub const NAME: &str = "eth_deposits";
 
 /// Runs the listener until it is cancelled.
-pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
+pub(crate) async fn listen(
+    ct: CancellationToken,
+    service: Service,
+    store: Arc<dyn EventStore>,
+) -> Result<(), ListenError> {
     let span = service.log.clone();
     let run = async {
         let settings = read(&service.settings)?;
@@ -79,7 +83,7 @@ pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>)
 /// The listener signs the lists itself while its organisation is a voter. A binary must also run this function, because
 /// a removed voter has to sign the next list: the contract accepts a list only with enough signatures from the previous
 /// voters.
-pub async fn sign_lists(ct: Ct, service: Service) -> Result<(), ListenError> {
+pub async fn sign_lists(ct: CancellationToken, service: Service) -> Result<(), ListenError> {
     let run = async {
         let settings = read(&service.settings)?;
         let escrow = escrow(&service.replica, &settings.asset)?;

@@ -38,9 +38,9 @@ use http_server::tls::{Acceptor, Bounds, Incoming, bind};
 use parking_lot::Mutex;
 use serde_json::json;
 use services::listeners::{EventError, EventStore, ListenError, Service, Settings};
-use services::watch::Ct;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use keys::Keys;
 use rate::Rate;
@@ -78,7 +78,11 @@ pub(crate) fn check(settings: &Settings) -> Result<(), ListenError> {
 }
 
 /// Runs the listener until it is cancelled.
-pub(crate) async fn listen(ct: Ct, service: Service, store: Arc<dyn EventStore>) -> Result<(), ListenError> {
+pub(crate) async fn listen(
+    ct: CancellationToken,
+    service: Service,
+    store: Arc<dyn EventStore>,
+) -> Result<(), ListenError> {
     let settings = WebhookSettings::read(&service.settings).map_err(failed)?;
     let acceptor = Acceptor::for_http(settings.tls.as_ref(), HANDSHAKE_TIMEOUT).map_err(failed)?;
     acceptor.register("webhook");

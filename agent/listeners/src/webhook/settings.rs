@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use ::settings::{Listen, ServerTls, pasted};
+use ::settings::{Listen, ServerTls};
 
 use crate::settings::{RawSettings, SettingsError};
 
@@ -80,7 +80,10 @@ fn secret(texts: &mut RawSettings<'_>) -> Vec<u8> {
                 "Secret: {path} has fewer than {SECRET_BYTES_MIN} characters"
             ));
         }
-        Ok(secret) if str::from_utf8(secret.trim_ascii()).is_ok_and(|text| pasted::trim(text) != text) => {
+        Ok(secret)
+            if str::from_utf8(secret.trim_ascii())
+                .is_ok_and(|text| input::lookalike::find_at_ends(text).is_some()) =>
+        {
             texts.problem(format!(
                 "Secret: {path} begins or ends with an invisible character; remove the character"
             ));

@@ -121,7 +121,7 @@ async fn save_state(
         .await?;
     height
         .map(drop)
-        .ok_or_else(|| Failure::new("the agent has no state yet, or is running an older version"))
+        .ok_or_else(|| Failure::new("the agent has no state yet"))
 }
 
 async fn restore_state(config: &Config, channel: &ChannelConfig, file: &Path) -> Result<(), Failure> {

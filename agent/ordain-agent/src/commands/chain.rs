@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use client::connection::Target;
-use client::connection_file::{ConnectionFile, ConnectionFileError};
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use client::diagnostics::{Code, Finding};
-use client::envelope::EnvelopeSigner;
 use protos::BlockNumber;
 use protos::wire::common::Status;
+use sdk::connection::Target;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tokio::time::timeout;
 
 use super::AgentArgs;

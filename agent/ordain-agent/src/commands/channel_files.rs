@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cli::Failure;
-use client::connection_file::ConnectionFile;
 use protos::SealedBlock;
+use sdk::connection_file::ConnectionFile;
 use services::modules::Rules;
 use services::replica::snapshot::{Import, Scope, SnapshotError, Writer};
 use services::store::Store;
 use services::{AccountKey, ChannelTag};
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::AgentArgs;
 use crate::api::SnapshotsClient;
@@ -69,7 +68,7 @@ impl ChannelFiles {
     }
 
     /// Writes a snapshot to a new file and returns its height. Returns `None` and leaves no file if the agent has no
-    /// state yet or runs an older version.
+    /// state yet.
     pub(super) async fn export(
         &self,
         agent: &AgentArgs,
@@ -111,10 +110,7 @@ impl ChannelFiles {
         let mut api =
             SnapshotsClient::new(agent.transport().await?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let channel = self.name.clone();
-        let mut responses = match api.read_state(ChannelRequest { channel }).await {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(()),
-            responses => responses?.into_inner(),
-        };
+        let mut responses = api.read_state(ChannelRequest { channel }).await?.into_inner();
         while let Some(response) = responses.message().await? {
             for record in response.records {
                 writer.push(&record.key, &record.value)?;

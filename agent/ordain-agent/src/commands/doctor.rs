@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cli::table::has_colors;
 use cli::{Failure, output};
-use client::connection::Target;
-use client::connection_file::{ConnectionFile, TlsFiles};
 use client::diagnostics::{Code, Diagnosis, Finding};
+use sdk::connection::Target;
+use sdk::connection_file::{ConnectionFile, TlsFiles};
 use sdk::tls::ClientTls;
 use services::listeners::Settings;
 use services::member::MemberTls;
@@ -64,7 +64,7 @@ impl Args {
         } else {
             output::bytes(diagnosis.text(has_colors()).as_bytes())?;
         }
-        if diagnosis.is_well() {
+        if diagnosis.is_healthy() {
             Ok(())
         } else {
             Err(Failure::problems_found())
@@ -255,23 +255,8 @@ async fn check_agent(agent: &AgentArgs) -> Result<Vec<Finding>, Failure> {
     let transport = agent.open(Duration::ZERO).await?;
     freshness::wait_for_confirmation(&transport, freshness::CONFIRMATION_TIMEOUT).await;
     let mut api = AgentClient::new(transport);
-    if let Ok(listed) = api.list_findings(v1::GetStatusRequest {}).await {
-        let findings = listed.into_inner().findings.into_iter().map(|coded| {
-            let mut finding = convert_finding(&coded.place, coded.finding.unwrap_or_default());
-            finding.code = Code::Reported(coded.code);
-            finding
-        });
-        return Ok(findings.collect());
-    }
-    // Agents up to version 0.2.0 report no codes.
-    let status = api.get_status(v1::GetStatusRequest {}).await?.into_inner();
-    let channels = status.channels.into_iter();
-    let findings = channels.flat_map(|channel| {
-        let location = format!("channel {}", channel.channel);
-        let findings = channel.findings.into_iter();
-        findings.map(move |finding| convert_finding(&location, finding))
-    });
-    Ok(findings.collect())
+    let listed = api.list_findings(v1::GetStatusRequest {}).await?.into_inner();
+    Ok(listed.findings.into_iter().map(convert_finding).collect())
 }
 
 /// Checks that the remaining voters hold the two thirds of the voting power that contracts on other chains require for
@@ -299,15 +284,16 @@ fn check_leaving_voters(voters: &[v1::Voter], leaving: &[String]) -> Finding {
     Finding::problem(Code::EscrowAtRisk, location, what)
 }
 
-fn convert_finding(location: &str, finding: v1::Finding) -> Finding {
+fn convert_finding(coded: v1::CodedFinding) -> Finding {
+    let (code, finding) = (Code::Reported(coded.code), coded.finding.unwrap_or_default());
     match finding.severity() {
-        v1::Severity::Ok => Finding::ok(location, finding.what),
-        v1::Severity::Warning => {
-            Finding::warning(Code::AgentStatus, location, finding.what).with_next(finding.next)
+        v1::Severity::Ok => {
+            let mut ok = Finding::ok(coded.place, finding.what);
+            ok.code = code;
+            ok
         }
-        v1::Severity::Problem => {
-            Finding::problem(Code::AgentStatus, location, finding.what).with_next(finding.next)
-        }
+        v1::Severity::Warning => Finding::warning(code, coded.place, finding.what).with_next(finding.next),
+        v1::Severity::Problem => Finding::problem(code, coded.place, finding.what).with_next(finding.next),
     }
 }
 
@@ -343,8 +329,18 @@ mod tests {
             what: "the clock is stalled".to_owned(),
             next: "wait".to_owned(),
         };
-        let expected =
-            Finding::problem(Code::AgentStatus, "channel trade", "the clock is stalled").with_next("wait");
-        assert_eq!(convert_finding("channel trade", finding), expected);
+        let code = "clock_stalled".to_owned();
+        let expected = Finding::problem(
+            Code::Reported(code.clone()),
+            "channel trade",
+            "the clock is stalled",
+        )
+        .with_next("wait");
+        let coded = v1::CodedFinding {
+            code,
+            place: "channel trade".to_owned(),
+            finding: Some(finding),
+        };
+        assert_eq!(convert_finding(coded), expected);
     }
 }

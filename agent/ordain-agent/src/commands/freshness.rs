@@ -42,7 +42,7 @@ pub(super) async fn wait_for_confirmation(transport: &Channel, timeout: Duration
     }
 }
 
-/// Returns an empty list on error: older agents lack this call, and the command's own call reports any other failure.
+/// Returns an empty list on error, because the command's own call reports the failure.
 async fn stale_channels(transport: &Channel) -> Vec<StaleChannel> {
     let mut client = FreshnessClient::new(transport.clone());
     match timeout(

@@ -1,7 +1,7 @@
 //! The option `--key`, which makes it safe to repeat a command.
 
 use cli::Failure;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{Agent, outcome};
 use crate::api::OUTCOME;
@@ -38,13 +38,8 @@ pub(super) fn failure(status: Status, key: &str, is_chosen: bool) -> Failure {
         .metadata()
         .get(OUTCOME)
         .is_some_and(|outcome| outcome == FAILED);
-    match status.code() {
-        _ if is_final && is_chosen => {
-            Failure::from(status).hint("no funds were moved; a new attempt needs a new --key")
-        }
-        Code::Unimplemented => {
-            Failure::new("the agent is too old to support --key").hint("restart the agent with this version")
-        }
-        _ => outcome::failure(status, &undecided_hint(key)),
+    if is_final && is_chosen {
+        return Failure::from(status).hint("no funds were moved; a new attempt needs a new --key");
     }
+    outcome::failure(status, &undecided_hint(key))
 }

@@ -39,8 +39,8 @@ use std::time::{Duration, Instant};
 
 use ::settings::{Environment, Listen, ServerTls, SettingsError, environment};
 use cli::Failure;
-use client::connection::{ConnectError, Target};
-use client::connection_file::TlsFiles;
+use sdk::connection::{ConnectError, Target};
+use sdk::connection_file::TlsFiles;
 use tokio::time::sleep;
 use tonic::transport::Channel;
 

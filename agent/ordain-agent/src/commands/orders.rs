@@ -9,7 +9,7 @@ use services::account::{Account, Checksum};
 use services::state::operations::{KEY_ID, random_key};
 use tokio::signal;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::waiting::{BLOCK_QUIET_TIME, Limit, NO_BLOCK, QUIET_TIME};
 use super::{Agent, keys, outcome};
@@ -47,16 +47,12 @@ impl Recipient {
     }
 }
 
-/// Returns the user's orders that are not in a block yet. Older agents report none.
+/// Returns the user's orders that are not in a block yet.
 pub(super) async fn open(api: &mut Agent, channel: &str) -> Result<Vec<OpenOrder>, Failure> {
     let request = ChannelRequest {
         channel: channel.to_owned(),
     };
-    match api.list_open_orders(request).await {
-        Ok(response) => Ok(response.into_inner().orders),
-        Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-        Err(status) => Err(status.into()),
-    }
+    Ok(api.list_open_orders(request).await?.into_inner().orders)
 }
 
 pub(super) fn to_json(order: &OpenOrder) -> Value {
@@ -157,21 +153,12 @@ async fn call(
 ) -> Result<Response<Done>, Failure> {
     let request = RunOnceRequest {
         key: key.to_owned(),
-        operation: Some(order.clone()),
+        operation: Some(order),
         distinct_by_key: is_chosen,
     };
-    match api.run_once(request).await {
-        Err(status) if status.code() == Code::Unimplemented && !is_chosen => {
-            let response = match order {
-                Operation::Issue(issue) => api.issue(issue).await,
-                Operation::Transfer(transfer) => api.transfer(transfer).await,
-                Operation::Redeem(redeem) => api.redeem(redeem).await,
-                Operation::Pay(_) => Err(status),
-            };
-            response.map_err(|status| outcome::failure(status, &outcome::check_with("statement")))
-        }
-        response => response.map_err(|status| keys::failure(status, key, is_chosen)),
-    }
+    api.run_once(request)
+        .await
+        .map_err(|status| keys::failure(status, key, is_chosen))
 }
 
 /// Returns an order's kind, amount and asset.

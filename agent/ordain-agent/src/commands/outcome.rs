@@ -49,7 +49,7 @@ pub(super) fn failure(status: Status, hint: &str) -> Failure {
         );
         return undecided(Failure::new(what)).hint(hint);
     }
-    // Invalid requests, and rejections by agents before 0.4.0, have no outcome.
+    // Invalid requests and the channel's rejections need not state an outcome.
     let is_refused = status.metadata().contains_key(refusal::CODE)
         || matches!(
             status.code(),
@@ -109,7 +109,7 @@ mod tests {
             (marked("unknown"), UNKNOWN),
             (marked("a later value"), UNDECIDED),
             (refusal::failed("the channel did not start"), UNDECIDED),
-            (refusal::refuse(services::Code::Poor), FAILED),
+            (refusal::refuse(services::Code::InsufficientFunds), FAILED),
             (Status::invalid_argument("no invoice"), FAILED),
             (
                 Status::from_error(std::io::Error::other("reset").into()),

@@ -94,7 +94,7 @@ impl fmt::Display for Transaction {
     }
 }
 
-/// The receipts in a response. Empty for off-chain payments and for older agents.
+/// The receipts in a response. Empty for off-chain payments.
 #[derive(Default)]
 pub(super) struct Receipts(Vec<Transaction>);
 

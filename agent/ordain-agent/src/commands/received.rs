@@ -2,7 +2,6 @@
 
 use cli::{Failure, output};
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::Agent;
 use crate::api::v1::{ReadPaymentsRequest, ReceivedPayment};
@@ -54,18 +53,14 @@ impl Args {
     }
 }
 
-/// Returns the most recently received payments. Older agents do not number payments, so the list is empty.
+/// Returns the most recently received payments.
 pub(super) async fn newest(api: &mut Agent, channel: &str) -> Result<Vec<Value>, Failure> {
     let request = ReadPaymentsRequest {
         channel: channel.to_owned(),
         newest: LISTED,
         ..ReadPaymentsRequest::default()
     };
-    let mut messages = match api.read_payments(request).await {
-        Ok(response) => response.into_inner(),
-        Err(status) if status.code() == Code::Unimplemented => return Ok(Vec::new()),
-        Err(status) => return Err(status.into()),
-    };
+    let mut messages = api.read_payments(request).await?.into_inner();
     let mut newest = Vec::new();
     while let Some(message) = messages.message().await? {
         newest.extend(message.payments.iter().map(to_json));

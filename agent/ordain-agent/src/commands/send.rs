@@ -5,7 +5,7 @@ use cli::Failure;
 use futures::stream;
 use serde_json::json;
 use services::state::operations::random_key;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::keys::{self, KeyArg};
 use super::receipts::{Paid, Receipts};
@@ -137,25 +137,19 @@ async fn pay_invoice(
     let mut waiting = CommandWaiter::new(api, &request.channel, Subject::Route, limit);
     let paying = async {
         if is_checked {
-            return match api.pay_checked_invoice(request).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(None),
-                response => response.map(Some),
-            };
+            return api.pay_checked_invoice(request).await;
         }
         let request = PayInvoiceRequest {
             channel: request.channel,
             invoice: request.invoice,
             via: request.via,
         };
-        api.pay_invoice(request).await.map(Some)
+        api.pay_invoice(request).await
     };
     let check_hint =
         "to check the outcome, repeat the command with the same invoice (an invoice is never paid twice)";
     let outcome_hint = format!("the payment will either complete or be refunded; {check_hint}");
-    let Some(response) = waiting.wait(paying, &outcome_hint, check_hint).await? else {
-        let failure = Failure::new("the agent is too old to check an invoice, so this command paid nothing");
-        return Err(failure.hint("restart the agent with this version"));
-    };
+    let response = waiting.wait(paying, &outcome_hint, check_hint).await?;
     let receipt = &response.get_ref().receipt;
     let result = json!({"receipt": receipt});
     match Paid::read(&response) {
@@ -167,18 +161,15 @@ async fn pay_invoice(
 }
 
 /// Makes a payment that has no key. Only a call with a key makes the agent check for a payment in flight, so `once`
-/// adds a random one if the agent supports keys. Otherwise the payment gets none, because it would displace an old key.
+/// adds a random one. Otherwise the payment gets none, because it would displace an old key.
 async fn pay(api: &mut Agent, payment: SinglePayment) -> Result<Result<(), Failure>, Status> {
     if payment.once {
         let request = RunOnceRequest {
             key: random_key(),
-            operation: Some(Operation::Pay(payment.clone())),
+            operation: Some(Operation::Pay(payment)),
             distinct_by_key: false,
         };
-        match api.run_once(request).await {
-            Err(status) if status.code() == Code::Unimplemented => {}
-            response => return response.map(|_| Ok(())),
-        }
+        return api.run_once(request).await.map(|_| Ok(()));
     }
     let request = PayRequest {
         channel: payment.channel,
@@ -271,7 +262,7 @@ mod tests {
     use tower::service_fn;
 
     use super::*;
-    use crate::api::v1::{ListPaymentChannelsResponse, PayResponse, PayResult};
+    use crate::api::v1::{Done, ListPaymentChannelsResponse, PayResponse, PayResult};
 
     #[derive(Parser)]
     struct Command {
@@ -288,8 +279,8 @@ mod tests {
         grpc.unary(method, request).await
     }
 
-    /// An agent without `RunOnce`, which sends the names of the calls that move money to `calls`.
-    async fn old_agent(
+    /// Implements `Pay` and `RunOnce`, and sends the names of the calls that move money to `calls`.
+    async fn mock_agent(
         request: http::Request<Body>,
         calls: mpsc::Sender<String>,
     ) -> Result<http::Response<Body>, Infallible> {
@@ -302,6 +293,9 @@ mod tests {
             return Ok(respond(request, ListPaymentChannelsResponse { payment_channels }).await);
         }
         calls.send(name.clone()).unwrap();
+        if name == "RunOnce" {
+            return Ok(respond(request, Done::default()).await);
+        }
         if name != "Pay" {
             return Ok(Status::unimplemented("").into_http());
         }
@@ -309,23 +303,23 @@ mod tests {
         Ok(respond(request, PayResponse { results }).await)
     }
 
-    async fn connect_to_old_agent() -> (Agent, mpsc::Receiver<String>) {
+    async fn connect_to_mock_agent() -> (Agent, mpsc::Receiver<String>) {
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = format!("http://{}", incoming.local_addr().unwrap());
         let (sender, calls) = mpsc::channel();
-        let agent = service_fn(move |request| old_agent(request, sender.clone()));
+        let agent = service_fn(move |request| mock_agent(request, sender.clone()));
         tokio::spawn(Server::builder().serve_with_incoming(agent, incoming));
         let api = Agent::new(Endpoint::from_shared(address).unwrap().connect().await.unwrap());
         (api, calls)
     }
 
     #[tokio::test]
-    async fn payment_without_a_key_needs_no_key_from_the_agent() {
-        let (mut api, calls) = connect_to_old_agent().await;
+    async fn payment_gets_a_key_only_for_the_duplicate_check() {
+        let (mut api, calls) = connect_to_mock_agent().await;
         for (command, expected) in [
             ("send south 5", &["Pay"][..]),
             ("send south 5 --reference 17 --again", &["Pay"]),
-            ("send south 5 --reference 17", &["RunOnce", "Pay"]),
+            ("send south 5 --reference 17", &["RunOnce"]),
         ] {
             let args = Command::parse_from(command.split(' ')).args;
             let result = args.run(&mut api, String::new()).await;
@@ -335,12 +329,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn checked_invoice_is_never_sent_unchecked_to_an_older_agent() {
-        let (mut api, calls) = connect_to_old_agent().await;
+    async fn checked_invoice_is_never_sent_unchecked() {
+        cli::failure::explain_with(crate::failure::explain);
+        let (mut api, calls) = connect_to_mock_agent().await;
         let args = Command::parse_from("send south 5 --invoice 00".split(' ')).args;
         let failure = args.run(&mut api, String::new()).await.unwrap_err();
         assert!(
-            failure.to_string().contains("too old to check an invoice"),
+            failure.to_string().contains("does not support this call"),
             "{failure}"
         );
         assert_eq!(failure.status(), outcome::FAILED);

@@ -8,11 +8,11 @@ use std::time::Duration;
 use clap::Subcommand;
 use cli::{Failure, output, prompt};
 use client::config_change::printable;
-use client::connection_file::{ConnectionFile, IdentityFiles};
 use configtx::Bundle;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::wire::common::SignatureHeader;
+use sdk::connection_file::{ConnectionFile, IdentityFiles};
 use serde_json::json;
 use services::ChannelTag;
 use services::modules::{RulesVersion, resolution, setup};
@@ -227,7 +227,7 @@ fn sign(
 ) -> Result<(), Failure> {
     let genesis = genesis(connection)?;
     let channel = ChannelTag(*genesis.hash());
-    let text = ::settings::pasted::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
+    let text = input::file::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
     let setup = setup_file::parse(file, &text)?;
     let identity = identity.load()?;
     let is_own = |signature: &IdentitySignature| {
@@ -326,7 +326,7 @@ pub(super) fn genesis(connection: &ConnectionFile) -> Result<SealedBlock, Failur
 }
 
 async fn submit(agent: &AgentArgs, file: &Path) -> Result<(), Failure> {
-    let text = ::settings::pasted::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
+    let text = input::file::read_to_string(file).map_err(|error| Failure::file(file, &error))?;
     let setup = setup_file::parse(file, &text)?;
     let next = Setup::decode(setup.body.clone()).unwrap_or_default();
     let from_block = next.from_block;

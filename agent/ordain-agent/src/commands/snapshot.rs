@@ -24,7 +24,7 @@ pub(super) async fn export(agent: &AgentArgs, file: &Path) -> Result<(), Failure
                 "the agent has no state to export for channel {}",
                 channel.name
             ))
-            .hint("start the agent; if it runs an older version, stop or upgrade it")
+            .hint("start the agent")
         })?;
     output::result(
         format_args!("{}: exported {height} blocks to {}", channel.name, file.display()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use cli::{Failure, output};
-use client::connection_file::ConnectionFile;
+use sdk::connection_file::ConnectionFile;
 use serde_json::json;
 use services::modules::Rules;
 

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::settings::{Assembly, Effective, Environment, Listen, ServerTls, SettingsError};
-use client::connection_file::{ConnectionFile, ConnectionFileError};
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
 use services::listeners::Settings;
 use services::member::{MemberTls, UnknownChannels};
 use services::replica::history::Retention;
@@ -171,7 +171,7 @@ fn first_present(paths: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
 }
 
 fn read(file: &Path) -> Result<String, SettingsError> {
-    ::settings::pasted::read_to_string(file).map_err(|source| SettingsError::Unreadable {
+    input::file::read_to_string(file).map_err(|source| SettingsError::Unreadable {
         file: file.to_owned(),
         source,
     })

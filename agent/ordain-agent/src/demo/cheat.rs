@@ -4,10 +4,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 use cli::Failure;
-use client::broadcast::{BroadcastOptions, submit_all};
-use client::connection::connect_first;
-use client::connection_file::ConnectionFile;
 use prost::Message as _;
+use sdk::broadcast::{BroadcastOptions, submit_all};
+use sdk::connection::connect_first;
+use sdk::connection_file::ConnectionFile;
 use services::member::Member;
 use services::modules::settlement::states::CLOSE;
 use services::modules::settlement::{self, payment_channel};

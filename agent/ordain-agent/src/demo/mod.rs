@@ -26,12 +26,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cli::Failure;
-use client::connection_file::ConnectionFile;
 use devnet::members::{self, MemberFiles};
 use devnet::node::NodeError;
 use devnet::{Node, network, program};
 use prost::Message as _;
 use protos::ChannelId;
+use sdk::connection_file::ConnectionFile;
 use services::member::{Member, MemberSettings, MemberTls, Terms, WithoutGuard};
 use services::modules::{Rules, setup};
 use services::wire::setup::{Setup, SignedSetup};
@@ -169,7 +169,7 @@ impl DemoNetwork {
     fn sign(&self, channel: &ChannelTag, setup: &Setup) -> Result<SignedSetup, Failure> {
         let body = Bytes::from(setup.encode_to_vec());
         let sign = |files: &MemberFiles| {
-            let identity = client::msp_folder::signing_identity(&files.admin_msp, &files.name);
+            let identity = sdk::msp_folder::signing_identity(&files.admin_msp, &files.name);
             Ok(setup::sign(&identity.map_err(Failure::new)?, channel, &body))
         };
         let signatures = self.files.iter().map(sign);

@@ -147,7 +147,7 @@ impl Chain {
         let rejected = self
             .envelopes
             .iter()
-            .filter(|(_, code)| *code == Some(Code::Poor));
+            .filter(|(_, code)| *code == Some(Code::InsufficientFunds));
         let failed = rejected.map(|(envelope, _)| envelope).chain(&self.withheld);
         let is_order = |envelope: &&Bytes| Message::read((*envelope).clone()).unwrap().module == asset::NAME;
         for envelope in failed.filter(is_order).cloned().collect::<Vec<_>>() {

@@ -10,7 +10,7 @@ use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost_reflect::DescriptorPool;
 use services::Message;
-use services::payments::wire::swaps::GuardExtension;
+use services::wire::guard::{Answer, Request};
 use services::wire::payments::pair_message::Kind;
 use services::wire::payments::{Frame, PairMessage};
 
@@ -49,11 +49,15 @@ impl Coverage {
         {
             for request in dialled.iter().skip(2) {
                 self.note_fields("guard.Request/", request);
-            }
-            for frame in dialled.iter().chain(accepted) {
                 self.note_fields(
                     "swaps.SwapMessage/",
-                    &GuardExtension::decode(frame.clone()).unwrap_or_default().swap,
+                    &Request::decode(request.clone()).unwrap_or_default().swap,
+                );
+            }
+            for answer in accepted.iter().skip(2) {
+                self.note_fields(
+                    "swaps.SwapMessage/",
+                    &Answer::decode(answer.clone()).unwrap_or_default().swap,
                 );
             }
             return;

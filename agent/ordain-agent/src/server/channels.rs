@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::Failure;
-use client::connection_file::{ConnectionFile, TlsFiles};
 use futures::future::{join_all, select_all};
 use metrics::Counter;
+use sdk::connection_file::{ConnectionFile, TlsFiles};
 use services::AccountKey;
 use services::arbitrator::Extensions;
 use services::member::{Member, MemberOptions, MemberSettings, ReceivedPayment, Terms, WithoutGuard};

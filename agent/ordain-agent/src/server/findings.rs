@@ -10,6 +10,7 @@ use services::modules::sums::WrongSum;
 use services::modules::{RulesVersion, setup};
 use services::replica::Difference;
 use services::replica::gate::Closed;
+use services::state::operations::Pending;
 use services::store::StoreError;
 use services::wire::setup::Setup;
 
@@ -82,7 +83,7 @@ impl Snapshot {
         let member = &channel.member;
         let position = member.replica().position().borrow().clone();
         let setup = member.replica().read(setup::current)?;
-        let open = member.submitter().open();
+        let open = member.submitter().open(Pending::All);
         let creator = member.submitter().client().signer().creator();
         let payment_channels = member.payments().list().into_iter();
         let restored = payment_channels.filter(|channel| channel.stage == "restored");
@@ -108,7 +109,7 @@ impl Snapshot {
             interval: Duration::from_millis(setup.interval_ms),
             gate: member.payments().gate_closed(),
             owed: channel.owed.time(),
-            refusals: open.into_iter().filter_map(|(_, refusal)| refusal).collect(),
+            refusals: open.into_iter().filter_map(|message| message.refusal).collect(),
             envelope_limit: checks::envelope_limit(position.config.orderer().batch_size.absolute_max_bytes)
                 .err(),
             consensus: position.config.orderer().consensus_type.kind.clone(),

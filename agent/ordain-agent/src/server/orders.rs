@@ -99,7 +99,7 @@ async fn send(
     let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
         if once { check_once(new, open) } else { Ok(()) }
     };
-    let sending = match member.queue_among(order, (asset, amount), key, among, check) {
+    let sending = match member.queue(order, (asset, amount), key, among, check) {
         Ok(sending) => sending,
         Err(reason) => return Ok(Outcome::Duplicate(reason)),
     };
@@ -173,7 +173,7 @@ fn rejection_reason(
     name: &str,
     code: Code,
 ) -> Option<String> {
-    if !matches!(code, Code::Poor | Code::Denied | Code::Unknown) {
+    if !matches!(code, Code::InsufficientFunds | Code::Denied | Code::Unknown) {
         return None;
     }
     let assets = setup::current(state).assets;
@@ -184,7 +184,7 @@ fn rejection_reason(
         return None;
     }
     if !matches!(order, AssetOrder::Issue { .. }) {
-        if code != Code::Poor {
+        if code != Code::InsufficientFunds {
             return None;
         }
         let balance = asset::balance(state, own, name);

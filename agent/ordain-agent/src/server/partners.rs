@@ -16,7 +16,6 @@ pub(crate) struct PartnersStatus {
     guards: Vec<GuardTrouble>,
     /// Partners that are also this agent's only guard.
     only_guards: BTreeSet<String>,
-    unbound_guards: Vec<String>,
 }
 
 impl PartnersStatus {
@@ -26,7 +25,6 @@ impl PartnersStatus {
             other_agents: payments.other_agents(),
             guards: payments.guard_troubles(),
             only_guards: payments.partners_as_only_guard(),
-            unbound_guards: payments.unbound_guards(),
         }
     }
 
@@ -53,16 +51,7 @@ impl PartnersStatus {
             );
             finding::warning(Code::PartnerIsOnlyGuard, location, what, "add an agent of another organisation to Channel.Guards")
         });
-        let unbound = self
-            .unbound_guards
-            .iter()
-            .map(|guard| unbound_guard(location, guard));
-        others
-            .chain(guards)
-            .chain(unbound)
-            .chain(copies)
-            .chain(unguarded)
-            .collect()
+        others.chain(guards).chain(copies).chain(unguarded).collect()
     }
 }
 
@@ -83,19 +72,11 @@ fn other_agent_finding(location: &str, other: &OtherAgent) -> Finding {
     finding::warning(Code::OtherAgentRefused, location, what, next)
 }
 
-fn unbound_guard(location: &str, guard: &str) -> Finding {
-    let what = format!(
-        "the guard {guard} runs an older version that cannot bind its account to the TLS session, so its \
-         confirmations count only on connections that this agent has dialled"
-    );
-    finding::warning(Code::GuardUnbound, location, what, "upgrade the guard's agent")
-}
-
 fn guard_finding(location: &str, problem: &GuardTrouble) -> Finding {
     let GuardTrouble { guard, reason, .. } = problem;
     let what = format!("the guard {guard} is rejecting this agent's states: {reason}");
     let next = "fix the reported cause; see docs/services/settings.md for how to configure guards";
-    if problem.holds_up {
+    if problem.blocks_payments {
         return finding::problem(
             Code::GuardBlocksPayments,
             location,
@@ -114,10 +95,10 @@ mod tests {
 
     #[test]
     fn blocked_payments_are_reported_as_a_problem() {
-        let guard = |holds_up| GuardTrouble {
+        let guard = |blocks_payments| GuardTrouble {
             guard: "guard.example:9052".to_owned(),
             reason: "its disk is full".to_owned(),
-            holds_up,
+            blocks_payments,
         };
         let other = |is_refused| OtherAgent {
             partner: "shop".to_owned(),
@@ -127,7 +108,6 @@ mod tests {
         for (is_stopped, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
             let status = PartnersStatus {
                 copies: BTreeSet::new(),
-                unbound_guards: Vec::new(),
                 only_guards: BTreeSet::new(),
                 other_agents: vec![other(is_stopped)],
                 guards: vec![guard(is_stopped)],

@@ -12,7 +12,7 @@ use services::modules::settlement::states::channel_id;
 use services::replica::Position;
 use services::swaps::{MultiLedgerWatcher, Swaps};
 use services::watch::{
-    Ct, LateRefutation, MultiLedgerState, PublishError, SignedState, WatchError, Watcher as _,
+    LateRefutation, MultiLedgerState, PublishError, SignedState, WatchError, Watcher as _,
 };
 use services::wire::settlement::adjudicator_event::Kind;
 use services::wire::settlement::{AdjudicatorEvent, Move};
@@ -92,9 +92,13 @@ impl Watcher for Service {
         // its events.
         let started = if first.sub.is_some() {
             let parent = channel_id(&first.params);
-            watcher.start_watching_sub_channel(Ct::new(), parent, first).await
+            watcher
+                .start_watching_sub_channel(CancellationToken::new(), parent, first)
+                .await
         } else if watcher.count() < WATCHED_MAX {
-            watcher.start_watching_ledger_channel(Ct::new(), first).await
+            watcher
+                .start_watching_ledger_channel(CancellationToken::new(), first)
+                .await
         } else {
             let text = format!(
                 "reached the limit of {WATCHED_MAX} watched payment channels; stop watching closed channels"
@@ -110,11 +114,11 @@ impl Watcher for Service {
         let id = id(&request.id)?;
         let state = request.state.ok_or_else(|| missing("state"))?;
         published(match self.multi_ledger_for(&id) {
-            Some(watcher) => watcher.publish(Ct::new(), id, state).await,
+            Some(watcher) => watcher.publish(CancellationToken::new(), id, state).await,
             None => {
                 self.member(&request.channel)?
                     .watcher()
-                    .publish(Ct::new(), id, state)
+                    .publish(CancellationToken::new(), id, state)
                     .await
             }
         })
@@ -129,18 +133,18 @@ impl Watcher for Service {
                 request.preimage.len()
             ))
         })?;
-        published(watcher.preimage(Ct::new(), id, preimage).await)
+        published(watcher.preimage(CancellationToken::new(), id, preimage).await)
     }
 
     async fn stop_watching(&self, request: Request<WatchedRequest>) -> RpcResult<Done> {
         let request = request.into_inner();
         let id = id(&request.id)?;
         let stopped = match self.multi_ledger_for(&id) {
-            Some(watcher) => watcher.stop_watching(Ct::new(), id).await,
+            Some(watcher) => watcher.stop_watching(CancellationToken::new(), id).await,
             None => {
                 self.member(&request.channel)?
                     .watcher()
-                    .stop_watching(Ct::new(), id)
+                    .stop_watching(CancellationToken::new(), id)
                     .await
             }
         };
@@ -152,7 +156,7 @@ impl Watcher for Service {
     async fn list_watched(&self, request: Request<ChannelRequest>) -> RpcResult<Self::ListWatchedStream> {
         let watcher = self.member(&request.get_ref().channel)?.watcher();
         let channels = stream::unfold((watcher, Bytes::new()), |(watcher, last)| async move {
-            let kept = watcher.kept_after(&last).await?;
+            let kept = watcher.record_after(&last).await?;
             let id = channel_id(kept.params.as_ref()?);
             let channel = WatchedChannel {
                 id: hex::encode(&id),
@@ -185,7 +189,7 @@ impl Watcher for Service {
             return Ok(Response::new(until_stopped(events.boxed(), &self.stop)));
         }
         let member = self.member(&request.channel)?.clone();
-        let kept = member.watcher().kept(&id).await;
+        let kept = member.watcher().record(&id).await;
         let kept = kept.ok_or_else(|| not_watched(&WatchError::Unknown))?;
         let reading = EventStream {
             is_sub: kept.params.is_some_and(|params| channel_id(&params) != id),
@@ -205,7 +209,9 @@ impl Watcher for Service {
         let request = request.into_inner();
         let (id, leader, follower) = (id(&request.id)?, request.leader, request.follower);
         let code = if let Some(watcher) = self.multi_ledger_for(&id) {
-            let code = watcher.open(Ct::new(), &id, leader, follower).await;
+            let code = watcher
+                .open(CancellationToken::new(), &id, leader, follower)
+                .await;
             code.map_err(|error| not_watched(&error))
         } else {
             let code = self
@@ -222,7 +228,7 @@ impl Watcher for Service {
         let request = request.into_inner();
         let id = id(&request.id)?;
         let code = if let Some(watcher) = self.multi_ledger_for(&id) {
-            let code = watcher.close(Ct::new(), &id, request.closer).await;
+            let code = watcher.close(CancellationToken::new(), &id, request.closer).await;
             code.map_err(|error| not_watched(&error))
         } else {
             let code = self
@@ -265,7 +271,7 @@ impl Watcher for Service {
         })?;
         let started = self
             .multi_ledger()?
-            .start_watching_multi_ledger_channel(Ct::new(), first)
+            .start_watching_multi_ledger_channel(CancellationToken::new(), first)
             .await;
         started.map_err(|error| not_watched(&error))?;
         Ok(Response::new(StartWatchingResponse {
@@ -303,7 +309,7 @@ struct EventStream {
 
 impl EventStream {
     async fn is_watched(&self) -> bool {
-        self.member.watcher().kept(&self.id).await.is_some()
+        self.member.watcher().record(&self.id).await.is_some()
     }
 
     fn late_refutation(&self) -> Option<LateRefutation> {

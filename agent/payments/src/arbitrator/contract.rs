@@ -254,6 +254,3 @@ pub(super) fn contracts(
     }
     contracts
 }
-
-/// Former name of [`ChannelStatus`].
-pub use self::ChannelStatus as Standing;

@@ -1,9 +1,9 @@
 //! The interface implemented by built-in and custom resolvers.
 
 use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
 
 use super::error::ResolverError;
-use crate::watch::Ct;
 
 /// Resolves one contract, or hands over to another resolver. It can be dropped at any point and resumed from its
 /// encoding.
@@ -17,5 +17,8 @@ pub trait ContractResolver: Send + Sync {
     /// [`ResolverFactory`](super::ResolverFactory) that created it.
     fn encode(&self) -> Vec<u8>;
     /// Runs until the contract is resolved, or returns a successor resolver that takes over.
-    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
+    async fn resolve(
+        &mut self,
+        ct: CancellationToken,
+    ) -> Result<Option<Box<dyn ContractResolver>>, ResolverError>;
 }

@@ -9,18 +9,24 @@
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
+use tokio_util::sync::CancellationToken;
 
 use super::contract_resolver::ContractResolver;
 use super::error::{LogError, ResolverError};
 use super::extensions::Extensions;
 use super::resolver::ResolverKit;
 use super::times::BACKOFF;
-use crate::watch::Ct;
 use state::modules::settlement::states::Id;
 
 /// Resolves a contract of the payment channel `id` and removes it from the log. Returns earlier only if `ct` is
 /// cancelled.
-pub(super) async fn drive(id: Id, mut contract: Vec<u8>, kit: ResolverKit, extensions: Extensions, ct: Ct) {
+pub(super) async fn drive(
+    id: Id,
+    mut contract: Vec<u8>,
+    kit: ResolverKit,
+    extensions: Extensions,
+    ct: CancellationToken,
+) {
     let mut backoff = BACKOFF;
     let id = hex::encode(id);
     loop {
@@ -58,7 +64,7 @@ async fn resolve(
     contract: &[u8],
     kit: &ResolverKit,
     extensions: &Extensions,
-    ct: &Ct,
+    ct: &CancellationToken,
 ) -> Result<ResolverStep, ResolverError> {
     let mut resolver = extensions.decode(contract, kit)?;
     let next = resolver.resolve(ct.clone()).await?;

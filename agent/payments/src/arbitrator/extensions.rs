@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use prost::Message as _;
+use tokio_util::sync::CancellationToken;
 
 use super::contract_resolver::ContractResolver;
 use super::error::{LogError, ResolverError};
 use super::log::{self, ArbitratorLog, StoreLog};
 use super::resolver::{ResolverKit, decode_resolver};
 use super::{ArbitratorState, Parts};
-use crate::watch::Ct;
 use crate::wire::arbitrator::CustomContract;
 use state::account::ChannelTag;
 use state::modules::settlement::states::Id;
@@ -233,7 +233,10 @@ impl ContractResolver for CustomResolver {
         [vec![CUSTOM], self.contract.encode_to_vec()].concat()
     }
 
-    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
+    async fn resolve(
+        &mut self,
+        ct: CancellationToken,
+    ) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
         self.reload()?;
         let origin = &self.origin;
         let mut resolver = origin.factory.decode(&self.contract.data, origin.kit())?;

@@ -51,25 +51,24 @@ use futures::stream::{self, BoxStream};
 use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
 use crate::preimages::{Hash, Preimages};
-use crate::watch::Ct;
 use crate::{Family, PaymentError, Payments};
 use channel::{ChannelArbitrator, Command, QueuedCommand};
 use state::account::AccountKey;
-use state::life::TaskGroup;
 use state::modules::settlement::states::Id;
 use state::replica::Replica;
 use state::store::{Store, StoreError};
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 use swap::SwapHalf;
 
 pub use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome, ContractResult};
 /// Re-exported for implementations of [`ContractResolver`] and [`ArbitratorLog`].
 pub use async_trait::async_trait;
 pub use clock::{Alarm, BeatStream};
-#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
-pub use contract::{ChannelStatus, Standing};
+pub use contract::ChannelStatus;
 pub use contract_resolver::ContractResolver;
 pub use error::{LogError, ResolverError};
 pub use extensions::{DisputedChannel, Extensions, LogStorage, ResolverFactory};
@@ -151,7 +150,7 @@ impl PaymentChannels for Payments {
 
 #[derive(Clone)]
 pub struct Parts {
-    pub life: TaskGroup,
+    pub tasks: TaskGroup,
     /// The key of the member's account.
     pub key: AccountKey,
     /// The state of the ordering channel.
@@ -214,7 +213,7 @@ impl ChainArbitrator {
 
     /// Starts supervising all payment channels, including those that were being closed before a restart. Must be called
     /// once, within a runtime.
-    pub async fn start(&self, ct: Ct) -> Result<(), ArbError> {
+    pub async fn start(&self, ct: CancellationToken) -> Result<(), ArbError> {
         let started = ct.run_until_cancelled(async { self.begin() }).await;
         started.unwrap_or(Err(ArbError::Cancelled))
     }
@@ -224,7 +223,7 @@ impl ChainArbitrator {
         let position = parts.replica.position();
         let next = position.borrow().next_event;
         let task = self.0.clock.clone().follow(parts.replica.clone(), position, next);
-        parts.life.spawn(task);
+        parts.tasks.spawn(task);
         let opened = parts.payments.opened();
         for id in self.0.extensions.on_record(parts)? {
             // Swap channels start later, once both of their ledgers are running.
@@ -233,7 +232,7 @@ impl ChainArbitrator {
             }
         }
         self.supervise_all();
-        parts.life.spawn(self.clone().follow(opened));
+        parts.tasks.spawn(self.clone().follow(opened));
         Ok(())
     }
 
@@ -261,7 +260,7 @@ impl ChainArbitrator {
         }
         let (arbitrator, handle) = self.new_task(&id, false);
         channels.insert(id, Some(handle));
-        self.0.parts.life.spawn(Box::new(arbitrator).run());
+        self.0.parts.tasks.spawn(Box::new(arbitrator).run());
     }
 
     fn supervise_again(&self, id: &Id) {

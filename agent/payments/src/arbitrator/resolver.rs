@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use hoist_futures::hoist_futures;
 use prost::Message as _;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::clock::BeatStream;
 use super::contract::{Action, HashFacts};
@@ -15,7 +16,6 @@ use super::log::ArbitratorLog;
 use super::times::BACKOFF;
 use super::{PaymentChannels, StateReader};
 use crate::preimages::{Hash, Preimage, Preimages};
-use crate::watch::Ct;
 use crate::watch::channel::submission_key;
 use crate::wire::arbitrator::{Contract, ContractKind};
 use state::fold::Code;
@@ -192,7 +192,10 @@ impl ContractResolver for Resolver {
         self.contract.encode_to_vec()
     }
 
-    async fn resolve(&mut self, ct: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
+    async fn resolve(
+        &mut self,
+        ct: CancellationToken,
+    ) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
         let resolved = ct.run_until_cancelled(self.run_to_completion()).await;
         resolved.unwrap_or(Err(ResolverError::Cancelled))
     }

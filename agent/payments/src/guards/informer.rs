@@ -7,9 +7,10 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::{GuardStatus, GuardedMember, Informer, Progress, WantedStates, failed, keep_informed, start};
-use crate::watch::{Ct, PublishError, SignedState, StatesPub, WatchError, Watcher as _, remote};
+use crate::watch::{PublishError, SignedState, StatesPub, WatchError, Watcher as _, remote};
 use crate::wire::guard::Watched;
 use state::account::Account;
 use state::modules::settlement::states::{Id, LEDGER_STATE, SUB_STATE, canonical, channel_id, sub_id};
@@ -71,7 +72,7 @@ impl<M: GuardedMember> Informer for PaymentInformer<M> {
 impl<M: GuardedMember> PaymentInformer<M> {
     /// Runs until the member has removed the payment channel. A single task sends all requests, so that the request to
     /// stop watching is the last one.
-    pub(super) async fn run(mut self, is_restored: bool, removed: Ct) {
+    pub(super) async fn run(mut self, is_restored: bool, removed: CancellationToken) {
         if !is_restored {
             let guard = self.guard.clone();
             let informing = Box::pin(keep_informed(&guard, &mut self));
@@ -88,9 +89,9 @@ impl<M: GuardedMember> PaymentInformer<M> {
             return;
         }
         let id = channel_id(&self.params);
-        let stop = || self.guard.stop_watching(Ct::new(), id.clone());
+        let stop = || self.guard.stop_watching(CancellationToken::new(), id.clone());
         if matches!(stop().await, Err(WatchError::SubChannelsPresent(_)))
-            && let Ok(Some(kept)) = self.guard.kept(Ct::new(), id.clone()).await
+            && let Ok(Some(kept)) = self.guard.record(CancellationToken::new(), id.clone()).await
         {
             self.stop_subs(kept.watched_subs()).await;
             let _ = stop().await;
@@ -99,7 +100,7 @@ impl<M: GuardedMember> PaymentInformer<M> {
 
     async fn stop_subs(&self, subs: Vec<Id>) {
         for id in subs {
-            let _ = self.guard.stop_watching(Ct::new(), id).await; // it may have been stopped before a reconnect
+            let _ = self.guard.stop_watching(CancellationToken::new(), id).await; // it may have been stopped before a reconnect
         }
     }
 
@@ -108,7 +109,7 @@ impl<M: GuardedMember> PaymentInformer<M> {
             return self.send(sent).await;
         }
         let id = channel_id(&self.params);
-        let kept = self.guard.kept(Ct::new(), id.clone()).await;
+        let kept = self.guard.record(CancellationToken::new(), id.clone()).await;
         let kept = kept.map_err(|error| failed(&error))?.unwrap_or_default();
         if self.compare(&kept) {
             self.member.found_unknown_state(id, kept);
@@ -174,10 +175,10 @@ impl<M: GuardedMember> PaymentInformer<M> {
         if wanted.ledger != sent.states.ledger
             && let Some(state) = wanted.ledger.clone()
         {
-            defer_refusal(sent.ledger.publish(Ct::new(), state).await)?;
+            defer_refusal(sent.ledger.publish(CancellationToken::new(), state).await)?;
         }
         for preimage in wanted.preimages.difference(&sent.states.preimages) {
-            defer_refusal(sent.ledger.preimage(Ct::new(), *preimage).await)?;
+            defer_refusal(sent.ledger.preimage(CancellationToken::new(), *preimage).await)?;
         }
         for (id, shown) in &wanted.subs {
             if sent.states.subs.get(id) == Some(shown) {
@@ -189,7 +190,7 @@ impl<M: GuardedMember> PaymentInformer<M> {
             if !sent.subs.contains_key(id) {
                 sent.subs.insert(id.clone(), self.start(shown.sub.clone()).await?);
             }
-            defer_refusal(sent.subs[id].publish(Ct::new(), state).await)?;
+            defer_refusal(sent.subs[id].publish(CancellationToken::new(), state).await)?;
         }
         confirmed?;
         let settled = sent.subs.keys().filter(|id| !wanted.subs.contains_key(*id));

@@ -16,16 +16,17 @@ use std::time::Duration;
 use prost::Message as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::preimages::{Preimage, hash};
-use crate::watch::{Ct, PublishError, SignedState, StatesPub, WatchError, Watcher, local, remote};
+use crate::watch::{PublishError, SignedState, StatesPub, WatchError, Watcher, local, remote};
 use crate::wire::guard::Watched;
 use crate::wire::payments::Pair as Record;
 use informer::PaymentInformer;
 use state::account::Account;
-use state::life::TaskGroup;
 use state::modules::settlement::states::{Id, channel_id, other, sub_id};
 use state::replica::gate::Current;
+use state::tasks::TaskGroup;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
 pub(crate) use status::GuardStatus;
 pub(crate) use sync::{Informer, Progress, keep_informed};
@@ -58,9 +59,9 @@ pub enum WithoutGuard {
 /// All of a member's guards. Cheap to clone.
 #[derive(Clone)]
 pub struct Guards {
-    pub life: TaskGroup,
+    pub tasks: TaskGroup,
     pub own: local::Watcher,
-    pub elsewhere: Vec<remote::Watcher>,
+    pub remote: Vec<remote::Watcher>,
     pub without: WithoutGuard,
 }
 
@@ -80,9 +81,9 @@ pub(super) struct GuardedChannel {
     required: usize,
     without: WithoutGuard,
     /// Cancelled when this agent closes the payment channel, after which it no longer waits for remote guards.
-    closing: Ct,
+    closing: CancellationToken,
     /// Cancelled when the member has deleted its record.
-    removed: Ct,
+    removed: CancellationToken,
 }
 
 /// The member whose payment channel is guarded.
@@ -118,7 +119,7 @@ impl Guards {
         &self,
         record: &Record,
         subs: Vec<ShownSub>,
-        closing: Ct,
+        closing: CancellationToken,
         member: &impl GuardedMember,
     ) -> GuardedChannel {
         let params = record.params.clone().unwrap_or_default();
@@ -134,12 +135,12 @@ impl Guards {
             ..WantedStates::default()
         };
         // After a restore the guards may have newer states than this agent, so nothing is sent to them.
-        let remote_guards: &[remote::Watcher] = if record.is_restored { &[] } else { &self.elsewhere };
+        let remote_guards: &[remote::Watcher] = if record.is_restored { &[] } else { &self.remote };
         let wanted = watch::Sender::new(first);
         let statuses = watch::Sender::new(vec![GuardStatus::default(); remote_guards.len()]);
         let is_new = member.has_started();
-        let removed = Ct::new();
-        for (index, guard) in self.elsewhere.iter().enumerate() {
+        let removed = CancellationToken::new();
+        for (index, guard) in self.remote.iter().enumerate() {
             let informer = PaymentInformer {
                 member: member.clone(),
                 guard: guard.clone(),
@@ -152,7 +153,8 @@ impl Guards {
                 sent: None,
                 logged: None,
             };
-            self.life.spawn(informer.run(record.is_restored, removed.clone()));
+            self.tasks
+                .spawn(informer.run(record.is_restored, removed.clone()));
         }
         GuardedChannel {
             id,
@@ -176,7 +178,7 @@ impl GuardedChannel {
     pub(super) async fn forget(&self, subs: &[Id], _current: Current) {
         // Errors are ignored: the guard may have stopped watching already.
         for id in subs.iter().chain([&self.id]) {
-            let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
+            let _ = self.own.stop_watching(CancellationToken::new(), id.clone()).await;
         }
         self.removed.cancel();
     }
@@ -185,7 +187,11 @@ impl GuardedChannel {
     /// may be older.
     pub(super) async fn begin(&self, ledger: Option<&Signed>, subs: &[ShownSub]) -> Result<(), PublishError> {
         let first = self.state_of(None, ledger.cloned());
-        match self.own.start_watching_ledger_channel(Ct::new(), first).await {
+        match self
+            .own
+            .start_watching_ledger_channel(CancellationToken::new(), first)
+            .await
+        {
             Ok(_) | Err(WatchError::AlreadyWatching) => {}
             Err(error) => return Err(failed(&error)),
         }
@@ -229,7 +235,9 @@ impl GuardedChannel {
     /// Returns once a guard has the preimage of an incoming lock. The guard reveals the preimage unless the lock is
     /// settled in another way.
     pub(super) async fn preimage(&self, preimage: Preimage) -> Result<(), PublishError> {
-        self.own.preimage(Ct::new(), self.id.clone(), preimage).await?;
+        self.own
+            .preimage(CancellationToken::new(), self.id.clone(), preimage)
+            .await?;
         let change = |wanted: &mut WantedStates| {
             wanted.preimages.insert(preimage);
         };
@@ -241,7 +249,7 @@ impl GuardedChannel {
     pub(super) async fn settled(&self, subs: &[Id]) {
         for id in subs {
             // A sub-channel without payments was never watched.
-            let _ = self.own.stop_watching(Ct::new(), id.clone()).await;
+            let _ = self.own.stop_watching(CancellationToken::new(), id.clone()).await;
         }
         self.change_wanted(|wanted| wanted.subs.retain(|id, _| !subs.contains(id)));
     }
@@ -303,7 +311,7 @@ impl GuardedChannel {
     }
 
     /// Returns the reason why payments are waiting for a remote guard.
-    pub(super) fn holds_up(&self) -> Option<String> {
+    pub(super) fn blocking_reason(&self) -> Option<String> {
         if self.is_old_copy() {
             return Some("a guard has a newer state, so this agent's records are an old copy".to_owned());
         }
@@ -393,9 +401,13 @@ async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, Pub
     let id = first.id();
     let state = first.state.clone();
     let started = if first.sub.is_none() {
-        guard.start_watching_ledger_channel(Ct::new(), first).await
+        guard
+            .start_watching_ledger_channel(CancellationToken::new(), first)
+            .await
     } else {
-        guard.start_watching_sub_channel(Ct::new(), parent, first).await
+        guard
+            .start_watching_sub_channel(CancellationToken::new(), parent, first)
+            .await
     };
     match started {
         Ok((states, _)) => return Ok(states),
@@ -403,11 +415,11 @@ async fn start(guard: &dyn Watcher, first: SignedState) -> Result<StatesPub, Pub
         Err(error) => return Err(failed(&error)),
     }
     let (states, _) = guard
-        .resume(Ct::new(), id)
+        .resume(CancellationToken::new(), id)
         .await
         .map_err(|error| failed(&error))?;
     if let Some(state) = state {
-        states.publish(Ct::new(), state).await?;
+        states.publish(CancellationToken::new(), state).await?;
     }
     Ok(states)
 }

@@ -114,11 +114,10 @@ impl MemberTls {
     }
 
     /// Loads the files for dialling another agent of the channel with this config.
-    #[doc(hidden)]
     pub fn client(&self, config: &Bundle) -> io::Result<ClientTls> {
         let (certificate, key) = (
-            input::file::read(&self.certificate)?,
-            input::file::read(&self.key)?,
+            input::file::read_text_or_binary(&self.certificate)?,
+            input::file::read_text_or_binary(&self.key)?,
         );
         let client = ClientCertificate {
             certificate: &certificate,

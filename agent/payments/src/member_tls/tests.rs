@@ -6,7 +6,7 @@ use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use client::genesis::{BatchSpec, ConsensusSpec, GenesisOrg, GenesisSpec};
 use protos::ChannelId;
 use state::account::ChannelTag;
-use state::life::TaskGroup;
+use state::tasks::TaskGroup;
 use state::testing::key;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -55,7 +55,7 @@ async fn copied_ca_does_not_capture_the_owners_agents() {
             ca: files(paths).join("ca.crt"),
         };
         let channel = ChannelTag([1; 32]);
-        Links::in_organisation(
+        Links::new(
             stated,
             tasks.clone(),
             key(number),
@@ -66,7 +66,7 @@ async fn copied_ca_does_not_capture_the_owners_agents() {
         .0
     };
     let (sender, mut identified) = mpsc::unbounded_channel();
-    let serve: ServeGuarded = Arc::new(move |_, organisation| {
+    let serve: ServeGuarded = Arc::new(move |_, organisation, _| {
         sender.send(organisation).unwrap();
         Box::pin(async {})
     });

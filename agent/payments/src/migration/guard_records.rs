@@ -2,9 +2,10 @@
 //! own copy when it connects.
 
 use crate::watch::local::Watcher;
-use crate::watch::{Ct, PaymentChannelId, WatchError, Watcher as _};
+use crate::watch::{PaymentChannelId, WatchError, Watcher as _};
 use state::account::Account;
 use state::modules::settlement::states::{channel_id, other, sub_id};
+use tokio_util::sync::CancellationToken;
 
 /// The records that an account may share with its organisation.
 #[derive(Clone)]
@@ -28,7 +29,7 @@ impl SharedRecords {
         let mut id = PaymentChannelId::new();
         while let Some(params) = self
             .organisation
-            .kept_after(&id)
+            .record_after(&id)
             .await
             .and_then(|kept| kept.params)
         {
@@ -41,7 +42,7 @@ impl SharedRecords {
     /// Copies a record to the account, and deletes the original unless the other party may still need it.
     pub(crate) async fn convert(&self, id: &PaymentChannelId) -> Result<(), WatchError> {
         let shared = &self.organisation;
-        let record = shared.kept(id).await.unwrap_or_default();
+        let record = shared.record(id).await.unwrap_or_default();
         let params = record.params.clone().unwrap_or_default();
         let is_guards_own = self.colleague.is_some_and(|own| params.part_of(own).is_some());
         let part = params.part_of(self.account).filter(|_| !is_guards_own);
@@ -53,14 +54,14 @@ impl SharedRecords {
             .of_account(self.account)
             .import(&id, record.clone())
             .await?;
-        if shared.of_account(partner).kept(&id).await.is_some() || shared.has_ended(&params) {
+        if shared.of_account(partner).record(&id).await.is_some() || shared.has_ended(&params) {
             let subs = record
                 .subs
                 .iter()
                 .filter_map(|shown| Some(sub_id(&id, shown.sub.as_ref()?)));
             for id in subs.chain([id.clone()]).collect::<Vec<_>>() {
                 // After an error the record stays, and is deleted on the next connection.
-                let _ = shared.stop_watching(Ct::new(), id).await;
+                let _ = shared.stop_watching(CancellationToken::new(), id).await;
             }
         }
         Ok(())

@@ -148,7 +148,7 @@ fn take(balances: &mut Balances, part: Part, asset: u32, amount: u64) -> Result<
         .of_mut(part)
         .get_mut(asset as usize)
         .ok_or(Verdict::Bad)?;
-    *balance = balance.checked_sub(amount).ok_or(Verdict::Poor)?;
+    *balance = balance.checked_sub(amount).ok_or(Verdict::InsufficientFunds)?;
     Ok(())
 }
 
@@ -202,7 +202,7 @@ fn open_sub(state: &mut LedgerState, request: &Request, open: &OpenSub) -> Resul
     }
     let first = open.first.clone().ok_or(Verdict::Bad)?;
     let balances = state.balances.as_mut().ok_or(Verdict::Bad)?;
-    *balances = combine(balances, &first, u64::checked_sub).ok_or(Verdict::Poor)?;
+    *balances = combine(balances, &first, u64::checked_sub).ok_or(Verdict::InsufficientFunds)?;
     state.subs.push(Sub {
         nonce: sub_nonce(request.part(), request.number),
         first: Some(first),

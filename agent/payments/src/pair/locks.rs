@@ -64,7 +64,3 @@ impl Pair {
         }
     }
 }
-
-/// Former name of [`LockStatus`].
-#[deprecated(note = "renamed to `LockStatus`")]
-pub type Standing = LockStatus;

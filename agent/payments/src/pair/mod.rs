@@ -34,13 +34,10 @@ use state::account::AccountKey;
 use state::modules::settlement::states::{Id, sub_id};
 use state::wire::settlement::{Balances, LedgerState, ShownSub, Sub};
 
-#[doc(hidden)] // for tests of other crates
 pub use changes::{hash_of, next_state};
-#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
-pub use locks::{LockStatus, Standing};
+pub use locks::LockStatus;
 use series::Series;
-#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
-pub use series::{About, HashFacts, Incoming, Outside, PairContext};
+pub use series::{HashFacts, Incoming, PairContext};
 
 /// One member's side of a payment channel.
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use state::store::StoreError;
 
 const ATTEMPTS: &[u8] = b"attempt/";
 /// Key prefix of the empty records that mark the preimages of incoming locks. Their absence proves nothing, because
-/// agents up to 0.6.0 wrote none.
+/// stored locks can lack them.
 const INCOMING: &[u8] = b"incoming/";
 
 pub(super) fn attempt_key(hash: &Hash) -> Vec<u8> {
@@ -38,9 +38,7 @@ impl From<&Invoice> for Paid {
 }
 
 impl Payments {
-    /// Returns what this member has paid with `hash`, or may still pay. There is no record of a payment that an agent up
-    /// to 0.6.0 has made.
-    #[doc(hidden)]
+    /// Returns what this member has paid with `hash`, or may still pay. A stored payment can lack this record.
     pub fn paid_with(&self, hash: &Hash) -> Result<Option<Paid>, StoreError> {
         if !self.is_locked_or_paid(hash)? {
             return Ok(None);

@@ -27,8 +27,15 @@ pub struct Invoice {
 
 /// The error returned when a string is not a valid invoice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the invoice is malformed or belongs to another channel; copy the whole line again")]
-pub struct InvoiceError;
+pub enum InvoiceError {
+    /// `position` counts from 1.
+    #[error(
+        "character {position} of the invoice is {character:?}, not a hexadecimal digit; copy the invoice again, as one line"
+    )]
+    Character { position: usize, character: char },
+    #[error("the invoice is malformed or belongs to another channel; copy the whole line again")]
+    Invalid,
+}
 
 impl Invoice {
     pub(super) fn new(key: &AccountKey, channel: &ChannelTag, asset: &str, amount: u64, hash: Hash) -> Self {
@@ -45,19 +52,26 @@ impl Invoice {
 
     /// Parses and verifies an invoice for this channel.
     pub fn read(text: &str, channel: &ChannelTag) -> Result<Self, InvoiceError> {
-        let bytes = hex::decode(settings::pasted::unwrap_hex(text)).map_err(|_| InvoiceError)?;
-        let message = wire::Invoice::decode(&bytes[..]).map_err(|_| InvoiceError)?;
+        let text = text.trim_ascii();
+        if let Some((position, character)) = (1..)
+            .zip(text.chars())
+            .find(|(_, digit)| !digit.is_ascii_hexdigit())
+        {
+            return Err(InvoiceError::Character { position, character });
+        }
+        let bytes = hex::decode(text).map_err(|_| InvoiceError::Invalid)?;
+        let message = wire::Invoice::decode(&bytes[..]).map_err(|_| InvoiceError::Invalid)?;
         let mut invoice = Self {
-            payee: Account::from_bytes(&message.payee).map_err(|_| InvoiceError)?,
+            payee: Account::from_bytes(&message.payee).map_err(|_| InvoiceError::Invalid)?,
             asset: message.asset,
             amount: message.amount,
-            hash: Hash::try_from(&message.hash[..]).map_err(|_| InvoiceError)?,
+            hash: Hash::try_from(&message.hash[..]).map_err(|_| InvoiceError::Invalid)?,
             signature: Bytes::new(),
         };
         let signed = invoice.encode();
         let claim = Claim::new(INVOICE, channel, invoice.payee, &signed, &message.signature);
         if !claim.is_some_and(|claim| claim.verify()) {
-            return Err(InvoiceError);
+            return Err(InvoiceError::Invalid);
         }
         invoice.signature = message.signature;
         Ok(invoice)
@@ -95,17 +109,35 @@ mod tests {
         assert_eq!(Invoice::read(&format!(" {text}\n"), &here), Ok(invoice));
         assert_eq!(
             Invoice::read(&text, &there),
-            Err(InvoiceError),
+            Err(InvoiceError::Invalid),
             "of another channel"
         );
         for index in (0..text.len()).step_by(7) {
             let mut wrong = text.clone().into_bytes();
             wrong[index] = if wrong[index] == b'0' { b'1' } else { b'0' };
             let wrong = String::from_utf8(wrong).unwrap();
-            assert_eq!(Invoice::read(&wrong, &here), Err(InvoiceError), "{wrong}");
+            assert_eq!(
+                Invoice::read(&wrong, &here),
+                Err(InvoiceError::Invalid),
+                "{wrong}"
+            );
         }
         for wrong in ["", "00", &text[2..], &text[..text.len() - 2]] {
-            assert_eq!(Invoice::read(wrong, &here), Err(InvoiceError), "{wrong}");
+            assert_eq!(Invoice::read(wrong, &here), Err(InvoiceError::Invalid), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn wrapped_or_quoted_invoice_is_rejected_with_the_position() {
+        for (text, cause) in [
+            ("0a\r\n1b2c", r"character 3 of the invoice is '\r'"),
+            ("> 0a1\n> b2c\n", "character 1 of the invoice is '>'"),
+            ("0a1=\r\nb2c", "character 4 of the invoice is '='"),
+            ("“0a1b”", "character 1 of the invoice is '“'"),
+            ("0a\u{200b}1b", r"character 3 of the invoice is '\u{200b}'"),
+        ] {
+            let error = Invoice::read(text, &ChannelTag([1; 32])).unwrap_err().to_string();
+            assert!(error.starts_with(cause), "{error}");
         }
     }
 }

@@ -76,7 +76,7 @@ impl Swaps {
         }
     }
 
-    pub(super) async fn respond_as_guard(
+    async fn respond_as_guard(
         &self,
         ledger: &SwapLedger,
         organisation: String,

@@ -1,13 +1,13 @@
 //! Keeps the member's remote guards up to date, over the same connections as for payment channels.
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::channel::Channel;
 use super::{Entry, SwapLedger, Swaps};
 use crate::WithoutGuard;
 use crate::guards::{COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _, Informer, Progress, keep_informed};
-use crate::migration::OldGuard;
-use crate::watch::{Ct, remote};
+use crate::watch::remote;
 use crate::wire::swaps::swap_message::Kind;
 use crate::wire::swaps::{SwapMessage, Watched};
 use state::modules::swap_channel::Agreement;
@@ -17,7 +17,6 @@ use state::wire::settlement::Signed;
 pub(super) struct RemoteGuard<'a> {
     ledger: &'a SwapLedger,
     watcher: &'a remote::Watcher,
-    old: &'a OldGuard,
 }
 
 impl RemoteGuard<'_> {
@@ -27,7 +26,7 @@ impl RemoteGuard<'_> {
         let name = self.watcher.name();
         let id = channel.agreement.id();
         if member.guard_account(self.watcher).is_none() {
-            drop(self.watcher.kept(Ct::new(), id.clone()).await); // connects, which reveals the account
+            drop(self.watcher.record(CancellationToken::new(), id.clone()).await); // connects, which reveals the account
         }
         // The partner must not get the permit, or receive a state before the other guards.
         if member.guard_account(self.watcher) == Some(channel.partner()) {
@@ -38,11 +37,7 @@ impl RemoteGuard<'_> {
             kind: Some(Kind::Watch(channel.watched())),
         };
         let response = self.watcher.watch_swap(&request).await;
-        let mut response = response.map_err(|error| error.to_string())?.kind;
-        if response.is_none() && member.0.links.guard(name).is_some_and(|guard| !guard.is_bound) {
-            response = self.old.request(member, name, &request).await;
-        }
-        match response {
+        match response.map_err(|error| error.to_string())?.kind {
             Some(Kind::Watching(kept)) => Ok(kept),
             Some(Kind::Refusal(reason)) => Err(reason),
             _ => Err(format!("{name} does not respond to swap channels; check its log")),
@@ -97,8 +92,8 @@ impl Swaps {
     pub(super) fn guards_of(&self, agreement: &Agreement) -> Vec<RemoteGuard<'_>> {
         let ledgers = self.ledgers_of(agreement).into_iter().flatten();
         let guards = ledgers.flat_map(|ledger| {
-            let guards = ledger.payments.0.guards.elsewhere.iter().zip(&ledger.old_guards);
-            guards.map(move |(watcher, old)| RemoteGuard { ledger, watcher, old })
+            let guards = ledger.payments.0.guards.remote.iter();
+            guards.map(move |watcher| RemoteGuard { ledger, watcher })
         });
         guards.collect()
     }

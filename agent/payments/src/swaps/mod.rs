@@ -51,11 +51,10 @@ use futures::future::select_all;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::Payments;
 use crate::guards::GuardStatus;
-use crate::migration::OldGuard;
-use crate::watch::Ct;
 use crate::watch::local::SwapStore;
 use crate::wire::swaps::Update;
 pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
@@ -63,17 +62,17 @@ use channel::Channel;
 pub use error::SwapError;
 pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
 pub use opening::SwapOpening;
-pub(crate) use peers::{Hook, unwrap_message, wrap_message};
+pub(crate) use peers::Hook;
 pub(crate) use records::{has_record, mark_restored};
 use state::account::{AccountKey, ChannelTag};
-use state::life::TaskGroup;
 use state::modules::clock;
 use state::modules::settlement::states::Id;
 use state::modules::swap_channel::{self, Agreement};
 use state::replica::Position;
+use state::tasks::TaskGroup;
 use view::{View, Views};
 #[cfg(test)]
-pub(crate) use {confirm::Undefended, guard::Refusal};
+pub(crate) use {confirm::Undefended, guard::Refusal, peers::unwrap_message, peers::wrap_message};
 
 /// Maximum interval between checks of all swap channels, and between retransmissions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,8 +87,6 @@ pub struct SwapLedger {
     name: String,
     payments: Payments,
     guard_for: Vec<String>,
-    /// One for each of the member's remote guards.
-    old_guards: Vec<OldGuard>,
 }
 
 impl SwapLedger {
@@ -99,13 +96,6 @@ impl SwapLedger {
             name: name.to_owned(),
             payments: payments.clone(),
             guard_for: guard_for.to_vec(),
-            old_guards: payments
-                .0
-                .guards
-                .elsewhere
-                .iter()
-                .map(|_| OldGuard::default())
-                .collect(),
         }
     }
 
@@ -140,7 +130,7 @@ struct Shared {
     ledgers: Vec<SwapLedger>,
     own: Mutex<BTreeMap<Id, watch::Sender<Entry>>>,
     /// Tokens that are cancelled to close an application's handles.
-    handles: Mutex<BTreeMap<Id, Ct>>,
+    handles: Mutex<BTreeMap<Id, CancellationToken>>,
     /// Held while a record is changed and written. The watcher never takes this lock, so a full disk cannot delay
     /// refuting an old state.
     turn: tokio::sync::Mutex<()>,

@@ -88,7 +88,7 @@ pub(crate) fn unwrap_message(message: &PairMessage) -> Option<Bytes> {
 impl SwapLedger {
     fn send_to(&self, to: Account, messages: Vec<Bytes>) {
         let messages = messages.into_iter().map(wrap_message).collect();
-        self.payments.0.links.say(to, messages);
+        self.payments.0.links.send(to, messages);
     }
 }
 
@@ -107,11 +107,6 @@ impl Swaps {
     /// Handles a message and returns the response, if any.
     async fn take(&self, ledger: &SwapLedger, from: Account, id: &Id, kind: Kind) -> Option<Kind> {
         match kind {
-            // Only members of 0.2.0 send this over a partner connection.
-            Kind::Watch(watched) => {
-                let organisation = ledger.payments.0.links.organisation(from);
-                Some(self.respond_as_guard(ledger, organisation, from, watched).await)
-            }
             Kind::Update(update) if self.follow(id).is_err() => {
                 let declined = self.offered(ledger, from, update.params?).await.err();
                 declined.map(Kind::Decline)
@@ -147,7 +142,7 @@ impl Swaps {
 
     fn advance(&self, entry: &mut Entry) {
         let is_current = self.check_gates(&entry.channel.agreement).is_ok();
-        // In the records of 0.2.0, an ID may belong to both the agent and an application.
+        // In stored records, an ID may belong to both the agent and an application.
         let is_own = !self.watcher().is_watching(entry.channel.agreement.id());
         // A state signed while no guard is reachable could stay known only to this agent for a long time.
         let can_sign = is_current && is_own && self.is_guarded(entry) && self.have_guards_reported(entry);

@@ -31,7 +31,7 @@ impl ChannelTask {
         if self.pair.record().is_over {
             return None;
         }
-        // In the records of 0.2.0, an ID may belong to both the agent and an application.
+        // In stored records, an ID may belong to both the agent and an application.
         if self.payments.0.guards.own.is_for_application(&self.id) {
             self.backoff_until = Some(Instant::now() + RETRY_DELAY);
             return None;

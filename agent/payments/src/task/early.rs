@@ -7,7 +7,7 @@ use prost::Message;
 use crate::ReceivedPayment;
 use state::modules::settlement::states::Id;
 
-/// The stored record. It extends the message `ReceivedPayments`, which 0.2.0 stores under the same key.
+/// The stored record. It extends the message `ReceivedPayments`, which the same key can also hold.
 #[derive(Message)]
 pub(super) struct EarlyPayments {
     #[prost(bytes = "bytes", tag = "1")]
@@ -24,7 +24,7 @@ pub(super) struct EarlyPayment {
     pub(super) amount: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) reference: Bytes,
-    /// The version of the state that makes the payment. The records of 0.2.0 lack it.
+    /// The version of the state that makes the payment. `ReceivedPayments` lacks it.
     #[prost(uint64, optional, tag = "4")]
     pub(super) version: Option<u64>,
     /// A void state has replaced that state, so later states do not contain the payment.

@@ -538,7 +538,7 @@ impl ChannelTask {
         for (id, step) in &mut subs {
             messages.extend(self.messages(id, std::mem::take(&mut step.send)));
         }
-        self.payments.0.links.say(self.handle.partner, messages);
+        self.payments.0.links.send(self.handle.partner, messages);
         if effects.removal.is_some() {
             self.handle.undecided.clear();
         } else {

@@ -6,7 +6,7 @@
 //! | `voided/{id}{sub}` | the last voided state, with its requests |
 //! | `changed/{id}{sub}` | the version of a sub-channel's newest complete state that is not void |
 //!
-//! Agents up to 0.4.0 wrote neither, so a missing record proves nothing.
+//! A stored payment channel can lack both, so a missing record proves nothing.
 
 use prost::Message as _;
 

@@ -11,19 +11,20 @@ use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::link::meet;
+use super::link::{Introduction, handshake};
 use super::links::{Guarded, Links, PeerEvent, ServeGuarded};
 use super::{Guards, WithoutGuard};
-use crate::watch::{Ct, local, mocks, remote};
+use crate::watch::{local, mocks, remote};
 use crate::wire::payments::{Pair as Record, PairMessage};
 use ::state::account::ChannelTag;
 use ::state::crash::disk::Disk;
 use ::state::crash::open;
-use ::state::life::TaskGroup;
 use ::state::modules::Rules;
 use ::state::modules::settlement::states::{LEDGER_STATE, sub_id};
 use ::state::modules::settlement::testing::{Pair, alice, bob, each, lock};
+use ::state::tasks::TaskGroup;
 use ::state::testing::{Chain, key};
 use ::state::wire::settlement::{Part, Sub};
 
@@ -31,7 +32,7 @@ const TAG: ChannelTag = ChannelTag([1; 32]);
 
 fn member(tasks: &TaskGroup, number: u8) -> (Links, mpsc::Receiver<PeerEvent>) {
     let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
-    Links::new(tasks.clone(), key(number), TAG, None, current_config)
+    Links::new("", tasks.clone(), key(number), TAG, None, current_config)
 }
 
 async fn listener() -> (TcpListener, String) {
@@ -49,7 +50,11 @@ async fn repeatedly_restarting_partner_is_redialled_promptly() {
     let meetings = async {
         for _ in 0..8 {
             let (stream, _) = listener.accept().await.unwrap();
-            drop(meet(stream, &key(2), &TAG, false).await.unwrap());
+            drop(
+                handshake(stream, None, &key(2), &TAG, Introduction::default())
+                    .await
+                    .unwrap(),
+            );
         }
     };
     // If the backoff were not reset between connections, the delays would add up to 16 s or more.
@@ -60,8 +65,9 @@ async fn repeatedly_restarting_partner_is_redialled_promptly() {
 
 #[tokio::test]
 async fn members_dialling_each_other_keep_one_connection() {
-    let ignore_guarded: ServeGuarded =
-        Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
+    let ignore_guarded: ServeGuarded = Arc::new(
+        |_: Guarded, _: String, _: ::state::Account| -> BoxFuture<'static, ()> { Box::pin(async {}) },
+    );
     let tasks = TaskGroup::default();
     let (alice, mut peer_events) = member(&tasks, 1);
     let (bob, _bob_events) = member(&tasks, 2);
@@ -95,8 +101,9 @@ async fn members_dialling_each_other_keep_one_connection() {
 /// Bob keeps the agent that responds, and accepts the second one once the first is gone.
 #[tokio::test]
 async fn second_agent_is_refused_while_first_responds() {
-    let ignore_guarded: ServeGuarded =
-        Arc::new(|_: Guarded, _: String| -> BoxFuture<'static, ()> { Box::pin(async {}) });
+    let ignore_guarded: ServeGuarded = Arc::new(
+        |_: Guarded, _: String, _: ::state::Account| -> BoxFuture<'static, ()> { Box::pin(async {}) },
+    );
     let (listener, address) = listener().await;
     let tasks = TaskGroup::default();
     let (bob, mut peer_events) = member(&tasks, 2);
@@ -122,7 +129,7 @@ async fn second_agent_is_refused_while_first_responds() {
     lives[0].end().await;
     let connected = async {
         while !matches!(peer_events.recv().await, Some(PeerEvent::Connected(_))) {}
-        bob.say(key(1).account(), vec![PairMessage::default()]);
+        bob.send(key(1).account(), vec![PairMessage::default()]);
         while second.instances().refused_by(account).is_some() {
             sleep(Duration::from_millis(1)).await;
         }
@@ -144,9 +151,9 @@ fn guard(events: mocks::EventSubscriber) -> local::Watcher {
 /// Creates a payment channel between Alice and Bob, and Alice's local guard, which receives these events.
 fn guarded_with(events: mocks::EventSubscriber) -> (Pair, Guards) {
     let guards = Guards {
-        life: TaskGroup::default(),
+        tasks: TaskGroup::default(),
         own: guard(events),
-        elsewhere: Vec::new(),
+        remote: Vec::new(),
         without: WithoutGuard::Wait,
     };
     (Pair::on(TAG, [alice(), bob()]), guards)
@@ -184,9 +191,9 @@ async fn guard_gets_latest_state_after_crash() {
     let (pair, guards) = guarded();
     for version in [1, 2] {
         let newest = pair.sign(LEDGER_STATE, &pair.state(version, 5, 15));
-        let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+        let guarded = guards.for_channel(&record(&pair), Vec::new(), CancellationToken::new(), &NoMember);
         guarded.begin(Some(&newest), &[]).await.unwrap();
-        let kept = guards.own.kept(&pair.id()).await.unwrap();
+        let kept = guards.own.record(&pair.id()).await.unwrap();
         assert_eq!(kept.ledger, Some(newest));
     }
 }
@@ -194,7 +201,7 @@ async fn guard_gets_latest_state_after_crash() {
 #[tokio::test]
 async fn guard_keeps_preimages_and_sub_states_while_needed() {
     let (pair, guards) = guarded();
-    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), CancellationToken::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
     let sub = Sub {
         nonce: vec![1].into(),
@@ -207,12 +214,12 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
     let subs = [pair.sub_state(&sub, 3, 8, 2)];
     guarded.publish_locally(Some(&newest), &subs).await.unwrap();
     guarded.preimage([7; 32]).await.unwrap();
-    let kept = guards.own.kept(&pair.id()).await.unwrap();
+    let kept = guards.own.record(&pair.id()).await.unwrap();
     assert_eq!(kept.subs, subs);
     assert_eq!(kept.preimages, [vec![7u8; 32]]);
     let newer = [pair.sub_state(&sub, 4, 1, 9)];
     guarded.publish_locally(None, &newer).await.unwrap();
-    let kept = guards.own.kept(&pair.id()).await.unwrap();
+    let kept = guards.own.record(&pair.id()).await.unwrap();
     assert_eq!(
         (kept.ledger.as_ref(), &kept.subs[..]),
         (Some(&newest), &newer[..])
@@ -221,7 +228,7 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
     let settled = pair.sign(LEDGER_STATE, &pair.state(2, 2, 18));
     guarded.publish_locally(Some(&settled), &[]).await.unwrap();
     guarded.settled(&[sub_id(&pair.id(), &sub)]).await;
-    let kept = guards.own.kept(&pair.id()).await.unwrap();
+    let kept = guards.own.record(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(settled));
     assert!(kept.subs.is_empty() && kept.preimages.is_empty());
 }
@@ -231,13 +238,13 @@ async fn guard_keeps_preimages_and_sub_states_while_needed() {
 async fn failed_guard_start_is_retried_with_next_state() {
     let events = mocks::EventSubscriber::default();
     let (pair, guards) = guarded_with(events.clone());
-    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), CancellationToken::new(), &NoMember);
     events.break_off();
     guarded.begin(None, &[]).await.unwrap_err();
     events.recover();
     let newest = pair.sign(LEDGER_STATE, &pair.state(1, 5, 15));
     guarded.publish_locally(Some(&newest), &[]).await.unwrap();
-    let kept = guards.own.kept(&pair.id()).await.unwrap();
+    let kept = guards.own.record(&pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(newest));
 }
 
@@ -245,17 +252,17 @@ async fn failed_guard_start_is_retried_with_next_state() {
 #[tokio::test]
 async fn remote_guard_gets_sub_channel_states_after_restart() {
     let (pair, mut guards) = guarded();
-    let elsewhere = guard(mocks::EventSubscriber::default());
+    let elsewhere = guard(mocks::EventSubscriber::default()).of_account(alice().account());
     let serving = elsewhere.clone();
     let connect = move || {
         let (near, far) = tokio::io::duplex(64 << 10);
         let guard = serving.clone();
-        tokio::spawn(async move { remote::serve(far, "north", &guard).await });
+        tokio::spawn(async move { remote::serve(far, "north", alice().account(), &guard).await });
         async move { Ok(near) }
     };
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
     guards
-        .elsewhere
+        .remote
         .push(remote::Watcher::new("guard", store, events, connect));
     let sub = Sub {
         nonce: vec![1].into(),
@@ -268,10 +275,10 @@ async fn remote_guard_gets_sub_channel_states_after_restart() {
         ..record(&pair)
     };
     let subs = vec![pair.sub_state(&sub, 3, 8, 2)];
-    let _guarded = guards.for_channel(&record, subs.clone(), Ct::new(), &NoMember);
+    let _guarded = guards.for_channel(&record, subs.clone(), CancellationToken::new(), &NoMember);
     let informed = async {
         while elsewhere
-            .kept(&pair.id())
+            .record(&pair.id())
             .await
             .is_none_or(|kept| kept.subs != subs)
         {
@@ -281,5 +288,5 @@ async fn remote_guard_gets_sub_channel_states_after_restart() {
     timeout(Duration::from_secs(20), informed)
         .await
         .expect("the guard should receive the states");
-    guards.life.end().await;
+    guards.tasks.end().await;
 }

@@ -17,17 +17,17 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 #[derive(Clone)]
 struct Run {
     guard: local::Watcher,
-    stopped: Ct,
+    stopped: CancellationToken,
     /// Cancelled when the stopped run's connections are closed.
-    closed: Ct,
+    closed: CancellationToken,
 }
 
 impl Run {
     fn new() -> Self {
         Self {
-            guard: guard(mocks::EventSubscriber::default()),
-            stopped: Ct::new(),
-            closed: Ct::new(),
+            guard: guard(mocks::EventSubscriber::default()).of_account(alice().account()),
+            stopped: CancellationToken::new(),
+            closed: CancellationToken::new(),
         }
     }
 
@@ -35,7 +35,7 @@ impl Run {
         let informed = async {
             while !self
                 .guard
-                .kept(&pair.id())
+                .record(&pair.id())
                 .await
                 .is_some_and(|kept| is_expected(&kept))
             {
@@ -67,7 +67,7 @@ impl Setup {
             let (mut proxy, server) = duplex(64 << 10);
             let is_down = run.stopped.is_cancelled();
             let guard = run.guard.clone();
-            tokio::spawn(async move { remote::serve(server, "north", &guard).await });
+            tokio::spawn(async move { remote::serve(server, "north", alice().account(), &guard).await });
             tokio::spawn(async move {
                 let copying = copy_bidirectional(&mut far, &mut proxy);
                 drop(run.stopped.run_until_cancelled(copying).await);
@@ -82,8 +82,8 @@ impl Setup {
         };
         let events = mocks::EventSubscriber::default();
         let client = remote::Watcher::new("guard", open(&Disk::default()), events, connect);
-        guards.elsewhere.push(client);
-        let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+        guards.remote.push(client);
+        let guarded = guards.for_channel(&record(&pair), Vec::new(), CancellationToken::new(), &NoMember);
         let setup = Self {
             pair,
             guards,
@@ -116,7 +116,7 @@ async fn guard_restored_between_two_calls_gets_the_newest_state() {
             .until_kept(&setup.pair, |kept| kept.ledger == Some(setup.state(2)))
             .await;
     }
-    setup.guards.life.end().await;
+    setup.guards.tasks.end().await;
 }
 
 #[tokio::test]
@@ -126,14 +126,14 @@ async fn confirmation_ends_with_the_connection() {
     let down = Run::new();
     down.stopped.cancel();
     setup.replace_guard(&down).closed.cancel();
-    ::state::testing::until(|| setup.guarded.holds_up().is_some()).await;
+    ::state::testing::until(|| setup.guarded.blocking_reason().is_some()).await;
     assert!(!setup.guarded.is_confirmed());
     let restored = Run::new();
     setup.replace_guard(&restored);
     timeout(TIMEOUT, setup.guarded.confirmed()).await.unwrap();
-    let kept = restored.guard.kept(&setup.pair.id()).await.unwrap();
+    let kept = restored.guard.record(&setup.pair.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(setup.state(2)));
-    setup.guards.life.end().await;
+    setup.guards.tasks.end().await;
 }
 
 /// The guard's machine is lost, so nothing closes the idle connection.
@@ -148,7 +148,7 @@ async fn guard_behind_a_silent_connection_is_replaced() {
     restored
         .until_kept(&setup.pair, |kept| kept.ledger == Some(setup.state(2)))
         .await;
-    setup.guards.life.end().await;
+    setup.guards.tasks.end().await;
 }
 
 /// Otherwise they would accumulate until the guard refuses new sub-channels.
@@ -166,13 +166,14 @@ async fn settled_sub_channels_in_the_guards_backup_are_removed() {
         first: each(5, 5),
     };
     let backup = &restored.guard;
-    let started = backup.start_watching_ledger_channel(Ct::new(), first(None));
+    let started = backup.start_watching_ledger_channel(CancellationToken::new(), first(None));
     drop(started.await.unwrap());
-    let started = backup.start_watching_sub_channel(Ct::new(), setup.pair.id(), first(Some(sub)));
+    let started =
+        backup.start_watching_sub_channel(CancellationToken::new(), setup.pair.id(), first(Some(sub)));
     drop(started.await.unwrap());
     setup.replace_guard(&restored).closed.cancel();
     restored
         .until_kept(&setup.pair, |kept| kept.ledger.is_some() && kept.subs.is_empty())
         .await;
-    setup.guards.life.end().await;
+    setup.guards.tasks.end().await;
 }

@@ -16,11 +16,12 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tokio_util::sync::DropGuard;
 
 use super::event::read_new;
 use super::{
-    AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, SignedState, SubmitError, WatchError,
+    AdjudicatorEvent, EventSubscriber, PaymentChannelId, Registerer, SignedState, SubmitError, WatchError,
 };
 use state::fold::Code;
 use state::modules::settlement;
@@ -38,7 +39,7 @@ const MAX_BATCH_SIZE: usize = 100;
 #[async_trait]
 #[hoist_futures]
 impl Registerer for Submitter {
-    async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError> {
+    async fn register(&self, ct: CancellationToken, family: Vec<SignedState>) -> Result<(), SubmitError> {
         let Some(register) = to_register(family) else {
             return Ok(());
         };
@@ -111,7 +112,7 @@ type Followers = Arc<Mutex<BTreeMap<PaymentChannelId, watch::Sender<()>>>>;
 impl Events {
     /// Must be called within a runtime.
     pub fn new(replica: Replica) -> Self {
-        let (wanted, over) = (Followers::default(), Ct::new());
+        let (wanted, over) = (Followers::default(), CancellationToken::new());
         // Subscribers read older events themselves.
         let mut position = replica.position();
         let next = position.borrow_and_update().next_event;
@@ -156,7 +157,7 @@ impl Events {
 impl EventSubscriber for Events {
     async fn subscribe(
         &self,
-        _ct: Ct,
+        _ct: CancellationToken,
         id: PaymentChannelId,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError> {
         let newest = self.newest(&id);
@@ -166,7 +167,7 @@ impl EventSubscriber for Events {
 
     async fn subscribe_from(
         &self,
-        _ct: Ct,
+        _ct: CancellationToken,
         id: PaymentChannelId,
         first: u64,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError> {

@@ -9,8 +9,9 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::task::coop::unconstrained;
+use tokio_util::sync::CancellationToken;
 
-use super::{AdjudicatorEvent, AdjudicatorEventKind, Ct, EventSubscriber, PaymentChannelId, WatchError};
+use super::{AdjudicatorEvent, AdjudicatorEventKind, EventSubscriber, PaymentChannelId, WatchError};
 use crate::wire::guard::Watched;
 use state::modules::settlement::states::{canonical, sub_id};
 use state::wire::settlement::{LedgerState, SubState};
@@ -57,7 +58,7 @@ pub(super) struct LateCheck {
     /// The parent of a sub-channel; otherwise the same as `id`.
     pub(super) family: PaymentChannelId,
     /// Reads the published states.
-    pub(super) kept: Box<dyn Fn() -> BoxFuture<'static, Option<Watched>> + Send + Sync>,
+    pub(super) record: Box<dyn Fn() -> BoxFuture<'static, Option<Watched>> + Send + Sync>,
 }
 
 impl LateCheck {
@@ -93,7 +94,7 @@ impl LateCheck {
     pub(super) async fn after_window(&self) -> Option<LateRefutation> {
         let mut events = self
             .events
-            .subscribe_from(Ct::new(), self.family.clone(), 0)
+            .subscribe_from(CancellationToken::new(), self.family.clone(), 0)
             .await
             .ok()?;
         let (number, enforced) = loop {
@@ -102,7 +103,7 @@ impl LateCheck {
                 break (event.number, version);
             }
         };
-        let kept = (self.kept)().await?;
+        let kept = (self.record)().await?;
         let ledger: LedgerState = canonical(&kept.ledger?.body)?;
         let is_parent = self.id == self.family;
         let late = LateRefutation::detect(number, enforced, ledger.version).filter(|_| is_parent);
@@ -129,7 +130,7 @@ impl LateCheck {
 
     /// Returns the registered version of a sub-channel, or `None` if the events cannot be read.
     async fn registered_version(&self, sub: PaymentChannelId) -> Option<u64> {
-        let mut events = self.events.subscribe(Ct::new(), sub).await.ok()?;
+        let mut events = self.events.subscribe(CancellationToken::new(), sub).await.ok()?;
         // A past event is ready immediately.
         match unconstrained(events.next()).now_or_never() {
             Some(event) => Some(event?.version),

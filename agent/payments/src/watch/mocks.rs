@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::{
-    AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, Ct, PaymentChannelId, PublishError, Publisher,
+    AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, PaymentChannelId, PublishError, Publisher,
     SignedState, StatesPub, SubmitError, Transaction, WatchError,
 };
 
@@ -126,7 +127,7 @@ impl Follower {
 impl super::EventSubscriber for EventSubscriber {
     async fn subscribe(
         &self,
-        _ct: Ct,
+        _ct: CancellationToken,
         id: PaymentChannelId,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError> {
         self.follow(id, None)
@@ -134,7 +135,7 @@ impl super::EventSubscriber for EventSubscriber {
 
     async fn subscribe_from(
         &self,
-        _ct: Ct,
+        _ct: CancellationToken,
         id: PaymentChannelId,
         first: u64,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError> {
@@ -185,7 +186,7 @@ impl Registerer {
 
 #[async_trait]
 impl super::Registerer for Registerer {
-    async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError> {
+    async fn register(&self, ct: CancellationToken, family: Vec<SignedState>) -> Result<(), SubmitError> {
         self.calls.send_modify(|asked| *asked += 1);
         let mut silent = self.is_silent.subscribe();
         let unsilenced = silent.wait_for(|is_silent| !is_silent);
@@ -236,7 +237,7 @@ impl Watcher {
     }
 
     /// Waits until the guard is reachable. Returns false if the call is cancelled first.
-    async fn is_there(&self, ct: &Ct) -> bool {
+    async fn is_there(&self, ct: &CancellationToken) -> bool {
         let mut away = self.is_away.subscribe();
         let back = away.wait_for(|is_away| !is_away);
         ct.run_until_cancelled(back).await.is_some()
@@ -271,7 +272,7 @@ impl Watcher {
 impl super::Watcher for Watcher {
     async fn start_watching_ledger_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         state: SignedState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
         if !self.is_there(&ct).await {
@@ -282,7 +283,7 @@ impl super::Watcher for Watcher {
 
     async fn start_watching_sub_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         state: SignedState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
@@ -295,7 +296,7 @@ impl super::Watcher for Watcher {
         self.start(state)
     }
 
-    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
+    async fn stop_watching(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<(), WatchError> {
         if !self.is_there(&ct).await {
             return Err(WatchError::Cancelled);
         }
@@ -310,7 +311,11 @@ impl super::Watcher for Watcher {
         }
     }
 
-    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
+    async fn resume(
+        &self,
+        ct: CancellationToken,
+        id: PaymentChannelId,
+    ) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
         if !self.is_there(&ct).await {
             return Err(WatchError::Cancelled);
         }
@@ -327,7 +332,11 @@ struct Publishing {
 }
 
 impl Publishing {
-    async fn keep(&self, ct: Ct, keep: impl FnOnce(&mut Kept) + Send) -> Result<(), PublishError> {
+    async fn keep(
+        &self,
+        ct: CancellationToken,
+        keep: impl FnOnce(&mut Kept) + Send,
+    ) -> Result<(), PublishError> {
         if !self.watcher.is_there(&ct).await {
             return Err(PublishError::Cancelled);
         }
@@ -345,11 +354,11 @@ impl Publishing {
 
 #[async_trait]
 impl Publisher for Publishing {
-    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+    async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError> {
         self.keep(ct, |kept| kept.states.push(state)).await
     }
 
-    async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
+    async fn preimage(&self, ct: CancellationToken, preimage: [u8; 32]) -> Result<(), PublishError> {
         self.keep(ct, |kept| kept.preimages.push(preimage)).await
     }
 }

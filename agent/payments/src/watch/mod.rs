@@ -49,10 +49,12 @@ use state::store::StoreError;
 use state::wire::settlement::{Params, Signed, Sub};
 use state::wire::swap_channel;
 
-pub use state::life::Ct;
+use tokio_util::sync::CancellationToken;
 
 pub use event::{AdjudicatorEvent, AdjudicatorEventKind};
 pub use late::LateRefutation;
+/// A token for cancelling the call to which it is passed.
+pub use tokio_util::sync::CancellationToken as Ct;
 
 /// The ID of a payment channel or sub-channel.
 pub type PaymentChannelId = bytes::Bytes;
@@ -102,7 +104,7 @@ pub trait Watcher: Send + Sync {
     /// Starts watching a payment channel. Has no effect on error.
     async fn start_watching_ledger_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         state: SignedState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
 
@@ -110,7 +112,7 @@ pub trait Watcher: Send + Sync {
     /// [`Swaps::watcher`](crate::swaps::Swaps::watcher); others return [`WatchError::MultiLedger`].
     async fn start_watching_multi_ledger_channel(
         &self,
-        _ct: Ct,
+        _ct: CancellationToken,
         _state: MultiLedgerState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError> {
         Err(WatchError::MultiLedger)
@@ -119,24 +121,28 @@ pub trait Watcher: Send + Sync {
     /// Starts watching a sub-channel of a watched payment channel.
     async fn start_watching_sub_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         state: SignedState,
     ) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
 
     /// Stops watching. A sub-channel that is not settled is still defended together with its parent.
-    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError>;
+    async fn stop_watching(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<(), WatchError>;
 
     /// Reconnects a client after a restart of either side. Events resume where the client stopped reading, and the
     /// client's earlier handles are closed.
-    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
+    async fn resume(
+        &self,
+        ct: CancellationToken,
+        id: PaymentChannelId,
+    ) -> Result<(StatesPub, AdjudicatorSub), WatchError>;
 }
 
 /// Registers states on the ordering channel.
 #[async_trait]
 pub trait Registerer: Send + Sync {
     /// Submits a single `Register` message containing the given states of a payment channel and its sub-channels.
-    async fn register(&self, ct: Ct, family: Vec<SignedState>) -> Result<(), SubmitError>;
+    async fn register(&self, ct: CancellationToken, family: Vec<SignedState>) -> Result<(), SubmitError>;
 }
 
 /// Subscribes to payment channel events.
@@ -146,14 +152,14 @@ pub trait EventSubscriber: Send + Sync {
     /// followed.
     async fn subscribe(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: PaymentChannelId,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError>;
 
     /// Streams all events for `id` whose [`number`](AdjudicatorEvent::number) is at least `first`.
     async fn subscribe_from(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: PaymentChannelId,
         first: u64,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError>;
@@ -167,9 +173,9 @@ pub struct StatesPub(Arc<dyn Publisher>);
 #[async_trait]
 pub trait Publisher: Send + Sync {
     /// See [`StatesPub::publish`].
-    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError>;
+    async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError>;
     /// See [`StatesPub::preimage`].
-    async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError>;
+    async fn preimage(&self, ct: CancellationToken, preimage: [u8; 32]) -> Result<(), PublishError>;
 }
 
 impl StatesPub {
@@ -178,13 +184,13 @@ impl StatesPub {
     }
 
     /// Publishes a complete state, which is durable when this returns. Idempotent.
-    pub async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+    pub async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError> {
         self.0.publish(ct, state).await
     }
 
     /// Publishes the preimage of an incoming lock, which is revealed only shortly before the lock expires. Must not be
     /// called for outgoing locks.
-    pub async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
+    pub async fn preimage(&self, ct: CancellationToken, preimage: [u8; 32]) -> Result<(), PublishError> {
         self.0.preimage(ct, preimage).await
     }
 }

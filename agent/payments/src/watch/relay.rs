@@ -4,9 +4,10 @@
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message as _;
+use tokio_util::sync::CancellationToken;
 
 use super::late::{LateRefutation, Report};
-use super::{AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, Ct, WatchError};
+use super::{AdjudicatorEvent, AdjudicatorEventKind, AdjudicatorSub, WatchError};
 use crate::wire::guard::Cursor;
 use state::fold::Writes;
 use state::store::{Store, StoreError};
@@ -23,7 +24,7 @@ pub(crate) struct Relay {
     /// If set, the error that ends the subscription after the most recently delivered event.
     late: Option<LateRefutation>,
     /// Cancelled when the subscription ends.
-    over: Ct,
+    over: CancellationToken,
 }
 
 /// Reads the cursor at key `record`. The default is the first event.
@@ -38,7 +39,7 @@ impl Relay {
         record: Vec<u8>,
         cursor: Cursor,
         events: BoxStream<'static, Report>,
-        over: Ct,
+        over: CancellationToken,
     ) -> Self {
         Self {
             store,

@@ -18,9 +18,9 @@ use relayer::proxy::{BackEndSettings, HttpProxy, RelayerProxySettings};
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
 use relayer::{ListenerSettings, RelayMeter, RelayMiner, StartStop as _};
 use services::store::Store;
-use services::watch::Ct;
 use settings::Listen;
 use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
 
 use crate::channel::{OneSession, SERVICE, supplier};
 use crate::load::{ARRIVED, CONNECTIONS, Pace, clock, send, sign};
@@ -82,7 +82,10 @@ pub(crate) async fn run() {
             "",
         );
     }
-    miner.stop(Ct::new()).await.expect("the miner stops");
+    miner
+        .stop(CancellationToken::new())
+        .await
+        .expect("the miner stops");
     for runtime in [behind, serving] {
         runtime.shutdown_background();
     }
@@ -166,7 +169,13 @@ async fn miner(channel: &Arc<OneSession>, back_end: SocketAddr, folder: &Path) -
         services: BTreeMap::from([(SERVICE.to_owned(), service)]),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(Arc::clone(channel) as _, supplier(), meter.clone(), settings);
+    let proxy = HttpProxy::new(
+        Arc::clone(channel) as _,
+        supplier(),
+        meter.clone(),
+        settings,
+        BTreeMap::new(),
+    );
     let proxy = Arc::new(proxy.expect("the settings are valid"));
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,
@@ -177,7 +186,10 @@ async fn miner(channel: &Arc<OneSession>, back_end: SocketAddr, folder: &Path) -
     };
     let sessions = LoggedSessions::new(parts, RelayerSessionsManagerSettings::default());
     let miner = RelayMiner::new(Arc::clone(&proxy) as _, Arc::new(EveryRelay), Arc::new(sessions));
-    miner.start(Ct::new()).await.expect("the miner starts");
+    miner
+        .start(CancellationToken::new())
+        .await
+        .expect("the miner starts");
     (miner, proxy.addresses()[0])
 }
 

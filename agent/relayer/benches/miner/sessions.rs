@@ -11,8 +11,8 @@ use relayer::mining::DifficultyMiner;
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
 use relayer::{Miner as _, RelayMeter, RelayerSessionsManager as _, RelaysObservable, StartStop as _};
 use services::store::Store;
-use services::watch::Ct;
 use services::wire::relay::{Relay, Request};
+use tokio_util::sync::CancellationToken;
 
 use crate::channel::{OneSession, TAG, request, supplier};
 use crate::row;
@@ -38,12 +38,18 @@ async fn measure(difficulty: u64) {
     };
 
     let (first, miner) = manager(&channel, &records, &files);
-    first.start(Ct::new()).await.expect("the manager starts");
+    first
+        .start(CancellationToken::new())
+        .await
+        .expect("the manager starts");
     let header = channel.header.clone();
     let served = stream::iter(0..RELAYS).map(move |number| relay(&request(&header, number, &[7; 32])));
     let begin = Instant::now();
-    first.insert_relays(miner.mined_relays(Ct::new(), RelaysObservable(served.boxed())));
-    first.stop(Ct::new()).await.expect("the manager stops");
+    first.insert_relays(miner.mined_relays(CancellationToken::new(), RelaysObservable(served.boxed())));
+    first
+        .stop(CancellationToken::new())
+        .await
+        .expect("the manager stops");
     report(
         "1,000,000 relays are mined and on disk after",
         format!("{:.1?}", begin.elapsed()),
@@ -53,7 +59,10 @@ async fn measure(difficulty: u64) {
 
     let (again, _) = manager(&channel, &records, &files);
     let begin = Instant::now();
-    again.start(Ct::new()).await.expect("the manager restarts");
+    again
+        .start(CancellationToken::new())
+        .await
+        .expect("the manager restarts");
     report("a restart takes", format!("{:.1?}", begin.elapsed()), "5 s");
     assert_eq!(again.status()[0].relays, RELAYS);
 
@@ -68,7 +77,10 @@ async fn measure(difficulty: u64) {
         again.status()[0].relays.to_string(),
         "about 1000000",
     );
-    again.stop(Ct::new()).await.expect("the manager stops");
+    again
+        .stop(CancellationToken::new())
+        .await
+        .expect("the manager stops");
 }
 
 fn manager(channel: &Arc<OneSession>, records: &Store, folder: &Path) -> (LoggedSessions, DifficultyMiner) {

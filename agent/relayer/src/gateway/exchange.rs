@@ -10,9 +10,9 @@ use http::header::{CONNECTION, CONTENT_LENGTH, HOST, TE};
 use http::{HeaderMap, HeaderValue, Request, Response, request};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use services::watch::Ct;
 use services::wire::relay::Request as Signing;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::pieces::Pieces;
@@ -240,7 +240,7 @@ impl Shared {
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONNECTION, HeaderValue::from_static("te")); // otherwise proxies may ignore `TE`
         headers.insert(&RELAY, signed.header());
-        let is_sent = Ct::new();
+        let is_sent = CancellationToken::new();
         is_sent.cancel(); // the body is in memory, so sending it takes negligible time
         let pending = lane.supplier.begin_request();
         let response = self.caller.call(request, &is_sent).await;

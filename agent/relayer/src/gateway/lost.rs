@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use http::{Method, Request, Uri};
-use services::watch::Ct;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::supplier::Supplier;
@@ -63,7 +63,7 @@ impl Shared {
         let mut request = Request::new(whole(Bytes::new()));
         *request.method_mut() = Method::HEAD;
         *request.uri_mut() = uri;
-        let is_sent = Ct::new();
+        let is_sent = CancellationToken::new();
         is_sent.cancel();
         let responded = timeout(PROBE_TIMEOUT, self.caller.call(request, &is_sent)).await;
         matches!(responded, Ok(Ok(_)))

@@ -282,7 +282,7 @@ impl Shared {
         let opening = self.channel.open_session(self.opening(&suppliers));
         match opening.await.map_err(failed)? {
             Code::Ok => Ok(true),
-            Code::Poor => Err(format!(
+            Code::InsufficientFunds => Err(format!(
                 "insufficient free stake in {}; next: stake more (`ordain-agent relay stake`)",
                 service.asset
             )),

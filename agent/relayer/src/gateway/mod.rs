@@ -52,11 +52,11 @@ use hyper::body::Incoming;
 use parking_lot::Mutex;
 use services::modules::relay::SUPPLIERS_MAX;
 use services::store::Store;
-use services::watch::Ct;
 use services::wire::relay::SessionHeader;
 use services::{Account, AccountKey};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::asset::{Role, ServiceAsset};
@@ -144,19 +144,14 @@ struct Shared {
     waiting: AtomicUsize,
     wanted: Notify,
     open_failure: watch::Sender<OpenFailure>,
-    over: Ct,
+    over: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl Relays {
-    /// Starts with the account's existing sessions, and pays only in the first asset seen for the service. Must be
-    /// called within a Tokio runtime.
-    pub fn start(parts: GatewayParts, settings: GatewaySettings) -> Result<Self, OptionError> {
-        Self::start_with_assets(parts, settings, GatewayAssets::default())
-    }
-
-    /// Like [`start`](Self::start), but with the assets that the operator specified.
-    pub fn start_with_assets(
+    /// Starts with the account's existing sessions. Pays only in the asset that `assets` specifies, or else in the first
+    /// asset seen for the service. Must be called within a Tokio runtime.
+    pub fn start(
         parts: GatewayParts,
         settings: GatewaySettings,
         assets: GatewayAssets,
@@ -197,7 +192,7 @@ impl Relays {
                 reason: "timed out waiting for a session to open".to_owned(),
                 until: Instant::now(),
             }),
-            over: Ct::new(),
+            over: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
         let keeping = Arc::clone(&shared);

@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::unfold;
 use parking_lot::Mutex;
-use services::watch::Ct;
 use services::wire::relay::{Relay, SessionHeader};
 use services::{Account, AccountKey};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use super::pieces::{PausedResponse, PausedResponses};
 use super::{RelayCounts, WAITING_MAX};
@@ -257,7 +257,7 @@ impl Admission {
 
 #[async_trait]
 impl StartStop for Admission {
-    async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         let mut binding = JoinSet::new();
         for asset in self.assets.values() {
             asset.load()?;
@@ -269,7 +269,7 @@ impl StartStop for Admission {
     }
 
     /// Refuses further requests.
-    async fn stop(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         self.end();
         Ok(())
     }

@@ -7,8 +7,8 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, HOST, LOCATI
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, request};
 use hyper::body::Incoming;
 use rustls::pki_types::CertificateDer;
-use services::watch::Ct;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::BackEndSettings;
 use crate::error::OptionError;
@@ -84,7 +84,7 @@ impl BackEnd {
         &self,
         head: request::Parts,
         body: Body,
-        is_sent: &Ct,
+        is_sent: &CancellationToken,
     ) -> Result<Response<Incoming>, CallError> {
         let client_host = head.headers.get(FORWARDED_HOST).cloned();
         let is_ambiguous = head.uri.path() == "/" && !self.has_slash;
@@ -105,7 +105,7 @@ impl BackEnd {
         &self,
         head: request::Parts,
         bytes: Bytes,
-        is_sent: &Ct,
+        is_sent: &CancellationToken,
     ) -> Result<(Response<Incoming>, bool), CallError> {
         let send = |with_slash| self.send(head.clone(), Body::Whole(bytes.clone()), with_slash, is_sent);
         let exact = send(false).await?;
@@ -126,7 +126,7 @@ impl BackEnd {
     async fn root_needs_slash(&self) -> bool {
         let (mut head, ()) = Request::new(()).into_parts();
         head.method = Method::OPTIONS;
-        let is_sent = Ct::new();
+        let is_sent = CancellationToken::new();
         is_sent.cancel();
         let probed = self.send_to_root(head, Bytes::new(), &is_sent).await;
         probed.is_ok_and(|(_, with_slash)| with_slash)
@@ -159,7 +159,7 @@ impl BackEnd {
         head: request::Parts,
         body: Body,
         root_has_slash: bool,
-        is_sent: &Ct,
+        is_sent: &CancellationToken,
     ) -> Result<Response<Incoming>, CallError> {
         let mut request = Request::new(());
         *request.method_mut() = head.method;
@@ -243,7 +243,10 @@ mod tests {
                 BackEnd::new(&BackEndSettings::new(&format!("http://{address}{path}")), &[]).unwrap();
             let (head, ()) = Request::get("/?a").body(()).unwrap().into_parts();
             let body = Body::Whole(Bytes::new());
-            let response = back_end.forward(head, body, &Ct::new()).await.unwrap();
+            let response = back_end
+                .forward(head, body, &CancellationToken::new())
+                .await
+                .unwrap();
             assert_eq!(response.headers()["line"], format!("GET {served}?a HTTP/1.1"));
             let streams_with_slash = back_end.has_slash || back_end.root_needs_slash().await;
             assert_eq!(streams_with_slash, served.ends_with('/'), "{path}");

@@ -36,7 +36,7 @@ use async_trait::async_trait;
 use metrics::Counter;
 use rustls::pki_types::CertificateDer;
 use services::AccountKey;
-use services::watch::Ct;
+use tokio_util::sync::CancellationToken;
 
 use crate::asset::ServiceAsset;
 use crate::channel::Channel;
@@ -138,17 +138,8 @@ impl Default for RelayerProxySettings {
 
 impl HttpProxy {
     /// Creates a proxy that signs responses with `key`. The sessions manager must use the same `meter`.
+    /// Each service in `assets` is restricted to sessions that pay in the service's asset.
     pub fn new(
-        channel: Arc<dyn Channel>,
-        key: AccountKey,
-        meter: RelayMeter,
-        settings: RelayerProxySettings,
-    ) -> Result<Self, OptionError> {
-        Self::with_assets(channel, key, meter, settings, BTreeMap::new())
-    }
-
-    /// Like [`new`](Self::new), but restricts each service in `assets` to sessions that pay in the service's asset.
-    pub fn with_assets(
         channel: Arc<dyn Channel>,
         key: AccountKey,
         meter: RelayMeter,
@@ -216,7 +207,7 @@ impl HttpProxy {
 #[async_trait]
 impl StartStop for HttpProxy {
     /// Starts all servers. On the first error, stops those already running.
-    async fn start(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
         self.admission.start(ct.clone()).await?;
         for (started, server) in self.servers.iter().enumerate() {
@@ -230,7 +221,7 @@ impl StartStop for HttpProxy {
     }
 
     /// Stops all servers, even if some fail to stop.
-    async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
         let stopped = stop_all(&self.servers, &ct).await;
         self.admission.end();
@@ -238,7 +229,7 @@ impl StartStop for HttpProxy {
     }
 }
 
-async fn stop_all(servers: &[Arc<dyn RelayServer>], ct: &Ct) -> Result<(), RelayError> {
+async fn stop_all(servers: &[Arc<dyn RelayServer>], ct: &CancellationToken) -> Result<(), RelayError> {
     let stopping = servers.iter().map(|server| server.stop(ct.clone()));
     joined(futures::future::join_all(stopping).await)
 }

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
-use services::watch::Ct;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::admission::{Admission, AdmittedRequest, OTHER_PAYLOAD};
 use super::back_end::{BackEnd, Body as Asked};
@@ -35,7 +35,7 @@ pub(super) type BackEnds = BTreeMap<String, BackEnd>;
 pub(super) struct HttpServer {
     relaying: RelayHandler,
     settings: ListenerSettings,
-    stop: Ct,
+    stop: CancellationToken,
     address: OnceLock<SocketAddr>,
     serving: Mutex<Option<JoinHandle<()>>>,
 }
@@ -49,7 +49,7 @@ impl HttpServer {
         Self {
             relaying: RelayHandler { admission, back_ends },
             settings,
-            stop: Ct::new(),
+            stop: CancellationToken::new(),
             address: OnceLock::new(),
             serving: Mutex::default(),
         }
@@ -63,7 +63,7 @@ impl HttpServer {
 
 #[async_trait]
 impl StartStop for HttpServer {
-    async fn start(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let opening = Listener::open(&self.settings);
         let listener = ct.run_until_cancelled(opening).await;
         let listener = listener.ok_or(RelayError::Cancelled)??;
@@ -74,7 +74,7 @@ impl StartStop for HttpServer {
         Ok(())
     }
 
-    async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, ct: CancellationToken) -> Result<(), RelayError> {
         self.stop.cancel();
         let serving = self.serving.lock().take();
         let Some(serving) = serving else {
@@ -120,7 +120,7 @@ impl RelayHandler {
             let why = "the path points outside the service; next: remove the '..' segments";
             return Ok(text(StatusCode::BAD_REQUEST, why));
         }
-        let (method, is_sent) = (head.method.clone(), Ct::new());
+        let (method, is_sent) = (head.method.clone(), CancellationToken::new());
         let hash = PayloadHash::of_request(&head.method, &head.uri);
         let body = check_body(back_end, hash, body, &admitted.request, &is_sent).await?;
         let response = match back_end.forward(head, body, &is_sent).await {
@@ -201,7 +201,7 @@ async fn check_body(
     mut hash: PayloadHash,
     body: Incoming,
     signed: &RelayRequest,
-    is_sent: &Ct,
+    is_sent: &CancellationToken,
 ) -> Result<Asked, RelayError> {
     let idle_time = back_end.idle_time();
     let expected = signed.request.payload_hash.clone();
@@ -231,7 +231,7 @@ async fn check_body(
 }
 
 /// Returns whether the back end has read the whole request. The back end may finish reading after it responds.
-async fn is_read(status: StatusCode, is_sent: &Ct) -> bool {
+async fn is_read(status: StatusCode, is_sent: &CancellationToken) -> bool {
     if is_sent.is_cancelled() {
         return true;
     }

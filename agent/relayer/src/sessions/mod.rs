@@ -37,10 +37,10 @@ use async_trait::async_trait;
 use metrics::Counter;
 use parking_lot::Mutex;
 use services::store::{Store, StoreError};
-use services::watch::Ct;
 use services::wire::relay::SessionHeader;
 use services::{Account, AccountKey};
 use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::channel::{Channel, ChannelError};
@@ -130,9 +130,10 @@ pub struct SessionStatus {
 }
 
 /// A sessions manager that stores relays in files.
-pub struct LoggedSessions(Arc<Shared>);
+pub struct LoggedSessions(Arc<SessionsManager>);
 
-struct Shared {
+/// The state that the tasks of a [`LoggedSessions`] share.
+struct SessionsManager {
     channel: Arc<dyn Channel>,
     key: AccountKey,
     account: Account,
@@ -146,10 +147,10 @@ struct Shared {
     /// Sessions that accept relays.
     active: tokio::sync::Mutex<Active>,
     /// Cancelled when no more relays will arrive. The writers then exit after writing the last relay.
-    stopping: Ct,
+    stopping: CancellationToken,
     writers: TaskTracker,
     /// Cancelled to stop everything else.
-    over: Ct,
+    over: CancellationToken,
     tasks: TaskTracker,
 }
 
@@ -198,7 +199,7 @@ impl LoggedSessions {
         settings: RelayerSessionsManagerSettings,
         trees: Arc<dyn SessionTrees>,
     ) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(SessionsManager {
             account: parts.key.account(),
             channel: parts.channel,
             key: parts.key,
@@ -209,9 +210,9 @@ impl LoggedSessions {
             settings,
             known: Mutex::default(),
             active: tokio::sync::Mutex::default(),
-            stopping: Ct::new(),
+            stopping: CancellationToken::new(),
             writers: TaskTracker::new(),
-            over: Ct::new(),
+            over: CancellationToken::new(),
             tasks: TaskTracker::new(),
         }))
     }
@@ -239,7 +240,7 @@ impl LoggedSessions {
 #[async_trait]
 impl StartStop for LoggedSessions {
     /// Reads the relays of active sessions, so no request is served twice.
-    async fn start(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let shared = Arc::clone(&self.0);
         let loading = self.0.blocking(move || shared.load());
         let loaded = ct.run_until_cancelled(loading).await;
@@ -260,7 +261,7 @@ impl StartStop for LoggedSessions {
     }
 
     /// Returns when all received relays are durable. Submitted messages stay in flight.
-    async fn stop(&self, ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, ct: CancellationToken) -> Result<(), RelayError> {
         self.0.stopping.cancel();
         self.0.writers.close();
         let written = ct.run_until_cancelled(self.0.writers.wait()).await;

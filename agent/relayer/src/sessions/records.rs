@@ -9,20 +9,20 @@ use smst::Root;
 
 use super::stage::{Stage, TreeRecord};
 use super::writer::{Active, ActiveTree};
-use super::{Shared, StepError};
+use super::{SessionsManager, StepError};
 use crate::channel::ChannelError;
 use crate::meter::SessionId;
 
 /// Key range of `relay/tree/{session}{supplier}`.
 const RECORDS: [&[u8]; 2] = [b"relay/tree/", b"relay/tree0"];
 
-impl Shared {
+impl SessionsManager {
     fn record_key(&self, id: &SessionId) -> Vec<u8> {
         [RECORDS[0], id, &self.account.0].concat()
     }
 
     /// Durably stores the record of a session.
-    pub(super) async fn note(&self, id: SessionId, record: TreeRecord) -> Result<(), StepError> {
+    pub(super) async fn save_record(&self, id: SessionId, record: TreeRecord) -> Result<(), StepError> {
         let write = Writes::from([(self.record_key(&id), Some(record.encode_to_vec()))]);
         self.records.write(write).await?;
         self.known.lock().insert(id, record);

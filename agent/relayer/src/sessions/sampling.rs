@@ -11,7 +11,7 @@ use services::modules::relay::{COMMIT, Sampler};
 use services::wire::relay::{Commit, SessionHeader, SessionTerms};
 use tokio::time::{sleep, timeout};
 
-use super::{Shared, StepError};
+use super::{SessionsManager, StepError};
 use crate::channel::{ChannelError, signed};
 use crate::meter::{SessionId, Skipped};
 
@@ -29,7 +29,7 @@ struct SkippedRecord {
     sessions: BTreeMap<String, Skipped>,
 }
 
-impl Shared {
+impl SessionsManager {
     /// Returns the session's sampler, or `None` if every relay counts.
     pub(super) fn sampler(&self, session: &[u8], terms: SessionTerms) -> Option<Sampler> {
         let derive = || Sampler::derive(&self.key, self.channel.tag(), session, terms.difficulty);

@@ -64,7 +64,7 @@ pub(super) enum Step {
     /// Flush the tree if necessary, and claim its root.
     Claim,
     /// Record that the claim is in a block.
-    Note,
+    RecordClaim,
     /// Prove the leaves requested by these challenges.
     Prove(Vec<Challenged>),
     /// Report the result and delete the files. `None` if the channel has removed the session.
@@ -91,7 +91,7 @@ pub(super) fn next(header: &SessionHeader, stage: Stage, seen: &ChannelView) -> 
     if !asked.is_empty() && seen.beat <= header.proof_end {
         return Some(Step::Prove(asked));
     }
-    (stage < Stage::Claimed).then_some(Step::Note)
+    (stage < Stage::Claimed).then_some(Step::RecordClaim)
 }
 
 /// Returns the last beat of a stage.
@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn included_claim_is_recorded_once() {
         let step = |stage| next(&header(), stage, &seen(25, Some(claimed(&[]))));
-        assert_eq!(step(Stage::Claiming), Some(Step::Note));
+        assert_eq!(step(Stage::Claiming), Some(Step::RecordClaim));
         assert_eq!(step(Stage::Claimed), None);
     }
 

@@ -18,14 +18,14 @@ use tokio::time::{Instant, sleep};
 
 use super::stage::{ChannelView, Stage, Step, TreeRecord, next};
 use super::tree::{SessionTree, TreeError};
-use super::{Shared, StepError};
+use super::{SessionsManager, StepError};
 use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::meter::SessionId;
 
 /// Polling interval while a claim waits for pending requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-impl Shared {
+impl SessionsManager {
     /// Starts the next steps of all sessions at each block, concurrently.
     pub(super) async fn run(self: &Arc<Self>) {
         let mut busy = BTreeSet::new();
@@ -42,7 +42,7 @@ impl Shared {
             });
             for (id, step) in found {
                 busy.insert(id);
-                steps.push(self.take(id, step));
+                steps.push(self.execute(id, step));
             }
             tokio::select! {
                 () = self.channel.beyond(now.height) => {}
@@ -61,8 +61,8 @@ impl Shared {
             if now.beat <= header.grace_end && record.stage() == Stage::Active {
                 return None;
             }
-            match self.see(&id, now) {
-                Ok(seen) => Some((id, next(&header, record.stage(), &seen)?)),
+            match self.channel_view(&id, now) {
+                Ok(view) => Some((id, next(&header, record.stage(), &view)?)),
                 Err(error) => {
                     tracing::warn!("session {}: {error}", hex::encode(id));
                     None
@@ -72,7 +72,7 @@ impl Shared {
         free.filter_map(step).collect()
     }
 
-    fn see(&self, id: &SessionId, now: ChainPosition) -> Result<ChannelView, ChannelError> {
+    fn channel_view(&self, id: &SessionId, now: ChainPosition) -> Result<ChannelView, ChannelError> {
         Ok(ChannelView {
             beat: now.beat,
             is_known: self.channel.session(id)?.is_some(),
@@ -81,11 +81,11 @@ impl Shared {
         })
     }
 
-    async fn take(&self, id: SessionId, step: Step) -> SessionId {
+    async fn execute(&self, id: SessionId, step: Step) -> SessionId {
         let record = self.known.lock().get(&id).cloned().unwrap_or_default();
-        let taken = match step {
+        let result = match step {
             Step::Claim => self.claim(id, record).await,
-            Step::Note => {
+            Step::RecordClaim => {
                 if record.root.is_empty() {
                     tracing::error!(
                         "session {}: another agent with this account's key has claimed it, so the requests \
@@ -98,7 +98,7 @@ impl Shared {
             Step::Prove(asked) => self.prove(id, record, asked).await,
             Step::Settle(outcome) => self.settle(id, record, outcome).await,
         };
-        if let Err(error) = taken {
+        if let Err(error) = result {
             tracing::warn!("session {}: {error}", hex::encode(id));
             sleep(self.settings.pause).await;
         }
@@ -114,7 +114,7 @@ impl Shared {
             }
             record.root = Bytes::copy_from_slice(&root.0);
             record.stage = Stage::Claiming as i32;
-            self.note(id, record.clone()).await?;
+            self.save_record(id, record.clone()).await?;
         }
         let sum = Root::from_bytes(&record.root).map_or(0, |root| root.sum());
         let bond = record.terms().bond(&header, sum, self.channel.rules());
@@ -129,7 +129,7 @@ impl Shared {
         let key = [b"relay/claim/", &id[..]].concat();
         match self.send(&key, message, header.claim_end, "claim").await? {
             Code::Ok | Code::Same => self.claimed(id, record).await,
-            Code::Poor => Err(StepError::Refused(format!(
+            Code::InsufficientFunds => Err(StepError::Refused(format!(
                 "the claim needs a bond of {bond} {}, but the free stake is insufficient; next: stake more \
                  (`ordain-agent relay stake`) before the deadline shown by `ordain-agent relay status`",
                 header.asset
@@ -168,7 +168,7 @@ impl Shared {
     async fn claimed(&self, id: SessionId, mut record: TreeRecord) -> Result<(), StepError> {
         self.meter.release_bond(&id);
         record.stage = Stage::Claimed as i32;
-        self.note(id, record).await
+        self.save_record(id, record).await
     }
 
     async fn prove(
@@ -178,11 +178,11 @@ impl Shared {
         asked: Vec<Challenged>,
     ) -> Result<(), StepError> {
         let header = record.header.clone().unwrap_or_default();
-        let proofs = self.show(id, &record, asked).await?;
+        let proofs = self.build_proofs(id, &record, asked).await?;
         for (proof, last_leaf) in proofs {
             record.stage = Stage::Proving as i32;
             record.proof = last_leaf;
-            self.note(id, record.clone()).await?;
+            self.save_record(id, record.clone()).await?;
             let message = Kind::Proof(signed(&self.key, PROOF, self.channel.tag(), &proof));
             let key = [b"relay/proof/", &id[..], &proof.challenger[..]].concat();
             let code = self.send(&key, message, header.proof_end, "proof").await?;
@@ -207,7 +207,7 @@ impl Shared {
     /// Builds the proof for each challenge, and returns it with its encoded last leaf. Each proof is first verified in
     /// the same way as on the channel: an invalid proof forfeits the bond immediately, whereas withholding the proof
     /// gives the operator time to repair the disk.
-    pub(super) async fn show(
+    pub(super) async fn build_proofs(
         &self,
         id: SessionId,
         record: &TreeRecord,
@@ -218,7 +218,7 @@ impl Shared {
         let tag = *self.channel.tag();
         let claimed = self.channel.claimed(&id, self.account)?.unwrap_or_default();
         let sample = self.channel.sample(&id, self.account)?.unwrap_or_default();
-        let showing = self.blocking(move || {
+        let building = self.blocking(move || {
             let mut tree = open()?;
             if tree.get_claim_root() != Root::from_bytes(&claimed.root) {
                 let text = "cannot prove the claim: its root does not match the local tree; either the data was \
@@ -250,7 +250,7 @@ impl Shared {
             };
             asked.iter().map(proof).collect()
         });
-        showing.await
+        building.await
     }
 
     async fn settle(
@@ -260,7 +260,7 @@ impl Shared {
         outcome: Option<Settled>,
     ) -> Result<(), StepError> {
         record.stage = Stage::Settled as i32;
-        self.note(id, record.clone()).await?;
+        self.save_record(id, record.clone()).await?;
         self.report(&id, &record, outcome);
         self.meter.release_bond(&id);
         self.meter.close(&id);

@@ -56,7 +56,7 @@ impl Agent {
             ..RelayerSessionsManagerSettings::default()
         };
         let sessions = LoggedSessions::new(parts, settings);
-        sessions.start(Ct::new()).await.unwrap();
+        sessions.start(CancellationToken::new()).await.unwrap();
         let (relays, mined) = mpsc::unbounded_channel();
         let mined = stream::unfold(mined, |mut mined| async move {
             let next = mined.recv().await?;
@@ -97,7 +97,7 @@ impl Run {
 
     /// Stops the run as a crash would, except that writes in progress complete.
     async fn stop(self) {
-        self.sessions.stop(Ct::new()).await.unwrap();
+        self.sessions.stop(CancellationToken::new()).await.unwrap();
     }
 
     fn stage(&self) -> Option<Stage> {
@@ -179,7 +179,7 @@ async fn restart_in_any_stage_preserves_the_outcome() {
     run.stop().await;
 
     agent.channel.set_beat(session.grace_end + 1);
-    agent.channel.refuse(Some(Code::Poor));
+    agent.channel.refuse(Some(Code::InsufficientFunds));
     let run = agent.start().await; // within the window, without success
     wait_until("it is tried", async || agent.channel.kinds().len() > 1).await;
     run.stop().await;
@@ -211,7 +211,7 @@ async fn rejected_claim_keeps_its_tree() {
     let session = agent.channel.open(1000);
     let run = agent.start().await;
     run.serve(&session, 0..10).await;
-    agent.channel.refuse(Some(Code::Poor));
+    agent.channel.refuse(Some(Code::InsufficientFunds));
     agent.channel.set_beat(session.grace_end + 1);
     wait_until("it is tried again", async || agent.channel.kinds().len() > 2).await;
     agent.channel.refuse(None);
@@ -296,7 +296,7 @@ async fn requests_in_flight_after_the_grace_period_are_claimed() {
         );
         let admission = Arc::new(admission);
         run.sessions
-            .insert_relays(EveryRelay.mined_relays(Ct::new(), admission.served_relays()));
+            .insert_relays(EveryRelay.mined_relays(CancellationToken::new(), admission.served_relays()));
         run.serve(&session, 0..finished).await;
         let admit = |number| admission.admit(sign(&session, number, (&http::Method::GET, "/"), b""));
         let _stalled: Vec<_> = (finished..3).map(|number| admit(number).unwrap()).collect();
@@ -396,7 +396,12 @@ async fn invalid_leaf_is_not_submitted_as_proof() {
     };
     let mut refused = 0;
     for number in 0..6 {
-        match run.sessions.0.show(id, &record, vec![asked(number)]).await {
+        match run
+            .sessions
+            .0
+            .build_proofs(id, &record, vec![asked(number)])
+            .await
+        {
             Ok(proofs) => assert_eq!(proofs[0].0.leaves.len(), 8),
             Err(StepError::Refused(_)) => refused += 1,
             Err(error) => panic!("{error}"),
@@ -429,7 +434,7 @@ async fn claim_made_by_another_run_is_not_proven() {
     let session = agent.channel.open(1000);
     let run = agent.start().await;
     run.serve(&session, 0..5).await;
-    agent.channel.refuse(Some(Code::Poor));
+    agent.channel.refuse(Some(Code::InsufficientFunds));
     agent.channel.set_beat(session.grace_end + 1);
     wait_until("it is tried", async || !agent.channel.kinds().is_empty()).await;
     let other = expected(&session, 0..3);
@@ -441,7 +446,7 @@ async fn claim_made_by_another_run_is_not_proven() {
         numbers: vec![0; 8],
         ..Challenged::default()
     };
-    let shown = run.sessions.0.show(id, &record, vec![asked]).await;
+    let shown = run.sessions.0.build_proofs(id, &record, vec![asked]).await;
     assert!(matches!(shown, Err(StepError::Refused(_))));
 }
 
@@ -489,7 +494,10 @@ async fn miner_passes_on_only_relays_that_meet_the_difficulty() {
     let all = (0..100).map(|number| mined(&exact, number)).collect();
     for (session, expected) in [(&sampled, sample_of(&sampled, 100)), (&exact, all)] {
         let served: Vec<_> = (0..100).map(|number| mined(session, number).relay).collect();
-        let passed = miner.mined_relays(Ct::new(), RelaysObservable(stream::iter(served).boxed()));
+        let passed = miner.mined_relays(
+            CancellationToken::new(),
+            RelaysObservable(stream::iter(served).boxed()),
+        );
         assert_eq!(passed.0.collect::<Vec<_>>().await, expected);
     }
 }

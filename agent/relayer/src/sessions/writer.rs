@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::stage::{Stage, TreeRecord};
 use super::tree::{SessionTree, TreeError};
-use super::{Shared, StepError};
+use super::{SessionsManager, StepError};
 use crate::contracts::{MinedRelay, MinedRelaysObservable};
 use crate::meter::SessionId;
 
@@ -36,7 +36,7 @@ pub(super) struct ActiveTree {
     sampler: Option<Sampler>,
 }
 
-impl Shared {
+impl SessionsManager {
     /// Writes relays until the stream ends, or the manager stops and all received relays are written.
     pub(super) async fn write_loop(self: Arc<Self>, mined: MinedRelaysObservable) {
         let mut mined = mined.0.fuse();
@@ -169,7 +169,7 @@ impl Shared {
         };
         let (header, terms) = (record.header.clone().unwrap_or_default(), record.terms());
         // Store the record before creating the tree, because a tree without a record is treated as a leftover.
-        self.note(id, record).await?;
+        self.save_record(id, record).await?;
         let trees = Arc::clone(&self.trees);
         let opening = self.blocking(move || {
             let tree = if is_known {

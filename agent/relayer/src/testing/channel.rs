@@ -260,7 +260,7 @@ impl State {
         let root = Root::from_bytes(&claim.root).unwrap();
         let bond = self.terms[&part.0].bond(&self.sessions[&part.0], root.sum(), RulesVersion::NEWEST);
         if self.stakes.get(&part.1).is_none_or(|staked| staked.free() < bond) {
-            return Code::Poor;
+            return Code::InsufficientFunds;
         }
         if let Some(existing) = self.claims.get(&part) {
             return if existing.root == claim.root {

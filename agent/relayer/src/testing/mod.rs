@@ -15,9 +15,9 @@ use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use services::AccountKey;
-use services::watch::Ct;
 use services::wire::relay::{Request as Signing, SessionHeader};
 use tokio::net::TcpSocket;
+use tokio_util::sync::CancellationToken;
 
 use crate::relay::{PayloadHash, RELAY, RelayRequest};
 use crate::web::Body;
@@ -78,7 +78,7 @@ pub(crate) async fn send_request(
 }
 
 pub(crate) async fn send(request: Request<Body>) -> Result<Response<Incoming>, CallError> {
-    let is_sent = Ct::new();
+    let is_sent = CancellationToken::new();
     is_sent.cancel();
     CALLER.with(Caller::clone).call(request, &is_sent).await
 }

@@ -14,8 +14,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::pki_types::CertificateDer;
 use sdk::tls::ClientTls;
-use services::watch::Ct;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::body::Body;
 use super::reach::{AllowedTargets, Resolver};
@@ -101,7 +101,7 @@ impl Caller {
     pub(crate) async fn call(
         &self,
         request: Request<Body>,
-        is_sent: &Ct,
+        is_sent: &CancellationToken,
     ) -> Result<Response<Incoming>, CallError> {
         let taken = Arc::new(AtomicU64::new(0));
         let request = if is_sent.is_cancelled() {
@@ -122,7 +122,7 @@ impl Caller {
     }
 
     /// Completes when the server has exceeded a timeout.
-    async fn timed_out(&self, is_sent: &Ct, taken: &AtomicU64) -> CallError {
+    async fn timed_out(&self, is_sent: &CancellationToken, taken: &AtomicU64) -> CallError {
         let Timeouts { answer, idle, .. } = self.timeouts;
         // The client's own pauses are limited to `idle`, so a longer stall is caused by the server.
         let (delay, mut before) = (2 * idle, 0);

@@ -12,8 +12,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioTimer;
 use metrics::Counter;
-use services::watch::Ct;
 use settings::{Listen, ServerTls};
+use tokio_util::sync::CancellationToken;
 
 use super::body::Body;
 use super::flush::{FlushCallback, FlushObserver};
@@ -96,7 +96,7 @@ impl Listener {
 
     /// Serves until `stop` is cancelled. Pending requests then get a few seconds to finish. All connections are closed
     /// when this returns.
-    pub(crate) async fn serve(self, responses: impl Handler, stop: Ct) {
+    pub(crate) async fn serve(self, responses: impl Handler, stop: CancellationToken) {
         let mut http1 = http1::Builder::new();
         http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME);
         let connection_stop = stop.clone();
@@ -118,7 +118,7 @@ async fn serve_connection(
     http1: &http1::Builder,
     connection: Connection,
     responses: impl Handler,
-    stop: &Ct,
+    stop: &CancellationToken,
 ) {
     let (is_surplus, out) = (connection.is_surplus(), FlushCallback::default());
     let stream = FlushObserver::new(connection, out.clone());

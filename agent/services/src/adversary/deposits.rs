@@ -171,7 +171,7 @@ impl Episode {
                 Step::Forget => drop(self.voters[at].listener.events.remove(&id)),
                 Step::Say(cast) => {
                     let event = Waiting {
-                        said: Some(cast),
+                        vote: Some(cast),
                         ..event
                     };
                     self.send((name, id.clone(), cast), &event);

@@ -252,7 +252,7 @@ fn changes(random: &mut StdRng, member: &Pair) -> Vec<Request> {
     }
     for count in 1..=changes.len() {
         if next_state(complete, &changes[..count]).is_none() {
-            changes[count - 1].set_verdict(Verdict::Poor);
+            changes[count - 1].set_verdict(Verdict::InsufficientFunds);
         }
     }
     changes

@@ -11,6 +11,7 @@ use super::orders::RESULT_TIMEOUT;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Code, Source as _, record_key};
 use state::modules::{Rules, setup};
+use state::operations::Pending;
 use state::store::{Store, StoreError, View};
 use state::wire::setup::Setup;
 
@@ -78,8 +79,8 @@ impl Member {
         let submitter = &self.0.submitter;
         let hash = Sha256::digest(data);
         let key = [KEYS, module.as_bytes(), b"/", &hash[..]].concat();
-        let open = submitter.open().into_iter();
-        let others = open.filter(|(open, _)| open.starts_with(KEYS) && *open != key);
+        let open = submitter.open(Pending::All).into_iter();
+        let others = open.filter(|open| open.key.starts_with(KEYS) && open.key != key);
         if others.count() >= OPEN_MAX {
             return Err(MessageError::TooMany);
         }

@@ -31,29 +31,27 @@ use sdk::{Client, ConnectionFile, Options};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use payments::arbitrator::{self, ArbError, ChainArbitrator};
 pub use payments::links::MemberTls;
-use payments::links::{Links, ServeGuardedAccount, guarded_as};
+use payments::links::{Links, ServeGuarded, guarded_as};
 use payments::watch::channel::Events;
 use payments::watch::local::Watcher;
-use payments::watch::{Ct, guard, remote};
+use payments::watch::{guard, remote};
 use payments::{Guards, Parts};
 use state::account::{Account, AccountKey, ChannelTag};
 use state::fold::{Code, Fold, FoldError};
-use state::life::TaskGroup;
 use state::modules::{Rules, RulesVersion, setup};
 use state::replica::{Replica, ReplicaError, history};
 use state::store::{Store, StoreError, View, format};
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 use state::ticker;
 use state::wire::setup::{Setup, SetupMessage, SignedSetup, setup_message};
 use votes::Listeners;
 
-#[allow(deprecated, reason = "the old names remain exported")]
-pub use crate::payments::Received;
 pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
-#[doc(hidden)]
 pub use money::AssetOrder;
 pub use options::MemberOptions;
 pub use orders::OpenOrder;
@@ -204,7 +202,7 @@ impl Member {
         let retention = options.retention;
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
         let account = Some(settings.key.account());
-        let replica = Replica::start_for(
+        let replica = Replica::start(
             account,
             client.clone(),
             &genesis,
@@ -357,7 +355,7 @@ async fn start_payments(
 ) -> Result<(Payments, ChainArbitrator), MemberError> {
     let (config, current_config) = watch::channel(Arc::clone(&replica.position().borrow().config));
     tasks.spawn(follow_config(replica.clone(), config));
-    let (links, peer_events) = Links::in_organisation(
+    let (links, peer_events) = Links::new(
         organisation,
         tasks.clone(),
         settings.key.clone(),
@@ -387,7 +385,7 @@ async fn start_payments(
         )
         .await?;
     }
-    let elsewhere = settings.guards.iter().map(|address| {
+    let remote = settings.guards.iter().map(|address| {
         let (parsed, links): (sdk::Address, _) = (address.parse()?, links.clone());
         let connect = move || {
             let (address, links) = (parsed.clone(), links.clone());
@@ -397,9 +395,9 @@ async fn start_payments(
         Ok(remote::Watcher::new(address, store, events, connect))
     });
     let guards = Guards {
-        life: tasks.clone(),
+        tasks: tasks.clone(),
         own: guard.clone(),
-        elsewhere: elsewhere.collect::<Result<_, MemberError>>()?,
+        remote: remote.collect::<Result<_, MemberError>>()?,
         without: settings.without_guard,
     };
     let guarding = (replica.clone(), submitter.clone(), organisation.to_owned());
@@ -407,7 +405,7 @@ async fn start_payments(
     let keep = |(name, address): (&String, &String)| Ok((name.clone(), links.keep(address)?));
     let partners = settings.partners.iter().map(keep);
     let parts = Parts {
-        life: tasks.clone(),
+        tasks: tasks.clone(),
         key: settings.key.clone(),
         replica: replica.clone(),
         submitter: submitter.clone(),
@@ -415,14 +413,15 @@ async fn start_payments(
         partners: partners.collect::<Result<_, MemberError>>()?,
         links,
         guards,
-        heard: peer_events,
+        peer_events,
+        addresses: settings.partners.clone(),
         terms: settings.terms.clone(),
+        unknown_channels: options.unknown_channels,
+        confirmations: options.guard_confirmations.unwrap_or(NonZeroUsize::MIN),
     };
-    let confirmations = options.guard_confirmations.unwrap_or(NonZeroUsize::MIN);
-    let payments =
-        Payments::start_with_addresses(parts, options.unknown_channels, confirmations, &settings.partners)?;
+    let payments = Payments::start(parts)?;
     let parts = arbitrator::Parts {
-        life: tasks.clone(),
+        tasks: tasks.clone(),
         key: settings.key.clone(),
         replica: replica.clone(),
         submitter: submitter.clone(),
@@ -431,13 +430,13 @@ async fn start_payments(
         payments: Arc::new(payments.clone()),
     };
     let arbitrator = ChainArbitrator::with_extensions(parts, options.arbitrator);
-    arbitrator.start(Ct::new()).await?;
+    arbitrator.start(CancellationToken::new()).await?;
     tasks.spawn(payments.clone().serve_closes(arbitrator.clone()));
     Ok((payments, arbitrator))
 }
 
 /// Serves as guard only for the organisations in `guard_for`.
-fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount {
+fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuarded {
     let (guard, guard_for) = (guard.clone(), Arc::new(guard_for));
     Arc::new(move |stream, organisation, account| {
         let (guard, guard_for) = (guard.clone(), Arc::clone(&guard_for));
@@ -452,18 +451,14 @@ fn serve_guarded(guard: &Watcher, guard_for: Vec<String>) -> ServeGuardedAccount
                 let _ = remote::refuse(stream, &reason).await; // the client may have disconnected
                 return;
             };
-            if let Err(error) = remote::serve_account(stream, &organisation, account, &guard).await {
+            if let Err(error) = remote::serve(stream, &organisation, account, &guard).await {
                 tracing::debug!("the guard connection from {organisation} was closed: {error}");
             }
         })
     })
 }
 
-async fn listen(
-    links: &Links,
-    address: SocketAddr,
-    guarded: &ServeGuardedAccount,
-) -> Result<(), MemberError> {
+async fn listen(links: &Links, address: SocketAddr, guarded: &ServeGuarded) -> Result<(), MemberError> {
     #[cfg(feature = "simulation")]
     if links.listen_simulated(guarded) {
         return Ok(());
@@ -477,7 +472,7 @@ async fn listen(
         }
     };
     links
-        .listen_for_accounts(listener, guarded)
+        .listen(listener, guarded)
         .map_err(|error| failed(error.to_string()))
 }
 

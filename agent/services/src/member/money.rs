@@ -79,22 +79,9 @@ impl Member {
         self.send_signed(ticket, purpose, body, message).await
     }
 
-    /// Queues an order if `check` accepts it, given the new order and all pending orders. No other order is queued in
-    /// between. The returned future sends the order, and its outcome is stored under `key`.
-    #[doc(hidden)]
+    /// Queues an order if `check` accepts it, given the new order and the pending orders that `among` includes. No other
+    /// order is queued in between. The returned future sends the order, and its outcome is stored under `key`.
     pub fn queue<'a, E>(
-        &'a self,
-        order: AssetOrder<'a>,
-        (asset, amount): (&'a str, u64),
-        key: Option<Key>,
-        check: impl FnOnce(&OpenOrder, Vec<OpenOrder>) -> Result<(), E>,
-    ) -> Result<BoxFuture<'a, Result<Code, MemberError>>, E> {
-        self.queue_among(order, (asset, amount), key, Pending::All, check)
-    }
-
-    /// Like [`queue`](Self::queue), but `check` gets only the pending orders that `among` includes.
-    #[doc(hidden)]
-    pub fn queue_among<'a, E>(
         &'a self,
         order: AssetOrder<'a>,
         (asset, amount): (&'a str, u64),
@@ -132,7 +119,9 @@ impl Member {
     }
 
     async fn send(&self, order: AssetOrder<'_>, asset: &str, amount: u64) -> Result<Code, MemberError> {
-        let Ok(sending) = self.queue(order, (asset, amount), None, |_, _| Ok::<_, Infallible>(()));
+        let Ok(sending) = self.queue(order, (asset, amount), None, Pending::All, |_, _| {
+            Ok::<_, Infallible>(())
+        });
         sending.await
     }
 

@@ -150,7 +150,7 @@ impl Member {
 
     pub(super) fn open_orders_with(&self, queue: &Queue, among: Pending) -> Vec<OpenOrder> {
         let last_error = self.0.replica.position().borrow().trouble.clone();
-        let open = self.0.submitter.open_messages_among(among);
+        let open = self.0.submitter.open(among);
         let orders = open
             .iter()
             .filter_map(|open| OpenOrder::from_message(open, last_error.as_deref()));

@@ -58,7 +58,7 @@ impl Member {
     }
 
     async fn watched(&self, id: &PaymentChannelId) -> Result<Watched, MessageError> {
-        let kept = self.watcher().kept(id).await;
+        let kept = self.watcher().record(id).await;
         // For a sub-channel, the watcher returns its parent's record.
         let is_it = |kept: &Watched| {
             kept.params

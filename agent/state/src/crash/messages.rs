@@ -15,11 +15,12 @@ use tokio::time::{sleep, timeout};
 use super::disk::Disk;
 use super::{cuts, open};
 use crate::fold::{Code, Source as _};
-use crate::life::TaskGroup;
 use crate::modules::{Rules, clock, setup};
+use crate::operations::Pending;
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::submit::Submitter;
+use crate::tasks::TaskGroup;
 use crate::testing::{Chain, MATERIAL, client, client_of};
 use crate::wire::clock::{ClockMessage, Wake, clock_message};
 use crate::wire::replica::Submission;
@@ -45,7 +46,8 @@ impl Agent {
         let task_group = TaskGroup::default();
         let state = Store::on(InMemoryBackend::new(), Path::new("state")).unwrap();
         let rules = Rules::default();
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let replica =
+            Replica::start(None, client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
         let submitter = Submitter::start(client, replica, own.clone(), task_group.clone()).unwrap();
         Self {
             task_group,
@@ -74,7 +76,7 @@ impl Agent {
     }
 
     async fn wait_until_all_are_in_a_block(&self) {
-        while !self.submitter.open().is_empty() {
+        while !self.submitter.open(Pending::All).is_empty() {
             sleep(POLL_INTERVAL).await;
         }
     }

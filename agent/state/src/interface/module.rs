@@ -62,7 +62,7 @@ pub enum Code {
     /// The sender is not authorised.
     Denied = 4,
     /// Insufficient free funds.
-    Poor = 5,
+    InsufficientFunds = 5,
     Early = 6,
     Late = 7,
     /// The referenced object does not exist.
@@ -84,7 +84,7 @@ impl Code {
         (Self::Bad, "BAD"),
         (Self::BadSignature, "BAD_SIGNATURE"),
         (Self::Denied, "DENIED"),
-        (Self::Poor, "POOR"),
+        (Self::InsufficientFunds, "POOR"),
         (Self::Early, "EARLY"),
         (Self::Late, "LATE"),
         (Self::Unknown, "UNKNOWN"),

@@ -105,9 +105,12 @@ fn issue(
     if issue.number != total.next_issue || was_rejected(state, message) {
         return Err(Code::OldNumber);
     }
-    total.amount = total.amount.checked_add(issue.amount).ok_or(Code::Poor)?;
+    total.amount = total
+        .amount
+        .checked_add(issue.amount)
+        .ok_or(Code::InsufficientFunds)?;
     if total.amount > issuer.limit {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     let issuer = OrgPrincipal::of(&issuer.organisation, block.rules);
     if message.claimed_organisation().as_deref() != Some(issuer.organisation) {
@@ -374,7 +377,7 @@ pub fn give(state: &mut StateTx<'_>, account: Account, asset: &str, amount: u64)
     let module = state.module();
     state.within(NAME, |state| {
         let held = held(state, module, asset);
-        let held = held.checked_sub(amount).ok_or(Code::Poor)?;
+        let held = held.checked_sub(amount).ok_or(Code::InsufficientFunds)?;
         let entry = Entry::new(module, None, "");
         book(state, account, asset, Change::In(amount), &entry)?;
         state.write(&held_key(module, asset), &held);
@@ -431,7 +434,11 @@ fn book(
     let before = balance(state, account, asset);
     let (after, taken, given) = match change {
         Change::In(amount) => (before.checked_add(amount).ok_or(Code::Bad)?, 0, amount),
-        Change::Out(amount) => (before.checked_sub(amount).ok_or(Code::Poor)?, amount, 0),
+        Change::Out(amount) => (
+            before.checked_sub(amount).ok_or(Code::InsufficientFunds)?,
+            amount,
+            0,
+        ),
     };
     if after == before {
         return Ok(());

@@ -210,7 +210,7 @@ mod tests {
                     until_beat: time.as_secs(),
                 };
                 let kind = Some(Kind::Wake(wake));
-                assert_eq!(chain.say(NAME, &ClockMessage { kind }), code, "{rules:?}");
+                assert_eq!(chain.submit(NAME, &ClockMessage { kind }), code, "{rules:?}");
             }
         }
     }

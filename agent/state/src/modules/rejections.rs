@@ -162,7 +162,7 @@ mod tests {
             for order in orders {
                 let mut chain = Chain::with(Rules::default(), |setup| rules.name_in(setup));
                 let order = order(&chain);
-                assert_eq!(chain.send(vec![order.clone()]), [Code::Poor]);
+                assert_eq!(chain.send(vec![order.clone()]), [Code::InsufficientFunds]);
                 chain.issue(key(1).account(), 50);
                 assert_eq!(chain.send(vec![order]), [replayed], "{rules:?}");
             }
@@ -188,7 +188,7 @@ mod tests {
         let mut chain = Chain::new(Rules::default());
         let before = chain.state.len();
         let orders = (0..5).map(|number| transfer(&chain, &key(1), number)).collect();
-        assert_eq!(chain.send(orders), [Code::Poor; 5]);
+        assert_eq!(chain.send(orders), [Code::InsufficientFunds; 5]);
         assert_eq!(chain.state.len(), before + 1);
     }
 
@@ -215,7 +215,7 @@ mod tests {
     fn issue_over_the_limit_stays_rejected_after_a_raise() {
         let mut chain = Chain::with(Rules::default(), |setup| set_issuer(setup, "bank", 5));
         let message = envelope(&chain, issue(EURO, 10));
-        assert_eq!(chain.send(vec![message.clone()]), [Code::Poor]);
+        assert_eq!(chain.send(vec![message.clone()]), [Code::InsufficientFunds]);
         change_setup(&mut chain, |setup| set_issuer(setup, "bank", 50));
         assert_eq!(chain.send(vec![message]), [Code::OldNumber]);
         chain.issue(key(1).account(), 10);

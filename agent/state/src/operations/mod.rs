@@ -94,16 +94,12 @@ pub enum KeyError {
         "the key {0:?} belongs to an operation with other arguments; repeat that operation exactly, or choose a new key"
     )]
     OtherArguments(String),
-    #[deprecated(note = "never returned: each payment channel limits its own keys")]
-    #[error("too many operations with a key are undecided; repeat the call later")]
-    TooMany,
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 /// The pending operations among which a duplicate is searched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Pending {
     All,
     WithoutChosenKey,
@@ -224,7 +220,6 @@ impl Keys {
     }
 
     /// Returns what the operation with this key pays, if that is stored.
-    #[doc(hidden)]
     pub fn paid(&self, name: &str) -> Result<Option<Paid>, StoreError> {
         Ok(self.read(name)?.and_then(|record| record.paid))
     }
@@ -354,19 +349,16 @@ impl Key {
     }
 
     /// Whether the caller has declared that this key distinguishes its operation, unlike a [`random_key`].
-    #[doc(hidden)]
     pub fn is_chosen(&self) -> bool {
         self.0.is_chosen.load(Ordering::Relaxed)
     }
 
     /// Call this before the operation is queued.
-    #[doc(hidden)]
     pub fn set_chosen(&self, is_chosen: bool) {
         self.0.is_chosen.store(is_chosen, Ordering::Relaxed);
     }
 
     /// Call this before the operation is queued.
-    #[doc(hidden)]
     pub fn set_paid(&self, paid: Paid) {
         *self.0.paid.lock() = Some(paid);
     }

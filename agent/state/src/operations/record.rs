@@ -34,17 +34,16 @@ pub(super) struct Record {
     /// The submitter's description of an order whose rejection was not final.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(super) replayable: Option<Bytes>,
-    /// Absent up to 0.5.0, whose generated keys look like chosen ones.
+    /// In a record without this field, a generated key looks like a chosen one.
     #[prost(bool, tag = "9")]
     pub(super) is_chosen: bool,
-    /// Absent up to 0.6.0, and once the operation has failed.
+    /// Absent once the operation has failed. Other stored records can lack it too.
     #[prost(message, optional, tag = "10")]
     pub(super) paid: Option<Paid>,
 }
 
 /// An operation's amount and recipient. A repeated call reports this even if the recipient's name has changed owners.
 #[derive(Clone, PartialEq, prost::Message)]
-#[doc(hidden)]
 pub struct Paid {
     /// The recipient's account.
     #[prost(bytes = "bytes", tag = "1")]

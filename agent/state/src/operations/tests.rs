@@ -35,7 +35,7 @@ async fn concurrent_call_waits_for_the_first_outcome() {
     let mut second = Box::pin(repeated(&keys, "may"));
     assert!((&mut second).now_or_never().is_none());
     let rejected = Outcome::Failed {
-        code: Some(Code::Poor),
+        code: Some(Code::InsufficientFunds),
         reason: "the account has 5 eur".to_owned(),
     };
     first.finish(&rejected).await.unwrap();
@@ -116,7 +116,7 @@ async fn operation_removed_without_a_result_is_reported_as_lost() {
     let key = new(&keys, "may").await;
     write(&store, |writes| key.bind(b"order/7", writes)).await;
     assert_eq!(key.decision().unwrap(), None);
-    // Version 0.4.0 has stored the same record.
+    // Stored data can contain this record.
     write(&store, |writes| key.decide(&in_flight(), writes)).await;
     assert_eq!(key.decision().unwrap(), Some(Outcome::Lost));
     drop(key);

@@ -612,10 +612,6 @@ impl From<SourceError> for ReplicaError {
     }
 }
 
-/// The former name of [`BlockApplier`].
-#[deprecated(note = "renamed to `BlockApplier`")]
-pub type Keeper = BlockApplier;
-
 #[cfg(test)]
 mod tests {
     use super::*;

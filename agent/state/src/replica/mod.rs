@@ -32,19 +32,18 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::account::{Account, ChannelTag};
 use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
-use crate::life::TaskGroup;
 use crate::modules::sums::{self, WrongSum};
 use crate::modules::{Rules, RulesVersion};
 use crate::receipt::{Receipt, RecentChanges};
 use crate::store::{Store, StoreError, View};
+use crate::tasks::TaskGroup;
 use crate::wire::clock::Digest;
 use crate::wire::replica::{Event, Outcome, Tip};
 use applier::{EVENTS, OUTCOMES, about_key, event_key, swap_closing_key};
 use gate::Gate;
 use source::{Source, Switched};
 
-#[allow(deprecated, reason = "former names are kept for compatibility")]
-pub use applier::{BlockApplier, Keeper};
+pub use applier::BlockApplier;
 
 /// Maximum number of blocks applied per write while there is a backlog.
 const BLOCKS_PER_WRITE_MAX: usize = 64;
@@ -135,19 +134,8 @@ pub struct Replica {
 
 impl Replica {
     /// Resumes from the state in `store`, or starts from `genesis`, and follows the channel until `task_group` stops.
+    /// Records the results of the orders of `account`.
     pub fn start(
-        client: Client,
-        genesis: &SealedBlock,
-        rules: Rules,
-        store: Store,
-        task_group: &TaskGroup,
-    ) -> Result<Self, ReplicaError> {
-        Self::start_for(None, client, genesis, rules, store, task_group)
-    }
-
-    /// Like [`start`](Self::start). Also records the results of the orders of `account`.
-    #[doc(hidden)]
-    pub fn start_for(
         account: Option<Account>,
         client: Client,
         genesis: &SealedBlock,

@@ -11,6 +11,7 @@ use crate::crash::{cuts, open};
 use crate::fold::{BlockCtx, Code, Message, Module, Source as _};
 use crate::modules::settlement::testing::{Pair, W, alice, bob};
 use crate::modules::{Assets, Clock, Setups, asset, clock};
+use crate::operations::Pending;
 use crate::submit::Submitter;
 use crate::testing::{Chain, EURO, MATERIAL, client, client_of, envelope, next_block, signer};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
@@ -143,7 +144,7 @@ async fn outdated_message_is_resigned_before_the_position_updates() {
         }
     };
     timeout(TIMEOUT, is_sent).await.expect("the message is resent");
-    assert_eq!(submitter.open().len(), 1);
+    assert_eq!(submitter.open(Pending::All).len(), 1);
     task_group.end().await;
     drop(position);
 }
@@ -206,7 +207,8 @@ async fn reader_fails_over_when_an_orderer_disconnects_or_withholds() {
         let (_second, other) = first.start_replica(Faults::default()).await;
         let (store, task_group) = (open(&Disk::default()), TaskGroup::default());
         let (client, rules) = (client(&[address, other]), Rules::default());
-        let replica = Replica::start(client, &MATERIAL.genesis, rules, store.clone(), &task_group).unwrap();
+        let replica =
+            Replica::start(None, client, &MATERIAL.genesis, rules, store.clone(), &task_group).unwrap();
         let mut position = replica.position();
         let exists = position.wait_for(|position| position.height == blocks.len() as u64);
         let exists = timeout(TIMEOUT, exists)
@@ -234,7 +236,15 @@ async fn reader_leaves_an_orderer_whose_blocks_only_trickle() {
     });
     (0..BACKLOG).for_each(|_| fast.append(Vec::new()));
     let client = client(&[first, second]);
-    let replica = Replica::start(client, &MATERIAL.genesis, Rules::default(), store, &task_group).unwrap();
+    let replica = Replica::start(
+        None,
+        client,
+        &MATERIAL.genesis,
+        Rules::default(),
+        store,
+        &task_group,
+    )
+    .unwrap();
     let mut position = replica.position();
     let caught_up = timeout(TIMEOUT, position.wait_for(|position| position.height > BACKLOG));
     drop(caught_up.await.expect("the reader switches orderers").unwrap());
@@ -254,6 +264,7 @@ async fn gate_opens_although_one_orderer_drops_messages_and_hides_blocks() {
     let (client, task_group) = (client(&[first, second, third]), TaskGroup::default());
     let [state, own] = [(); 2].map(|()| open(&Disk::default()));
     let replica = Replica::start(
+        None,
         client.clone(),
         &MATERIAL.genesis,
         Rules::default(),

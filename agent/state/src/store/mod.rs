@@ -251,7 +251,6 @@ impl Store {
 }
 
 /// Repeats `read` until it succeeds.
-#[doc(hidden)]
 pub async fn retry_read<T>(read: impl Fn() -> Result<T, StoreError>) -> T {
     let mut backoff = READ_BACKOFF;
     loop {

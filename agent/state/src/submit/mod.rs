@@ -27,19 +27,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::fold::{Code, Writes};
-use crate::life::TaskGroup;
 use crate::operations::{Key, Keys, Pending};
 use crate::receipt::{self, Receipt};
 use crate::replica::Replica;
 use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
+use crate::tasks::TaskGroup;
 use crate::wire::replica::Submission;
 
 /// Key prefix for the orders of the agent's account. The order number follows it.
-#[doc(hidden)]
 pub const ORDER: &str = "order/";
 /// Key prefix for issuances.
-#[doc(hidden)]
 pub const ISSUE: &str = "issue/";
 const KEY_PREFIX: &[u8] = b"out/";
 
@@ -74,7 +72,6 @@ struct PendingMessage {
 
 /// The result of a submission.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum End {
     /// For an order, this result is final.
     InBlock((Code, Receipt)),
@@ -191,7 +188,6 @@ impl Submitter {
 
     /// Like [`submit`](Self::submit), for an order that is pending as soon as this function returns. The order's
     /// outcome is stored under the key of its `operation`.
-    #[doc(hidden)]
     pub fn submit_order(
         &self,
         key: &str,
@@ -203,7 +199,6 @@ impl Submitter {
         Box::pin(self.wait_for_end(end))
     }
 
-    #[doc(hidden)]
     pub fn keys(&self) -> &Keys {
         &self.0.keys
     }
@@ -274,19 +269,8 @@ impl Submitter {
         &self.0.client
     }
 
-    /// Returns the keys of the pending messages, each with the orderers' rejection reason, if any.
-    pub fn open(&self) -> Vec<(Vec<u8>, Option<String>)> {
-        let open = self.open_messages().into_iter();
-        open.map(|message| (message.key, message.refusal)).collect()
-    }
-
-    /// Like [`open`](Self::open), with the full messages.
-    pub fn open_messages(&self) -> Vec<OpenMessage> {
-        self.open_messages_among(Pending::All)
-    }
-
-    #[doc(hidden)]
-    pub fn open_messages_among(&self, among: Pending) -> Vec<OpenMessage> {
+    /// Returns the pending messages that `among` includes.
+    pub fn open(&self, among: Pending) -> Vec<OpenMessage> {
         let open = self.0.open.lock();
         let included = open
             .iter()

@@ -101,7 +101,6 @@ impl Submitter {
     }
 
     /// Returns the current outcome of an order that has ended as [`End::Replayable`].
-    #[doc(hidden)]
     pub fn replay_outcome(&self, order: Bytes) -> Outcome {
         let order = SentOrder::decode(order).unwrap_or_default();
         self.try_replay_outcome(&order)
@@ -169,7 +168,7 @@ impl Submitter {
             Number::Order(_) => {
                 let is_same = is_identical
                     || Some(decode(&order.module, &order.data)?) == decode(&consumed.module, &consumed.data);
-                // Agents up to 0.4.0 numbered orders while catching up, so an identical earlier order may have the number.
+                // A stored order may have been numbered while catching up, so an identical earlier order may have the number.
                 is_same && consumed.block >= order.start_height?
             }
         };
@@ -193,7 +192,6 @@ impl Submitter {
     }
 
     /// Waits until the replica has the orders of all earlier runs, so that a new order gets an unused number.
-    #[doc(hidden)]
     pub async fn until_numbers_are_known(&self) -> Result<(), StoreError> {
         // The gate sends no probe until a block has activated the first setup.
         if self.0.start_height.get().is_none() {
@@ -205,7 +203,6 @@ impl Submitter {
     }
 
     /// Returns the reason why [`until_numbers_are_known`](Self::until_numbers_are_known) waits, if it does.
-    #[doc(hidden)]
     pub fn numbers_wait_for(&self) -> Option<Closed> {
         let is_waiting = self.0.start_height.get().is_none();
         is_waiting.then(|| self.gate().check().err())?

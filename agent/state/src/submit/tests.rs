@@ -62,7 +62,7 @@ impl Bank {
         let (task_group, client) = (TaskGroup::default(), client_of(org, &[orderer]));
         let (state, rules) = (open(&Disk::default()), Rules::default());
         let account = Some(key(1).account());
-        let replica = Replica::start_for(
+        let replica = Replica::start(
             account,
             client.clone(),
             &MATERIAL.genesis,
@@ -98,7 +98,7 @@ impl Bank {
 
     async fn until(&self, holds: impl Fn(&OpenMessage) -> bool) {
         let waiting = async {
-            while !self.submitter.open_messages().iter().any(&holds) {
+            while !self.submitter.open(Pending::All).iter().any(&holds) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -325,7 +325,7 @@ async fn rejected_issuance_is_final_only_if_no_other_copy_can_succeed() {
     for (name, earlier_copies, expected) in [
         ("usd", 0, Some(Code::Unknown)),
         ("usd", 1, None),
-        (EURO, 1, Some(Code::Poor)),
+        (EURO, 1, Some(Code::InsufficientFunds)),
     ] {
         let chain = Chain::new(Rules::default());
         let (_orderer, address) =

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{Channel, Faults, TIMEOUT, until};
 use crate::manager::follow_seat;
@@ -11,12 +12,11 @@ use crate::{
     EventStore, ListenError, ListenFunc, ListenerState, NoListener, Service, Settings, register_listener,
 };
 use state::crash::disk::Disk;
-use state::life::Ct;
 use state::modules::resolution;
 
 /// A listener call that runs until it is cancelled or the test supplies its result.
 pub(super) struct Call {
-    pub(super) ct: Ct,
+    pub(super) ct: CancellationToken,
     pub(super) service: Service,
     pub(super) store: Arc<dyn EventStore>,
     /// Dropping this sender makes the listener panic.

@@ -18,12 +18,12 @@ use super::Listeners;
 use state::crash::disk::Disk;
 use state::crash::open;
 use state::fold::Code;
-use state::life::TaskGroup;
 use state::modules::Rules;
 use state::modules::resolution::testing::setup;
 use state::modules::resolution::{Types, cast, done_in, id_of};
 use state::replica::Replica;
 use state::submit::Submitter;
+use state::tasks::TaskGroup;
 use state::testing::{Chain, MATERIAL, client_of};
 use state::wire::resolution::Cast;
 use state::wire::setup::Setup;
@@ -92,7 +92,8 @@ impl Channel {
             open(&disk),
         );
         let (state, rules) = (open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+        let replica =
+            Replica::start(None, client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
         let submitter =
             Submitter::start(client.clone(), replica.clone(), own.clone(), task_group.clone()).unwrap();
         let parts = (&replica, &submitter, own);

@@ -21,7 +21,7 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Parses a whole certificate as Ordain 0.2.0 does.
+    /// Parses a whole certificate under the legacy rules.
     pub(super) fn read_legacy(der: &'a [u8]) -> Result<Self, CertificateError> {
         let (_, parsed) = X509CertificateParser::new()
             .parse(der)

@@ -168,7 +168,7 @@ impl Certificate {
             .map_or(Ok(()), Err)
     }
 
-    /// Checks that Ordain 0.2.0 parses the certificate's structure and extensions.
+    /// Checks that the certificate's structure and extensions parse under the legacy rules.
     pub(crate) fn check_legacy_parses(&self) -> Result<(), CertificateError> {
         Extensions::read(&Fields::read_legacy(&self.der)?.extensions).map(drop)
     }
@@ -199,12 +199,6 @@ impl Certificate {
     pub fn uses_ed25519(&self) -> bool {
         self.public_key.algorithm() == KeyAlgorithm::Ed25519
             || self.signature_algorithm == SignatureAlgorithm::Ed25519
-    }
-
-    /// Returns true if the issuer's key is RSA.
-    pub fn has_rsa_signature(&self) -> bool {
-        use SignatureAlgorithm::{Rsa, RsaPss, RsaSha1};
-        matches!(self.signature_algorithm, Rsa(_) | RsaSha1 | RsaPss(_))
     }
 
     /// The subject in human-readable form.
@@ -356,22 +350,7 @@ fn subslice_range(whole: &[u8], part: &[u8]) -> Option<Range<usize>> {
 
 /// Formats a big-endian number of any length in decimal.
 fn decimal(number: &[u8]) -> String {
-    // Least significant digit first.
-    let mut digits = vec![0_u32];
-    for byte in number {
-        let mut carry = u32::from(*byte);
-        for digit in &mut digits {
-            carry += *digit * 256;
-            *digit = carry % 10;
-            carry /= 10;
-        }
-        while carry > 0 {
-            digits.push(carry % 10);
-            carry /= 10;
-        }
-    }
-    let digits = digits.iter().rev();
-    digits.filter_map(|digit| char::from_digit(*digit, 10)).collect()
+    x509_parser::num_bigint::BigUint::from_bytes_be(number).to_string()
 }
 
 fn without_leading_zeros(number: &[u8]) -> &[u8] {

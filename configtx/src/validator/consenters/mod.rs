@@ -19,7 +19,7 @@ use crate::identity::{
 };
 use crate::keys::ORDERER_WRITERS_PATH;
 use crate::policy::PolicyError;
-use crate::{Bundle, bft};
+use crate::{Bundle, bft, raft};
 
 #[cfg(test)]
 mod tests;
@@ -148,7 +148,7 @@ pub fn quorum(config: &Bundle) -> usize {
     if config.orderer().is_bft() {
         bft::quorum(members)
     } else {
-        members / 2 + 1
+        raft::quorum(members)
     }
 }
 

@@ -77,8 +77,7 @@ pub enum Action {
     Errored(WriteError),
     /// An invariant was violated, which indicates a bug. The chain has failed.
     Broken { reason: String },
-    /// Stop the chain. The driver waits for pending writes, then writes
-    /// [`BftCore::last_write`](super::BftCore::last_write).
+    /// Stop the chain. The driver waits for pending writes.
     End(Ended),
 }
 

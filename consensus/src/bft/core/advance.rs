@@ -24,7 +24,7 @@ impl BftCore {
         }
         let state = self.snapshot();
         self.forward_requests(ctx);
-        let has_requests = self.pool.queue().has_pending_from(state.own) || !self.pool.restored().is_empty();
+        let has_requests = self.pool.queue().has_pending_from(state.own) || self.pool.restored() > 0;
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
             self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
@@ -119,7 +119,7 @@ impl BftCore {
         if self.sync.finished() == 0 || self.sync.is_fetching() {
             return false;
         }
-        let admitted = self.pool.admit_restored(&self.members, &self.log, ctx);
+        let admitted = self.pool.admit_restored(&self.members, ctx);
         admitted.map(|ids| self.forwarder.enqueue(ids)).is_some()
     }
 

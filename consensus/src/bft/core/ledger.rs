@@ -58,11 +58,6 @@ impl Ledger {
         Height::of_tip(self.writing.as_ref().map_or(&self.tip, |(tip, _)| tip).number)
     }
 
-    /// Returns the requests in the block that is being written.
-    pub(super) fn writing_requests(&self) -> &[RequestId] {
-        self.writing.as_ref().map_or(&[], |(_, requests)| &requests.ids)
-    }
-
     pub(super) fn limits(&self, config: &BftConfig) -> MessageLimits {
         MessageLimits::new(config, self.tip.decision.proposal.payload.len())
     }

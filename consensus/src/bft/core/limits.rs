@@ -34,6 +34,8 @@ const NEW_VIEW: u32 = 6;
 pub(super) enum MessageError {
     #[error(transparent)]
     Decode(#[from] prost::DecodeError),
+    #[error(transparent)]
+    FirstField(#[from] protos::limits::BoundedDecodeError),
     #[error("message size of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error("message has too many fields")]

@@ -260,7 +260,7 @@ impl Replay {
         if let Some(accepted) = accepted.filter(|accepted| accepted.digest == commit.digest) {
             let signed_for = commit.signature.as_ref().and_then(signed_view);
             let view = signed_for.unwrap_or(commit.view);
-            // Version 0.1.0 logged no Prepare for the view that finishes a proposal.
+            // A stored log can lack the Prepare for the view that finishes a proposal.
             accepted.for_view = accepted.for_view.max(view);
             accepted.lock = Some(Lock::new(commit, view));
         }

@@ -42,13 +42,13 @@ pub mod in_flight;
 mod lag;
 mod ledger;
 mod limits;
+mod liveness;
 mod log;
 mod membership;
 mod monitor;
 mod new_view;
 mod nonces;
 mod pace;
-mod participation;
 mod pool;
 mod queue;
 mod receive;
@@ -77,7 +77,6 @@ use crate::bft::Limits;
 use crate::bft::ledger_only::verify_without_config;
 use crate::bft::options::BftConfig;
 use crate::bft::reach::LogReach;
-use crate::bft::request::Request;
 use crate::block_source::MAYBE_PRUNED;
 use crate::chain::Ended;
 use crate::meter::BftCounts;
@@ -88,12 +87,12 @@ use forwarder::Forwarder;
 use handover::Handover;
 use lag::Lag;
 use ledger::Ledger;
+use liveness::{Liveness, OwnState};
 use log::Log;
 use membership::Membership;
 use monitor::{Monitor, send_heartbeat};
 use new_view::NewViewExchange;
 use pace::Pace;
-use participation::{OwnState, Participation};
 use pool::Pool;
 use queue::Share;
 use round::Round;
@@ -127,7 +126,7 @@ pub struct BftCore {
     pace: Pace,
     sync: Synchronizer,
     lag: Lag,
-    participation: Participation,
+    liveness: Liveness,
     silence: Option<Silence>,
     shutdown: Shutdown,
     // These three fields carry the fields of `Step` from one step to the next.
@@ -166,7 +165,7 @@ impl BftCore {
             pace: Pace::default(),
             sync: Synchronizer::default(),
             lag: Lag::default(),
-            participation: Participation::default(),
+            liveness: Liveness::default(),
             silence: start.may_have_forgotten.then(Silence::default),
             shutdown: Shutdown::new(start.halt_time),
             now: 0,
@@ -175,10 +174,11 @@ impl BftCore {
         };
         let mut actions = Vec::new();
         core.run(keys, &mut actions, |core, ctx| {
+            core.pool.restore(start.waiting);
             if core.members.is_evicted() {
                 core.shutdown.end(Ended::NotMember, ctx);
             } else {
-                core.resume(has_records, start.waiting, ctx);
+                core.resume(has_records, ctx);
             }
         });
         (core, actions)
@@ -212,7 +212,7 @@ impl BftCore {
         (self.counts, self.heartbeat_at) = (ctx.counts, ctx.heartbeat_at);
     }
 
-    fn resume(&mut self, has_records: bool, saved: Vec<Request>, ctx: &mut Step<'_>) {
+    fn resume(&mut self, has_records: bool, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         ctx.push(Action::SetPeers(self.members.peers()));
         if !has_records {
@@ -222,11 +222,10 @@ impl BftCore {
         if self.members.config().syncs_on_start
             || state.is_missing_blocks
             || state.is_silent
-            || !saved.is_empty()
+            || self.pool.restored() > 0
         {
             self.sync.schedule();
         }
-        self.pool.restore(saved, &mut self.log, ctx);
         if state.is_silent {
             self.sync.request_states(&self.members, ctx);
         }
@@ -285,7 +284,7 @@ impl BftCore {
         self.tick_silence(ctx);
         self.tick_view_change(ctx);
         self.discard_early_messages(ctx.now);
-        self.tick_participation(ctx);
+        self.tick_liveness(ctx);
         let state = self.snapshot();
         let members = &self.members;
         let config = self.members.config();
@@ -337,14 +336,14 @@ impl BftCore {
         }
     }
 
-    fn tick_participation(&mut self, ctx: &mut Step<'_>) {
+    fn tick_liveness(&mut self, ctx: &mut Step<'_>) {
         let (state, votes) = (self.snapshot(), self.round.votes());
         let own = OwnState {
             decided: state.decided,
             is_behind: self.lag.behind(state, votes, &self.members) > 0,
             requested_at: self.sync.requested_at(),
         };
-        self.participation.tick(own, votes, &self.members, ctx);
+        self.liveness.tick(own, votes, &self.members, ctx);
     }
 
     fn tick_silence(&mut self, ctx: &mut Step<'_>) {
@@ -375,7 +374,7 @@ impl BftCore {
         let complaints = Complaints {
             // A leader that ignores its followers would otherwise keep them all unready.
             is_leader_timed_out: self.monitor.is_leader_timed_out(heartbeat_ticks, ctx.now)
-                || self.participation.is_unheard_by(state.leader),
+                || self.liveness.is_unheard_by(state.leader),
             // Members that shut down together must not start a view change.
             is_leader_lost: !self.shutdown.has_deadline()
                 && self.failover.is_leader_lost(state, members, ctx.now),
@@ -458,7 +457,7 @@ impl BftCore {
         self.verifier.cancel();
         self.new_view.reset();
         self.monitor.note_block(ctx.now);
-        self.participation.note_block(self.members.own());
+        self.liveness.note_block(self.members.own());
         if last.view_id < self.views.running() && last.latest_sequence > self.log.decided_at_start() {
             self.views.fall_back(last.view_id, ctx.now);
             self.log
@@ -508,7 +507,7 @@ impl BftCore {
         }
         self.handover.retain_members(&self.members);
         self.lag.retain_members(&self.members);
-        self.participation.retain_members(&self.members);
+        self.liveness.retain_members(&self.members);
         self.monitor.retain_members(&self.members);
         self.sync.retain_members(&self.members);
         self.views.retain_members(&self.members);

@@ -278,7 +278,7 @@ impl NewViewExchange {
         data.extend(others.iter().map(|(_, data)| (*data).clone()));
         let is_decided = in_flight(&data, config.members.len()) != InFlight::Undecided;
         if !is_decided {
-            // Fabric and version 0.1.0 accept a `NewView` only if the in-flight rule is decided, so wait briefly for
+            // Fabric accepts a `NewView` only if the in-flight rule is decided, so wait briefly for
             // more view data.
             let Some(chosen) = choose_prepared(&data, config.quorum()).filter(|_| self.has_waited) else {
                 self.undecided_with = Some(count);

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use protos::idempotent::QUERY;
 use protos::wire::smartbftprotos::Proposal;
-use protos::{ConsenterId, Height};
+use protos::{ConsenterId, Envelope, Height};
 
 use super::history::{BlockRequests, RequestHistory};
-use super::log::Log;
 use super::membership::Membership;
 use super::queue::{RequestQueue, TimedRequest};
 use super::step::Step;
@@ -19,17 +18,15 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::history::Lookup;
 use crate::support::RevalidateError;
 use crate::ticket::{Placement, TicketError, TicketId};
-use crate::wal::LogWrite;
+use crate::wal::SavedEnvelope;
 
 /// Each pending request is in no block below the height of the history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pool {
     queue: RequestQueue,
     history: RequestHistory,
-    /// Requests saved by the previous run. They are admitted after a sync, once `restore_write` is durable.
-    restored: Vec<Request>,
-    /// The log write that clears the saved requests, so that none is restored twice.
-    restore_write: u64,
+    /// Requests saved by earlier runs, with their save ids. They are admitted after a sync.
+    restored: Vec<(u64, Request)>,
     /// Number of requests dropped because of config changes.
     dropped: u64,
     /// Number of requests in the blocks that were added since startup.
@@ -66,8 +63,20 @@ impl Pool {
         self.queue.timer(id)
     }
 
-    pub(super) fn restored(&self) -> &[Request] {
-        &self.restored
+    /// Returns the number of restored requests that are not admitted yet.
+    pub(super) fn restored(&self) -> usize {
+        self.restored.len()
+    }
+
+    /// Returns the requests that must survive a crash.
+    pub(super) fn to_save(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
+        let restored = self.restored.iter().map(|(id, request)| (*id, request));
+        let pending = self
+            .queue
+            .iter()
+            .filter_map(|one| Some((one.save_id?, &one.request)));
+        let requests = restored.chain(pending);
+        requests.map(|(id, request)| SavedEnvelope::new(id, &request.submission))
     }
 
     pub(super) fn dropped(&self) -> u64 {
@@ -144,13 +153,16 @@ impl Pool {
         members: &Membership,
         ctx: &mut Step<'_>,
     ) -> Result<(), RequestError> {
-        let id = request.id;
+        let (id, needs_save) = (request.id, request.submission.needs_save);
         if !self.queue.contains(&id) {
             ctx.counts.too_large += u64::from(check_size(&request, members.config()).is_err());
             self.queue.add(check(request, members, ctx)?, origin, ctx.now);
         }
         if origin == members.own() {
             self.queue.adopt(&id, origin);
+        }
+        if needs_save {
+            self.queue.mark_for_saving(&id);
         }
         Ok(())
     }
@@ -178,7 +190,8 @@ impl Pool {
         }
         if !self.restored.is_empty() {
             let ordered: BTreeSet<_> = block.ids.iter().collect();
-            self.restored.retain(|request| !ordered.contains(&request.id));
+            self.restored
+                .retain(|(_, request)| !ordered.contains(&request.id));
         }
     }
 
@@ -244,37 +257,36 @@ impl Pool {
 
     pub(super) fn give_up_all(&mut self, reason: &str, ctx: &mut Step<'_>) {
         let restored = std::mem::take(&mut self.restored);
-        let requests = self.queue.iter().map(|pending| &pending.request).chain(&restored);
+        let requests = self
+            .queue
+            .iter()
+            .map(|pending| &pending.request)
+            .chain(restored.iter().map(|(_, request)| request));
         let ids: Vec<_> = requests.map(|request| request.id).collect();
         self.give_up(&ids, reason, ctx);
     }
 
-    /// Restores the requests saved by the previous run.
-    pub(super) fn restore(&mut self, requests: Vec<Request>, log: &mut Log, ctx: &mut Step<'_>) {
-        self.restored = requests;
-        if !self.restored.is_empty() {
-            let clear = LogWrite {
-                saved: Some(Box::default()),
-                ..LogWrite::default()
-            };
-            self.restore_write = log.write(clear, ctx);
-        }
+    /// Restores the requests saved by earlier runs.
+    pub(super) fn restore(&mut self, requests: Vec<Request>) {
+        let numbered = requests
+            .into_iter()
+            .map(|request| (self.queue.next_save_id(), request));
+        self.restored = numbered.collect();
     }
 
-    /// Admits the restored requests, if any are ready, and returns the ids that are pending now.
+    /// Admits the restored requests, if there are any, and returns the ids that are pending now.
     pub(super) fn admit_restored(
         &mut self,
         members: &Membership,
-        log: &Log,
         ctx: &mut Step<'_>,
     ) -> Option<Vec<RequestId>> {
         let waiting = self.restored.len();
-        if waiting == 0 || !log.is_durable(self.restore_write) {
+        if waiting == 0 {
             return None;
         }
         ctx.notice(Notice::Restored { waiting });
         let (mut admitted, mut invalid) = (Vec::new(), Vec::new());
-        for request in std::mem::take(&mut self.restored) {
+        for (_, request) in std::mem::take(&mut self.restored) {
             let id = request.id;
             if self.history.block_of(&id).is_none() {
                 match self.admit(request, members.own(), members, ctx) {
@@ -319,7 +331,7 @@ fn revalidate(
     };
     Ok(Submission {
         envelope: checked?,
-        kind: submission.kind,
         config_seq: members.config().sequence,
+        ..*submission
     })
 }

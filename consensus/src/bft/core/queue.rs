@@ -22,6 +22,8 @@ pub(super) struct RequestQueue {
     /// Pool usage per member, including this one, so that no member can fill the pool for the others.
     shares: BTreeMap<ConsenterId, Share>,
     tickets: usize,
+    /// The highest id that a saved request has had.
+    last_save_id: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +56,8 @@ pub(super) struct Pending {
     pub(super) tickets: Vec<TicketId>,
     /// The member whose client submitted the request.
     pub(super) origin: ConsenterId,
+    /// Set if this member must save the request.
+    pub(super) save_id: Option<u64>,
     timer: Timer,
 }
 
@@ -137,6 +141,7 @@ impl RequestQueue {
             request,
             tickets: Vec::new(),
             origin,
+            save_id: None,
             timer: Timer::new(now),
         };
         self.shares.entry(origin).or_default().add(&pending);
@@ -163,6 +168,18 @@ impl RequestQueue {
     /// Charges a forwarded request to this member's quota instead of the sender's.
     pub(super) fn adopt(&mut self, id: &RequestId, own: ConsenterId) {
         self.update(id, |pending| pending.origin = own);
+    }
+
+    /// Returns a new id for a request that this member must save.
+    pub(super) fn next_save_id(&mut self) -> u64 {
+        self.last_save_id += 1;
+        self.last_save_id
+    }
+
+    /// Marks a pending request as one to save, even if another member has forwarded it first.
+    pub(super) fn mark_for_saving(&mut self, id: &RequestId) {
+        let save_id = self.next_save_id();
+        self.update(id, |pending| pending.save_id = pending.save_id.or(Some(save_id)));
     }
 
     /// Replaces a request by its revalidated form.

@@ -141,7 +141,7 @@ impl BftCore {
         let state = self.snapshot();
         self.note_dissent(from, reported, None);
         self.lag.receive_state(from, reported.sequence);
-        self.participation.receive_state(from, reported.sequence, ctx.now);
+        self.liveness.receive_state(from, reported.sequence, ctx.now);
         if let Some(silence) = &mut self.silence {
             silence.receive_state(state, from, reported, &self.sync);
         }

@@ -1,19 +1,19 @@
 //! Read-only queries on the core.
 
-use protos::{ConsenterId, Height};
+use protos::{BlockNumber, ConsenterId, Envelope, Height};
 
 use super::BftCore;
 use super::accepted::Phase;
-use super::participation::UNANSWERED_TICKS;
+use super::liveness::UNANSWERED_TICKS;
 use super::shutdown::RunState;
 use super::step::Snapshot;
-use crate::bft::request::{Request, RequestId};
-use crate::chain::{ClusterStatus, Ended, LEADER_DOES_NOT_HEAR, Submission};
+use crate::bft::request::RequestId;
+use crate::chain::{ClusterStatus, LEADER_DOES_NOT_HEAR};
 use crate::consenter::Members;
 use crate::driver::backlog_limit::BacklogState;
-use crate::history::Lookup;
-use crate::meter::{BftCounts, BftState, ChainLoad};
-use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes};
+use crate::meter::{BftCounts, BftPhase, BftState, ChainLoad};
+use crate::saving::Unordered;
+use crate::wal::SavedEnvelope;
 
 /// The running view of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl BftCore {
                 "{active} of {all} consenters are responding, {quorum} are needed"
             ));
         }
-        let is_behind = !self.lag.has_caught_up(&self.members) || self.participation.is_stalled(state.own);
+        let is_behind = !self.lag.has_caught_up(&self.members) || self.liveness.is_stalled(state.own);
         is_behind.then(|| match self.behind() {
             0 => format!(
                 "comparing this member's height with the other consenters, which requires {quorum} of {all}"
@@ -132,7 +132,7 @@ impl BftCore {
         // The monitor restarts with the view, because a config can make a member the leader before it has sent anything.
         let is_silent = self.monitor.is_leader_timed_out(silence, self.now)
             && !self.members.is_seen_since(state.leader, since);
-        state.is_in_view() && (is_silent || self.participation.is_unheard_by(state.leader))
+        state.is_in_view() && (is_silent || self.liveness.is_unheard_by(state.leader))
     }
 
     /// Whether the members that do not respond to this one are a quorum. They may then follow a leader that this member
@@ -140,7 +140,7 @@ impl BftCore {
     fn is_cut_off_from_quorum(&self) -> bool {
         let silence = 2 * self.members.activity_ticks() + UNANSWERED_TICKS;
         self.now.checked_sub(silence).is_some_and(|since| {
-            let responding = self.participation.responses_since(since);
+            let responding = self.liveness.responses_since(since);
             self.members.others().count() >= responding + self.members.config().quorum()
         })
     }
@@ -149,7 +149,7 @@ impl BftCore {
     /// other members would pass the envelopes on.
     pub fn is_unheard(&self) -> bool {
         let since = self.now.saturating_sub(self.members.activity_ticks());
-        let lacks_quorum = self.participation.responses_since(since) + 1 < self.members.config().quorum();
+        let lacks_quorum = self.liveness.responses_since(since) + 1 < self.members.config().quorum();
         (lacks_quorum && self.is_cut_off_from_leader()) || self.is_cut_off_from_quorum()
     }
 
@@ -164,10 +164,10 @@ impl BftCore {
     /// running view responds, but does not count towards its quorum.
     pub fn members(&self) -> Members {
         let mut members = self.members.summary(self.now);
-        let participation = &self.participation;
+        let liveness = &self.liveness;
         members
             .active
-            .retain(|id| !participation.is_unheard_by(*id) && !participation.is_stalled(*id));
+            .retain(|id| !liveness.is_unheard_by(*id) && !liveness.is_stalled(*id));
         if self.snapshot().is_in_view() {
             for departed in self.views.departed(self.members.config(), self.now) {
                 members.active.retain(|id| *id != departed);
@@ -180,7 +180,7 @@ impl BftCore {
         let own = self.pool.queue().share_of(self.members.own());
         ChainLoad {
             mailbox_bytes: 0,
-            pending: (own.count + self.pool.restored().len()) as u64,
+            pending: (own.count + self.pool.restored()) as u64,
             pending_bytes: own.bytes as u64,
             behind: self.behind(),
         }
@@ -216,10 +216,10 @@ impl BftCore {
             sequence: view.sequence,
             decisions: view.decisions,
             phase: match accepted.map(|accepted| accepted.phase) {
-                _ if !state.is_in_view() => 3,
-                None => 0,
-                Some(Phase::LoggingProposal(_) | Phase::Preparing) => 1,
-                Some(Phase::LoggingCommit(_) | Phase::Committing) => 2,
+                _ if !state.is_in_view() => BftPhase::AwaitingView,
+                None => BftPhase::AwaitingProposal,
+                Some(Phase::LoggingProposal(_) | Phase::Preparing) => BftPhase::Proposed,
+                Some(Phase::LoggingCommit(_) | Phase::Committing) => BftPhase::Prepared,
             },
             committed_view: state.current,
             asked_view: self.views.requested(),
@@ -242,47 +242,16 @@ impl BftCore {
             is_stopped: !state.is_in_view() || state.is_silent,
         }
     }
+}
 
-    /// Returns the final write after [`Action::End`](super::Action::End). It saves the accepted requests that are not
-    /// yet in a block, because their clients have received SUCCESS. `rest` was accepted but never submitted to the
-    /// core.
-    pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
-        let RunState::Ended(Ended::Halted | Ended::NotMember | Ended::LostLog { .. }) = self.shutdown.state()
-        else {
-            return None; // the state of the ledger is unknown, or the log is not used again
-        };
-        // The driver waits for the block that is being written.
-        let (written, tip) = (self.ledger.writing_requests(), self.ledger.tip().number);
-        let pending = self.pool.queue().iter();
-        let own =
-            pending.filter(|one| one.origin == self.members.own() && !written.contains(&one.request.id));
-        let accepted = own.map(|one| &one.request).chain(self.pool.restored());
-        let accepted = accepted.map(|request| request.submission.clone());
-        // The next run searches only the blocks after `tip`.
-        let rest = rest
-            .into_iter()
-            .filter_map(|submission| Request::new(submission).ok());
-        let decided = self.ledger.decided_height();
-        let rest = rest.filter(|request| self.pool.history().look_up(request, decided) == Lookup::New);
-        let rest = rest.map(|request| request.submission);
-        let envelopes = accepted.chain(rest).map(|submission| SavedEnvelope {
-            envelope: submission.envelope,
-            kind: submission.kind,
-            config_seq: submission.config_seq,
-            number: None,
-            forwarded_at: Some(tip), // later blocks may contain it
-            state: EnvelopeState::Pending,
-        });
-        let saved = SavedEnvelopes {
-            term: self.views.running(),
-            seen: tip,
-            envelopes: envelopes.collect(),
-            ..SavedEnvelopes::default()
-        };
-        (saved.waiting() > 0).then(|| LogWrite {
-            saved: Some(Box::new(saved)),
-            ..LogWrite::default()
-        })
+impl Unordered for BftCore {
+    /// Requests leave the pool only when their block is durable.
+    fn searched(&self) -> Option<BlockNumber> {
+        (*self.shutdown.state() != RunState::Failed).then(|| self.ledger.tip().number)
+    }
+
+    fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
+        self.pool.to_save()
     }
 }
 

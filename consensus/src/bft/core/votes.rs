@@ -131,7 +131,7 @@ impl Votes {
 
     /// Counts the members that have prepared this proposal in `for_view`.
     ///
-    /// Fabric and version 0.1.0 finish a proposal without sending a Prepare, so their Commit also counts as a Prepare.
+    /// Fabric finishes a proposal without sending a Prepare, so its Commit also counts as a Prepare.
     pub(super) fn prepared(&self, (at, for_view): (Position, u64), digest: &str) -> usize {
         let voted_at = Position::new(for_view, at.sequence);
         let is_prepare = |vote: &Prepare| vote.position() == voted_at && vote.digest == digest;

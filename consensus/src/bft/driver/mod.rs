@@ -38,16 +38,14 @@ use super::core::{Action, BftCore, Event, TICK};
 use super::identified::IdentifiedSubmission;
 use super::notices::Notices;
 use super::request::RequestId;
-use crate::chain::Ended;
 use crate::driver::backlog_limit::BacklogState;
 use crate::driver::batch_timer::halt_requested;
 use crate::driver::cluster::{ClusterDriver, DriverIo};
-use crate::driver::shell::{DriverLink, SharedState, lock};
+use crate::driver::shell::{SharedState, lock};
 use crate::lifecycle::DriverExit;
-use crate::support::ConsenterSupport;
 use crate::ticket::{TicketError, TicketId};
+use crate::wal::LogWrite;
 use crate::wal::writer::Progress;
-use crate::wal::{LogWrite, SharedWal};
 
 mod checks;
 mod execute;
@@ -80,20 +78,20 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(
-        support: Arc<dyn ConsenterSupport>,
         core: BftCore,
         first: Vec<Action>,
         new_log: Option<LogWrite>,
-        wal: &SharedWal,
-        link: DriverLink<BftProtocol>,
+        io: DriverIo<Event, IdentifiedSubmission>,
+        shared: Arc<SharedState<BftProtocol>>,
     ) -> Self {
+        let support = Arc::clone(&io.support);
         let notices = Notices::new(support.channel_id().clone(), core.status().id);
         notices.serving();
         Self {
             checks: Checks::new(Arc::clone(&support)),
             pull: Pull::new(Arc::clone(&support)),
-            shared: Arc::clone(&link.shared),
-            io: DriverIo::new(support, wal, link),
+            shared,
+            io,
             core,
             notices,
             requests: BTreeMap::new(),
@@ -110,6 +108,7 @@ impl Driver {
 
     fn tick(&mut self) {
         self.pull.end_if_idle();
+        self.io.saves.tick(TICK, &self.io.backlog.open);
         self.step(Event::PeersLost(self.io.transport.lost_peers()));
         self.step(Event::Tick);
         if self.shared.take_transfer_request() && self.io.exit.is_none() {
@@ -194,9 +193,10 @@ impl Driver {
 impl ClusterDriver for Driver {
     type Event = Event;
     type Item = IdentifiedSubmission;
+    type Core = BftCore;
 
-    fn io(&mut self) -> &mut DriverIo<Event, IdentifiedSubmission> {
-        &mut self.io
+    fn parts(&mut self) -> (&BftCore, &mut DriverIo<Event, IdentifiedSubmission>) {
+        (&self.core, &mut self.io)
     }
 
     fn begin(&mut self) -> Duration {
@@ -215,6 +215,7 @@ impl ClusterDriver for Driver {
                 self.io.begin_halt();
                 self.step(Event::Halt);
             }
+            result = self.io.saves.settled() => self.io.save_settled(result),
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
@@ -291,17 +292,6 @@ impl ClusterDriver for Driver {
 
     fn resign(&mut self) {
         self.step(Event::TransferLeadership);
-    }
-
-    fn last_write(&mut self, ended: &Ended) -> Option<LogWrite> {
-        match ended {
-            Ended::Halted | Ended::NotMember => self.core.last_write(self.io.backlog.take_rest()),
-            Ended::LostLog { .. } | Ended::OtherType => None,
-        }
-    }
-
-    fn log_saved(&self, count: usize, when: &str) {
-        self.notices.log_saved(count, when);
     }
 
     fn close_inbox(&self, _exit: &DriverExit) -> bool {

@@ -2,17 +2,14 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::{BlockNumber, ChannelId, ConsenterId};
+use protos::{ChannelId, ConsenterId};
 
 use super::world::{World, normal};
 use super::{assert_exactly_once, height, names, submit};
 use crate::bft::testing::raft_config;
-use crate::chain::Submission;
 use crate::testing::chains::{open_log, until};
-use crate::wal::{
-    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogWrite, SavedEnvelope, SavedEnvelopes,
-    Wal as _,
-};
+use crate::testing::saving;
+use crate::wal::{EntryKind, HardState, Identity, LogEntry, LogWrite, Wal as _};
 
 /// The state that a stopped Raft chain leaves: its log, and one pending envelope.
 fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
@@ -21,19 +18,6 @@ fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
         term: 2,
         kind: EntryKind::Normal,
         data,
-    };
-    let Submission {
-        envelope,
-        kind,
-        config_seq,
-    } = normal(name);
-    let left = SavedEnvelope {
-        envelope,
-        kind,
-        config_seq,
-        number: Some(3),
-        forwarded_at: Some(BlockNumber(0)),
-        state: EnvelopeState::Pending,
     };
     LogWrite {
         identity: Some(Identity {
@@ -48,14 +32,7 @@ fn raft_log(name: &str, newest: &[u8]) -> LogWrite {
             commit: 2,
         }),
         entries: vec![entry(1, Bytes::new()), entry(2, newest.to_vec().into())],
-        saved: Some(Box::new(SavedEnvelopes {
-            term: 2,
-            numbers: 3,
-            forwarded: 1,
-            envelopes: vec![left],
-            ..SavedEnvelopes::default()
-        })),
-        ..LogWrite::default()
+        ..saving(&normal(name))
     }
 }
 
@@ -65,7 +42,11 @@ async fn migrated_members_vote_immediately_and_order_saved_envelopes() {
     let channel = ChannelId::parse("testchannel").unwrap();
     for id in world.ids() {
         let newest = raft_config(&world.ledger(id)[0]);
-        let write = raft_log(&format!("left {id}"), &newest.encode_to_vec());
+        // raft-engine caches each thread's last read by its position and size, so the logs must differ in size.
+        let write = raft_log(
+            &format!("left {}", 10_u64.pow(id.try_into().unwrap())),
+            &newest.encode_to_vec(),
+        );
         let log = open_log(&world.folder(id));
         log.write(&[(channel.clone(), write)]).unwrap();
         world.append(id, newest);
@@ -99,7 +80,7 @@ async fn stale_raft_log_prevents_voting_after_migration() {
     let newest = raft_config(&world.ledger(1)[0]);
     let write_raft_log = |id| {
         let write = LogWrite {
-            saved: None,
+            save: None,
             ..raft_log("unused", &newest.encode_to_vec())
         };
         let log = open_log(&world.folder(id));

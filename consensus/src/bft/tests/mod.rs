@@ -117,11 +117,15 @@ async fn envelopes_accepted_without_quorum_are_ordered_after_restart() {
     let mut left = Vec::new();
     for id in [1, 2] {
         let submissions = names(&format!("b{id}"), 10);
-        let submissions = submissions.iter().map(|name| normal(name)).collect();
+        let submissions = submissions
+            .iter()
+            .map(|name| crate::testing::accepted(normal(name)))
+            .collect();
         left.push(world.chain(id).enqueue_all(submissions).await.unwrap());
     }
     tokio::join!(world.stop(1), world.stop(2));
     for outcomes in left {
+        assert_eq!(outcomes.acknowledged(0).await, Ok(10));
         let outcomes: Vec<_> = timeout(IN_TIME, outcomes.collect()).await.unwrap();
         let are_kept = outcomes
             .iter()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protos::block::orderer_metadata;
-use protos::{BlockNumber, ChannelId, ConsenterId};
+use protos::{ChannelId, ConsenterId};
 
 use super::submit;
 use super::world::{World, normal};
@@ -11,7 +11,7 @@ use crate::bft::{StoppedBft, testing};
 use crate::consenter::ConsenterMetadata;
 use crate::stopped::{LedgerEnd, StoppedLog as _};
 use crate::testing::chains::{open_log, until};
-use crate::wal::{EnvelopeState, LogWrite, SavedEnvelope, SavedEnvelopes, Wal as _};
+use crate::wal::Wal as _;
 
 fn channel() -> ChannelId {
     ChannelId::parse("testchannel").unwrap()
@@ -71,39 +71,25 @@ async fn wiped_member_is_silent_across_restarts_until_vouched_for() {
     order(&world, 1, "c").await;
 }
 
+/// The member cannot know whether the pruned block had the envelope, and a second copy is better than a loss.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn saved_envelope_in_pruned_block_is_not_ordered_again() {
+async fn saved_envelope_is_kept_if_a_block_was_pruned() {
     let world = World::started(4);
     for name in ["a", "b"] {
         order(&world, 1, name).await;
     }
     world.converge(&[1, 2, 3, 4], 3).await;
-    let submission = normal("a");
-    let saved = SavedEnvelopes {
-        envelopes: vec![SavedEnvelope {
-            envelope: submission.envelope,
-            kind: submission.kind,
-            config_seq: submission.config_seq,
-            number: None,
-            forwarded_at: Some(BlockNumber(0)),
-            state: EnvelopeState::Pending,
-        }],
-        ..SavedEnvelopes::default()
-    };
     for id in world.ids() {
         world.stop(id).await;
         world.prune(id, 1);
     }
-    let write = LogWrite {
-        saved: Some(Box::new(saved)),
-        ..LogWrite::default()
-    };
+    let write = crate::testing::saving(&normal("saved"));
     open_log(&world.folder(4)).write(&[(channel(), write)]).unwrap();
     world.start(4);
-    assert_eq!(world.chain(4).load().pending, 0);
+    assert_eq!(world.chain(4).load().pending, 1);
     for id in [1, 2, 3] {
         world.start(id);
     }
-    order(&world, 4, "c").await;
-    assert_eq!(world.blocks(4).concat(), ["a", "b", "c"]);
+    world.converge(&[1, 2, 3, 4], 4).await;
+    assert_eq!(world.blocks(4).concat(), ["a", "b", "saved"]);
 }

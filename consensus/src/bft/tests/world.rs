@@ -259,6 +259,7 @@ pub(super) fn normal(name: &str) -> Submission {
         envelope: envelope(name, HeaderType::EndorserTransaction, Bytes::new()),
         kind: SubmissionKind::Normal,
         config_seq: ConfigSeq(0),
+        needs_save: false,
     }
 }
 
@@ -277,6 +278,7 @@ pub(super) fn config(name: &str) -> Submission {
         envelope: envelope(name, HeaderType::Config, config.encode_to_vec().into()),
         kind: SubmissionKind::Config,
         config_seq: ConfigSeq(0),
+        needs_save: false,
     }
 }
 

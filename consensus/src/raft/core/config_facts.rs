@@ -5,12 +5,13 @@ use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::decode::decode;
 use configtx::keys::{CONSENSUS_TYPE, ORDERER};
 use configtx::{Severity, outline};
-use prost::Message;
 use protos::envelope::Opened;
 use protos::limits::{check_elements, contents};
 use protos::wire::common::{ConfigValue, Envelope, HeaderType, Payload};
 use protos::wire::etcdraft::Consenter;
 use protos::wire::orderer::ConsensusType;
+
+use crate::request::config_update;
 
 /// The field `config_update` of `common.ConfigUpdateEnvelope`.
 const UPDATE_FIELD: u32 = 1;
@@ -35,12 +36,11 @@ impl ConfigFacts {
         let opened = Opened::open(entry.clone()).ok()?;
         if opened.channel_header.r#type == HeaderType::OrdererTransaction as i32 {
             // The wrapped config belongs to another channel.
-            let update = outline::last_update(configtx::system::wrapped_config(entry)?.data).ok()??;
             return Some(Self {
                 is_raft: true,
                 writes_consensus_type: false,
                 consenters: None,
-                update: update.encode_to_vec().into(),
+                update: config_update(entry)?,
             });
         }
         if opened.channel_header.r#type != HeaderType::Config as i32 {
@@ -62,9 +62,7 @@ impl ConfigFacts {
                 .as_ref()
                 .is_some_and(|update| update_writes_consensus_type(update).unwrap_or(false)),
             consenters: read.map(|metadata| metadata.consenters),
-            update: update
-                .map(|update| update.encode_to_vec().into())
-                .unwrap_or_default(),
+            update: config_update(entry).unwrap_or_default(),
         })
     }
 }

@@ -46,7 +46,7 @@ impl Clock {
 
 /// The validation rules for one step, and the actions that the step produces.
 pub(super) struct StepContext<'a> {
-    /// `None` during startup, when there are no envelopes to check.
+    /// `None` during startup. Restored envelopes are checked in the next step.
     pub(super) rules: Option<&'a dyn Revalidate>,
     pub(super) actions: &'a mut Vec<Action>,
 }
@@ -67,8 +67,9 @@ impl StepContext<'_> {
         }
     }
 
-    pub(super) fn resolve(&mut self, tickets: Vec<TicketId>, outcome: Outcome) {
+    pub(super) fn resolve(&mut self, mut tickets: Vec<TicketId>, outcome: Outcome) {
         if !tickets.is_empty() {
+            tickets.sort_unstable();
             self.push(Action::Resolve { tickets, outcome });
         }
     }
@@ -147,6 +148,15 @@ impl View<'_> {
         // A single member waits only for its own disk, so more would only add latency.
         let most = self.limits.pending_bytes / if self.node.is_single_voter() { 2 } else { 1 };
         most.max(2 * self.config.batch.limits.preferred_max_bytes())
+    }
+
+    pub(super) fn pending_ticks_max(&self) -> u64 {
+        let ticks = self.clock.to_ticks(self.limits.pending_timeout);
+        ticks.max(4 * self.clock.election)
+    }
+
+    pub(super) fn batch_ticks(&self) -> u64 {
+        self.clock.to_ticks(self.config.batch.timeout)
     }
 
     pub(super) fn resend_ticks(&self) -> u64 {

@@ -18,7 +18,7 @@ use crate::raft::error::StateError;
 use crate::support::{BatchConfig, WriteError};
 use crate::ticket::{TicketId, TimerToken};
 use crate::transport::ClusterMessage;
-use crate::wal::LogState;
+use crate::wal::{LogState, SavedEnvelope};
 
 #[derive(Debug)]
 pub enum Event {
@@ -184,6 +184,8 @@ pub struct Start {
     pub tip: Tip,
     pub config: ActiveConfig,
     pub log: LogState,
+    /// The saved envelopes in `log` that are in no block of the ledger.
+    pub restored: Vec<SavedEnvelope>,
     /// Set if the log belongs to a channel that was removed from this node.
     pub origin: Option<Origin>,
 }

@@ -5,7 +5,7 @@
 //!   └────> timeout ──> a leader transfers leadership anyway, with an extended deadline ───────────────────┘
 //! ```
 //!
-//! Envelopes that are not in a block by the deadline are saved for the next run (`saved`). A single member has no
+//! Envelopes that are not in a block by the deadline stay saved for the next run. A single member has no
 //! deadline, since no other node could order them.
 
 use super::context::View;
@@ -40,7 +40,7 @@ impl HaltProgress {
     /// Sets the deadline. A leader gets only half of the time limit to become idle, because under load it may never
     /// become idle.
     pub(super) fn start(&mut self, view: View<'_>, leads: bool) {
-        if view.members.ids().len() > 1 {
+        if view.members.ids().len() > 1 || !view.is_listed() {
             let share = if leads { 2 } else { 1 };
             self.until = Some(view.clock.now + self.ticks_max.div_ceil(share));
         }

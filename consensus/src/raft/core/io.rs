@@ -61,13 +61,23 @@ impl RaftCore {
                 let submission = Submission::forwarded(envelope, config_seq);
                 match mark {
                     Some(mark) => self.leadership.forwarded(view!(self), from, submission, mark),
-                    // The envelope may be meant for another chain, and must not be saved in the retained log.
-                    None if self.voting.status() == VotingStatus::CheckingIfRemoved => {}
-                    // Other implementations do not retransmit, so this node becomes responsible for their envelopes.
-                    None => self.pending.take_in(view!(self), None, submission, ctx),
+                    None => {
+                        if let Some(submission) = self.adopt_unmarked(submission) {
+                            self.pending.take_in(view!(self), None, submission, ctx);
+                        }
+                    }
                 }
             }
         }
+    }
+
+    /// Other implementations do not retransmit, so this node becomes responsible for their envelopes, unless these may be
+    /// meant for another chain of the same name.
+    pub(super) fn adopt_unmarked(&self, submission: Submission) -> Option<Submission> {
+        (self.voting.status() != VotingStatus::CheckingIfRemoved).then(|| Submission {
+            needs_save: submission.envelope.idempotent_height().is_none(),
+            ..submission
+        })
     }
 
     fn consensus(

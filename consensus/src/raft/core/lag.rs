@@ -1,4 +1,4 @@
-//! Compares this member's progress with its leader's. The result affects only the reported status.
+//! Compares this member's progress with its leader's.
 
 use super::context::View;
 use crate::raft::wire::Incoming;

@@ -14,7 +14,7 @@
 //! | component | state |
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
-//! | `forwarding` | envelopes forwarded to the leader; saved at shutdown |
+//! | `forwarding` | envelopes forwarded to the leader |
 //! | `lead`, `block_queue` | the leader's queue, cutter and proposals |
 //! | `persist`, `compact` | log writes in flight; checkpoints |
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
@@ -177,7 +177,9 @@ impl RaftCore {
                 self.forwarding
                     .stream_opened(view!(self), &mut self.pending, to, supports_marks, ctx);
             }
-            Event::Unsent { to, numbers } => self.pending.mark_unsent(view!(self), to, &numbers),
+            Event::Unsent { to, numbers } => {
+                forwarding::mark_unsent(view!(self), &mut self.pending, to, &numbers);
+            }
             Event::Unreachable { to } => self.node.unreachable(to),
             Event::PeersLost(lost) => self.peers_lost(lost, ctx),
             Event::Built(block) => self.leadership.block_built(block),
@@ -286,15 +288,16 @@ impl RaftCore {
         self.eviction
             .refresh_config_if_unheard(view!(self), &self.active, ctx);
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
+        let is_in_touch = self.is_in_touch_with_leader();
         self.forwarding
-            .retransmit_if_late(view!(self), &mut self.pending, ctx);
+            .tick(view!(self), is_in_touch, &mut self.pending, ctx);
         self.tracker.compare_while_leaderless(view!(self), ctx);
         self.leadership.discard(&self.pending.expire(view!(self), ctx));
     }
 
     fn may_campaign(&self) -> bool {
         let may_campaign = self.voting.may_campaign(view!(self)) && !self.log.is_full();
-        // Voters of version 0.2.0 without a log read a candidate's config from its ledger.
+        // A candidate first applies its config, so that its ledger shows the config under which it campaigns.
         may_campaign && !self.apply.awaits_config()
     }
 

@@ -30,17 +30,16 @@ use super::pending::PendingQueue;
 use super::persist::LogWrites;
 use super::refusals::Refusals;
 use super::rejoin::{LogMatch, kept_hard_state, match_log};
-use super::resume::{resume, with_remedy};
+use super::resume::{newest_block, resume, with_remedy};
 use super::seen_members::SeenMembers;
 use super::shutdown::RunState;
 use super::voting::{VotingState, VotingStatus};
 use super::{Action, Notice, RaftCore};
 use crate::raft::error::StateError;
-use crate::raft::node::window::{LogPosition, Window};
+use crate::raft::node::window::{LogPosition, Window, block_number};
 use crate::raft::node::{Node, Settings};
 use crate::wal::{
-    EntryKind, EnvelopeState, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt,
-    SavedEnvelope, SavedEnvelopes, VoterChange,
+    EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt, SavedEnvelope, VoterChange,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -123,7 +122,7 @@ fn fresh(
         block: None,
         item: None,
         lost: None,
-        is_foreign: start.log != LogState::default(),
+        is_foreign: !start.log.is_blank(),
     })
 }
 
@@ -149,23 +148,17 @@ pub(super) fn empty(settings: &Settings, state: HardState) -> Result<Node, OpenE
 
 impl RaftCore {
     /// Creates a core from the log and the ledger, and returns it with its first actions.
-    pub fn open(start: Start) -> Result<(Self, Vec<Action>), OpenError> {
+    pub fn open(mut start: Start) -> Result<(Self, Vec<Action>), OpenError> {
         let settings = super::options::settings(start.id, start.seed, start.limits, &start.config);
         let initial = begin(&start, &settings)?;
         let members = Membership::new(start.config.consenters.clone(), &start.tip.metadata)?;
         let mut apply = ApplyState::new(&start.tip);
         apply.resume(initial.applied, initial.block, initial.item);
         let was_retired = start.log.retired.is_some();
-        // Envelopes saved in an old copy of the log have since been ordered.
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
-        let (is_other_id, is_lost) = (initial.is_foreign, is_copied || initial.lost.is_some());
+        let restored = std::mem::take(&mut start.restored);
+        let searched = searched_block(&start.log).max(start.tip.number);
         let voting = VotingState::new(initial.status, initial.identity, &start);
-        // Restoring the envelopes takes a write, which would replace the log of the later id.
-        let left = if voting.has_log_of_later_id() {
-            SavedEnvelopes::default()
-        } else {
-            start.log.saved.clone()
-        };
         let seen = if initial.is_foreign {
             SeenMembers::default()
         } else {
@@ -205,8 +198,8 @@ impl RaftCore {
             members,
             tracker: PeerTracker::new(start.removed.filter(|removed| removed.id != start.id)),
             failover: Failover::default(),
-            pending: PendingQueue::new(start.seed, start.limits.history_requests),
-            forwarding: Forwarder::new(start.incarnation),
+            pending: PendingQueue::new(start.seed, start.incarnation, start.limits.history_requests),
+            forwarding: Forwarder::new(start.log.hard_state.term),
             leadership: Leadership::default(),
             invariants: Invariants::default(),
         };
@@ -218,12 +211,12 @@ impl RaftCore {
         core.begin_actions(initial.lost, ctx);
         core.offer_state();
         core.clear_retirement(was_retired, ctx);
-        if is_lost {
-            core.discard_saved(&left, ctx);
-        } else if is_other_id {
-            core.restore_under_new_id(left, ctx);
+        if is_copied {
+            let reason = "they were saved in a log that is a copy, and its original may order them";
+            core.pending
+                .drop_all(&vec![None; restored.len()], reason.to_owned(), ctx);
         } else {
-            core.restore_saved(left, ctx);
+            core.restore(restored, searched, ctx);
         }
         core.settle(ctx);
         Ok((core, actions))
@@ -369,54 +362,23 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// Restores the envelopes saved by the previous run.
-    fn restore_saved(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
-        let waiting = left.waiting();
-        if waiting == 0 {
-            return;
-        }
-        ctx.notice(Notice::Restored { waiting });
-        let seen = left.seen;
-        self.forwarding.restore(&mut self.pending, left);
-        let tip = self.apply.tip().number;
-        if self.pending.has_forwarded() {
-            self.apply.was_seen(seen);
-        }
-        let number = self.persist(clear_saved(), ctx);
-        self.forwarding.hold_until(number);
-        if self.apply.seen() < tip {
-            self.pull(tip, ctx); // the blocks are already in the ledger; the fetch only searches them
+    /// Restores the envelopes of earlier runs. Only blocks after `searched` can contain them.
+    fn restore(&mut self, restored: Vec<SavedEnvelope>, searched: BlockNumber, ctx: &mut StepContext<'_>) {
+        if !restored.is_empty() {
+            ctx.notice(Notice::Restored {
+                waiting: restored.len(),
+            });
+            self.pending.restore(restored, searched);
+            self.apply.set_seen(searched);
         }
     }
+}
 
-    /// Restores envelopes saved under another raft id. Numbering restarts, since the leader has no state for the new
-    /// id. Envelopes forwarded under the old id were ordered either before the block that re-added this node, or not at
-    /// all.
-    fn restore_under_new_id(&mut self, left: SavedEnvelopes, ctx: &mut StepContext<'_>) {
-        let waiting = left
-            .envelopes
-            .into_iter()
-            .filter(|one| one.state == EnvelopeState::Pending);
-        let renumbered = SavedEnvelopes {
-            incarnation: self.forwarding.incarnation(),
-            seen: left.seen,
-            envelopes: waiting.map(|one| SavedEnvelope { number: None, ..one }).collect(),
-            ..SavedEnvelopes::default()
-        };
-        self.restore_saved(renumbered, ctx);
-    }
-
-    /// Drops the saved envelopes after a loss of the log: the record may be outdated, and they could be ordered twice.
-    fn discard_saved(&mut self, left: &SavedEnvelopes, ctx: &mut StepContext<'_>) {
-        let waiting = left.waiting();
-        if waiting > 0 {
-            let reason =
-                "they were accepted before a restart, and the raft log from that run is no longer usable";
-            self.pending
-                .drop_all(&vec![None; waiting], reason.to_owned(), ctx);
-            self.persist(clear_saved(), ctx);
-        }
-    }
+/// A committed block is searched before the ledger has it. That result counts only if the log still has the block, because
+/// a forced recovery gives its number to another block.
+fn searched_block(log: &LogState) -> BlockNumber {
+    let newest = newest_block(log, u64::MAX).and_then(|block| block_number(&block));
+    log.saved.searched.min(BlockNumber(newest.unwrap_or(0)))
 }
 
 fn added(id: ConsenterId, index: u64) -> LogEntry {
@@ -440,11 +402,4 @@ pub(super) fn first_leader(channel: &str, count: u64) -> u64 {
         }
     }
     0
-}
-
-fn clear_saved() -> LogWrite {
-    LogWrite {
-        saved: Some(Box::default()),
-        ..LogWrite::default()
-    }
 }

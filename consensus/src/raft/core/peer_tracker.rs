@@ -266,7 +266,7 @@ impl PeerTracker {
     pub(super) fn no_leader_reason(&self, view: View<'_>) -> (String, bool) {
         let members = view.members.ids().len();
         let responding = self.responsive(view).len();
-        let quorum = members / 2 + 1;
+        let quorum = configtx::raft::quorum(members);
         if responding < quorum {
             let waited = self.leaderless_for(view.clock.now);
             let is_known = self.has_lost_quorum || waited >= 2 * view.clock.election;

@@ -10,7 +10,7 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConfigSeq, Envelope};
 
 use super::Notice;
 use super::config_facts::ConfigFacts;
@@ -19,9 +19,9 @@ use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
 use crate::history::{LazyHistory, RequestKey};
 use crate::ticket::{TicketError, TicketId};
-use crate::wal::SavedEnvelope;
 
 mod idempotent;
+mod saved;
 
 /// Position in order of arrival. Never reused.
 pub(super) type Arrival = u64;
@@ -34,22 +34,45 @@ pub(super) struct PendingEnvelope {
     pub(super) kind: SubmissionKind,
     /// Config sequence of the last validation.
     pub(super) config_seq: ConfigSeq,
-    /// Tick of arrival. None for restored envelopes until there is a leader.
-    pub(super) since: Option<u64>,
+    /// The envelope does not expire, because its client may have received SUCCESS.
+    pub(super) needs_save: bool,
+    /// Tick of arrival.
+    since: u64,
     /// The newest block at the time the envelope was first passed to a leader. Only later blocks can contain the
     /// envelope.
     pub(super) forwarded_at: Option<BlockNumber>,
-    /// The forwarding number in the last term in which the envelope was forwarded, unless this node was the leader.
-    pub(super) number: Option<u64>,
-    /// The envelope is known not to have been transmitted under that number.
-    pub(super) is_unsent: bool,
+    /// The run that numbered the envelope, and its number. Numbers ascend through the queue.
+    pub(super) incarnation: u64,
+    pub(super) number: u64,
+    /// Set if the envelope was forwarded to another member in this term.
+    pub(super) sent: Option<Sent>,
+    /// A leader may have used up the envelope's number without leaving a block that this node can find: it may have dropped
+    /// the envelope under a config that this node has not checked, or a restore may have missed the block.
+    is_in_doubt: bool,
     key: EnvelopeKey,
     /// Set for an idempotent submission.
     pub(super) request: Option<RequestKey>,
 }
 
+/// How an envelope was forwarded in one term.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sent {
+    /// When the wait for its block began, on the forwarder's clock.
+    pub(super) at: u64,
+    /// The further copies that a leader without deduplication has received.
+    pub(super) resends: u32,
+    /// The last copy is known not to have been transmitted.
+    pub(super) has_failed: bool,
+}
+
 impl PendingEnvelope {
-    fn new(envelope: Envelope, kind: SubmissionKind, config_seq: ConfigSeq) -> Self {
+    fn new(submission: Submission, incarnation: u64, number: u64) -> Self {
+        let Submission {
+            envelope,
+            kind,
+            config_seq,
+            needs_save,
+        } = submission;
         let update = match kind {
             SubmissionKind::Normal => None,
             SubmissionKind::Config => {
@@ -62,10 +85,13 @@ impl PendingEnvelope {
             envelope,
             kind,
             config_seq,
-            since: None,
+            needs_save,
+            since: 0,
             forwarded_at: None,
-            number: None,
-            is_unsent: false,
+            incarnation,
+            number,
+            sent: None,
+            is_in_doubt: false,
             key: EnvelopeKey { hash: None, update },
             request: None,
         }
@@ -87,6 +113,15 @@ pub(super) struct PendingQueue {
     first: Arrival,
     /// The position after the last envelope that was found in a block while it was the oldest.
     ordered_end: Arrival,
+    /// The position after the newest envelope that was found in a block in this term.
+    found_end: Arrival,
+    /// The position after the newest envelope that needs a save.
+    save_end: Arrival,
+    /// The position after the envelopes of earlier runs.
+    restored_end: Arrival,
+    /// Unique for each run of the chain.
+    incarnation: u64,
+    last_number: u64,
     by_hash: BTreeSet<(u64, Arrival)>,
     /// Envelopes from this position on are not in `by_hash`.
     unindexed_from: Arrival,
@@ -105,11 +140,16 @@ pub(super) struct PendingQueue {
 }
 
 impl PendingQueue {
-    pub(super) fn new(seed: u64, history_requests: usize) -> Self {
+    pub(super) fn new(seed: u64, incarnation: u64, history_requests: usize) -> Self {
         Self {
             slots: VecDeque::new(),
             first: 0,
             ordered_end: 0,
+            found_end: 0,
+            save_end: 0,
+            restored_end: 0,
+            incarnation,
+            last_number: 0,
             by_hash: BTreeSet::new(),
             unindexed_from: 0,
             count: 0,
@@ -159,32 +199,32 @@ impl PendingQueue {
         self.ordered_end
     }
 
-    /// Returns the envelopes that have a forwarding number, in ascending order.
-    pub(super) fn numbered(&mut self) -> impl Iterator<Item = (u64, &mut PendingEnvelope)> {
-        let envelopes = self.slots.iter_mut().flatten();
-        envelopes.filter_map(|waiting| Some((waiting.number?, waiting)))
+    /// Returns the envelopes that were forwarded to another member in this term.
+    pub(super) fn sent(&mut self) -> impl Iterator<Item = (Arrival, &mut PendingEnvelope)> {
+        let slots = (self.first..).zip(&mut self.slots);
+        slots.filter_map(|(position, slot)| Some((position, slot.as_mut().filter(|one| one.sent.is_some())?)))
     }
 
-    /// Marks envelopes that were not transmitted.
-    pub(super) fn mark_unsent(&mut self, view: View<'_>, to: ConsenterId, numbers: &[u64]) {
-        if view.node.leader() == Some(to) {
-            for (number, waiting) in self.numbered() {
-                waiting.is_unsent |= numbers.binary_search(&number).is_ok();
-            }
-        }
+    /// Forgets what earlier leaders have received and ordered.
+    pub(super) fn begin_term(&mut self) {
+        self.found_end = 0;
+        self.sent().for_each(|(_, waiting)| waiting.sent = None);
     }
 
-    /// Adds an envelope from an earlier run.
-    pub(super) fn restore(&mut self, saved: SavedEnvelope) {
+    /// Appends an envelope with the next number.
+    pub(super) fn add(&mut self, ticket: Option<TicketId>, submission: Submission, now: u64) {
+        self.last_number += 1;
         self.push(PendingEnvelope {
-            forwarded_at: saved.forwarded_at,
-            number: saved.number,
-            is_unsent: true, // if it was ordered, it is found in a block first
-            ..PendingEnvelope::new(saved.envelope, saved.kind, saved.config_seq)
+            ticket,
+            since: now,
+            ..PendingEnvelope::new(submission, self.incarnation, self.last_number)
         });
     }
 
     fn push(&mut self, mut waiting: PendingEnvelope) {
+        if waiting.needs_save {
+            self.save_end = self.end() + 1;
+        }
         if waiting.envelope.idempotent_height().is_some() {
             let key = *waiting.request.insert(self.history.key(waiting.envelope.entry()));
             self.by_request.insert((key, self.end()));
@@ -192,14 +232,6 @@ impl PendingQueue {
         self.count += 1;
         self.bytes += waiting.envelope.entry().len();
         self.slots.push_back(Some(waiting));
-    }
-
-    /// Starts the expiry and revalidation of restored envelopes.
-    pub(super) fn start_restored(&mut self, tick: u64) {
-        for waiting in self.slots.iter_mut().flatten() {
-            waiting.since.get_or_insert(tick);
-        }
-        self.recheck_all();
     }
 
     pub(super) fn recheck_all(&mut self) {
@@ -215,11 +247,11 @@ impl PendingQueue {
         &mut self,
         position: Arrival,
         tip: BlockNumber,
-        number: Option<u64>,
+        sent: Option<Sent>,
     ) -> Option<&PendingEnvelope> {
         let waiting = self.get_mut(position)?;
         waiting.forwarded_at.get_or_insert(tip);
-        (waiting.number, waiting.is_unsent) = (number, false);
+        waiting.sent = sent;
         Some(waiting)
     }
 
@@ -287,6 +319,7 @@ impl PendingQueue {
             let mut positions = candidates.map(|(_, position)| *position);
             positions.find(|position| self.get(*position).is_some_and(matches))?
         };
+        self.found_end = self.found_end.max(position + 1);
         self.remove(position)
     }
 
@@ -302,21 +335,20 @@ impl PendingQueue {
         self.unindexed_from = self.end();
     }
 
-    /// Returns the positions of the envelopes that are older than `bound` ticks.
+    /// Returns the positions of the envelopes that are older than `bound` ticks and may expire.
     fn late(&self, now: u64, bound: u64) -> Vec<Arrival> {
-        let is_late = |waiting: &PendingEnvelope| waiting.since.is_some_and(|since| now - since > bound);
-        // The queue is sorted by age, except for restored envelopes.
-        let is_old = |(_, waiting): &(Arrival, &PendingEnvelope)| waiting.since.is_none() || is_late(waiting);
-        let old = self.iter().take_while(is_old);
-        let late = old.filter(|(_, waiting)| is_late(waiting));
+        let old = self.iter().take_while(|(_, waiting)| now - waiting.since > bound);
+        let late = old.filter(|(_, waiting)| !waiting.needs_save);
         late.map(|(position, _)| position).collect()
     }
 
-    /// Removes envelopes. Returns two lists of tickets: one for the envelopes that were forwarded, and one for the rest.
+    /// Removes envelopes. Returns two lists of tickets: one for the envelopes that may still be ordered, because they were
+    /// forwarded or saved, and one for the rest.
     fn take_tickets(&mut self, positions: &[Arrival]) -> [Vec<Option<TicketId>>; 2] {
+        let save_end = self.save_end;
         let (mut forwarded, mut others) = (Vec::new(), Vec::new());
-        for waiting in positions.iter().filter_map(|position| self.remove(*position)) {
-            let list = if waiting.forwarded_at.is_some() {
+        for (position, waiting) in positions.iter().filter_map(|at| Some((*at, self.remove(*at)?))) {
+            let list = if waiting.forwarded_at.is_some() || position < save_end {
                 &mut forwarded
             } else {
                 &mut others
@@ -326,12 +358,11 @@ impl PendingQueue {
         [forwarded, others]
     }
 
-    fn take_all(&mut self) -> Vec<PendingEnvelope> {
-        self.first = self.end();
-        self.by_hash.clear();
-        self.by_request.clear();
-        (self.count, self.bytes) = (0, 0);
-        self.slots.drain(..).flatten().collect()
+    /// Removes forwarded envelopes whose outcome will remain unknown.
+    pub(super) fn give_up(&mut self, positions: &[Arrival], reason: &str, ctx: &mut StepContext<'_>) {
+        let [forwarded, _] = self.take_tickets(positions);
+        ctx.notice_given_up(forwarded.len(), reason);
+        ctx.unknown(forwarded.into_iter().flatten().collect(), reason);
     }
 
     /// Replaces an envelope by its revalidated form.
@@ -341,6 +372,7 @@ impl PendingQueue {
         };
         let before = std::mem::replace(&mut waiting.envelope, envelope);
         waiting.config_seq = config_seq;
+        waiting.is_in_doubt |= waiting.forwarded_at.is_some();
         let after = waiting.envelope.entry().len();
         self.bytes = self.bytes - before.entry().len() + after;
     }
@@ -350,20 +382,15 @@ impl PendingQueue {
         &mut self,
         view: View<'_>,
         ticket: Option<TicketId>,
-        submission: Submission,
+        mut submission: Submission,
         ctx: &mut StepContext<'_>,
     ) {
-        let Submission {
-            envelope,
-            kind,
-            config_seq,
-        } = submission;
-        match view.still_valid(&envelope, kind, config_seq, ctx) {
-            Ok(envelope) => self.push(PendingEnvelope {
-                ticket,
-                since: Some(view.clock.now),
-                ..PendingEnvelope::new(envelope, kind, config_seq.max(view.config.sequence))
-            }),
+        match view.still_valid(&submission.envelope, submission.kind, submission.config_seq, ctx) {
+            Ok(envelope) => {
+                submission.envelope = envelope;
+                submission.config_seq = submission.config_seq.max(view.config.sequence);
+                self.add(ticket, submission, view.clock.now);
+            }
             Err(error) => self.drop_all(&[ticket], error.reason, ctx),
         }
     }
@@ -384,7 +411,8 @@ impl PendingQueue {
     /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
     /// their owner must notify the clients. Returns the positions of the dropped envelopes.
     pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
-        let Some(mut position) = self.recheck_from.map(|position| position.max(self.first())) else {
+        let from = self.recheck_from.filter(|_| ctx.rules.is_some());
+        let Some(mut position) = from.map(|position| position.max(self.first())) else {
             return Vec::new();
         };
         let mut checked = Vec::new();
@@ -418,11 +446,7 @@ impl PendingQueue {
 
     /// Called each tick: drops expired envelopes, and returns their positions.
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
-        let bound = view
-            .clock
-            .to_ticks(view.limits.pending_timeout)
-            .max(4 * view.clock.election);
-        let late = self.late(view.clock.now, bound);
+        let late = self.late(view.clock.now, view.pending_ticks_max());
         let [forwarded, others] = self.take_tickets(&late);
         let reason = format!(
             "the envelope was not seen in a block within {} seconds",
@@ -453,23 +477,18 @@ impl PendingQueue {
             .iter()
             .filter(|(_, waiting)| waiting.forwarded_at.is_some_and(|at| at.next() < number));
         let positions: Vec<_> = unknown.map(|(position, _)| position).collect();
-        let [forwarded, _] = self.take_tickets(&positions);
-        ctx.notice_given_up(forwarded.len(), MAYBE_PRUNED);
-        ctx.unknown(forwarded.into_iter().flatten().collect(), MAYBE_PRUNED);
+        self.give_up(&positions, MAYBE_PRUNED, ctx);
     }
 
-    /// Resolves all pending envelopes when the chain stops.
+    /// Resolves all pending envelopes when the chain fails. Saved envelopes stay in the log.
     pub(super) fn fail_all(&mut self, reason: &str, ctx: &mut StepContext<'_>) {
-        let all = self.take_all();
-        ctx.notice_given_up(all.len(), reason);
-        let (forwarded, others): (Vec<_>, Vec<_>) = all
-            .into_iter()
-            .partition(|waiting| waiting.forwarded_at.is_some());
-        ctx.unknown(
-            forwarded.iter().filter_map(|waiting| waiting.ticket).collect(),
+        ctx.notice_given_up(
+            self.iter().filter(|(_, waiting)| !waiting.needs_save).count(),
             reason,
         );
-        let others = others.iter().filter_map(|waiting| waiting.ticket).collect();
-        ctx.resolve(others, Err(TicketError::Halted));
+        let all: Vec<_> = self.iter().map(|(position, _)| position).collect();
+        let [forwarded, others] = self.take_tickets(&all);
+        ctx.unknown(forwarded.into_iter().flatten().collect(), reason);
+        ctx.resolve(others.into_iter().flatten().collect(), Err(TicketError::Halted));
     }
 }

@@ -114,7 +114,7 @@ fn applied(log: &LogState) -> (u64, &[ConsenterId]) {
 
 /// Returns the newest block at or before entry `index`, or `None` if there is no such block, in which case no snapshot
 /// is needed.
-fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
+pub(super) fn newest_block(log: &LogState, index: u64) -> Option<Bytes> {
     let is_block = |entry: &&LogEntry| entry.kind == EntryKind::Normal && !entry.data.is_empty();
     let through = log.entries.iter().filter(|entry| entry.index <= index);
     let newest = through.rev().find(is_block).map(|entry| entry.data.clone());

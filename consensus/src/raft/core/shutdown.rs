@@ -151,22 +151,19 @@ impl RaftCore {
         ctx.push(Action::End(ended));
     }
 
-    /// Returns the final write after [`Action::End`], for the next run or a follower. `rest` contains envelopes that
-    /// were accepted but never submitted to the core.
-    pub fn last_write(&self, rest: Vec<Submission>) -> Option<LogWrite> {
-        let RunState::Ended(ended) = &self.state else {
-            return None; // the state of the ledger is unknown
-        };
-        let left = self.forwarding.save(view!(self), &self.pending, rest);
-        match ended {
-            Ended::Halted | Ended::LostLog { .. } | Ended::OtherType => left,
-            Ended::NotMember => {
-                let identity = self.voting.retired_identity();
-                (left.is_some() || identity.is_some()).then(|| LogWrite {
-                    identity,
-                    ..left.unwrap_or_default()
-                })
-            }
+    /// Takes an envelope without a mark that arrived too late to be forwarded, so that it is saved.
+    pub fn keep_unmarked(&mut self, submission: Submission) {
+        if let Some(submission) = self.adopt_unmarked(submission) {
+            self.pending.add(None, submission, self.clock.now);
         }
+    }
+
+    /// Returns the final write after [`Action::End`], which lets a follower advance the ledger.
+    pub fn last_write(&self) -> Option<LogWrite> {
+        let identity = self.voting.retired_identity();
+        (self.state == RunState::Ended(Ended::NotMember) && identity.is_some()).then(|| LogWrite {
+            identity,
+            ..LogWrite::default()
+        })
     }
 }

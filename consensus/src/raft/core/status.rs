@@ -1,16 +1,19 @@
 //! Read-only queries: status for operators, load, and whether submissions are accepted.
 
-use protos::ConsenterId;
+use protos::{BlockNumber, ConsenterId, Envelope};
 
 use super::RaftCore;
 use super::active::Absence;
 use super::context::view;
+use super::forwarding::Forwarder;
 use super::shutdown::RunState;
 use super::voting::VotingStatus;
 use crate::chain::ClusterStatus;
 use crate::consenter::Members;
 use crate::driver::backlog_limit::BacklogState;
 use crate::meter::ChainLoad;
+use crate::saving::Unordered;
+use crate::wal::SavedEnvelope;
 
 /// Whether the chain accepts submissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,12 +28,22 @@ pub enum Intake {
     },
 }
 
+impl Unordered for RaftCore {
+    fn searched(&self) -> Option<BlockNumber> {
+        (self.state != RunState::Failed).then(|| self.apply.seen())
+    }
+
+    fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
+        self.pending.to_save()
+    }
+}
+
 impl RaftCore {
     pub fn status(&self) -> ClusterStatus {
         ClusterStatus {
             id: self.node.id(),
             members: self.members.ids().to_vec(),
-            quorum: self.members.ids().len() / 2 + 1,
+            quorum: configtx::raft::quorum(self.members.ids().len()),
             term: self.node.term(),
             leader: self.node.leader(),
             active: self.active.members(view!(self), &self.tracker),
@@ -118,7 +131,7 @@ impl RaftCore {
             (count / limits.max_message_count()).max(self.pending.bytes() / limits.preferred_max_bytes());
         // A follower's envelopes need a second round trip.
         let in_flight_max = self.settings.appends_max * if self.leads() { 1 } else { 2 };
-        // Unmarked envelopes are not retransmitted, so lost ones would occupy the pipeline until they expire.
+        // Another implementation gets a lost envelope again only after a long wait, during which it would occupy the pipeline.
         let retransmits = self
             .node
             .leader()
@@ -170,6 +183,11 @@ impl RaftCore {
         Intake::Paused
     }
 
+    /// Whether an envelope that this member has not seen in a block is really missing, and not merely late.
+    pub(super) fn is_in_touch_with_leader(&self) -> bool {
+        self.outsider_reason().is_none() && self.tracker.lag.blocks(view!(self)) == 0
+    }
+
     /// Explains why this node's envelopes would not be ordered even though there is a leader.
     fn outsider_reason(&self) -> Option<&'static str> {
         if !self.members.ids().contains(&self.node.id()) {
@@ -179,8 +197,7 @@ impl RaftCore {
         {
             return Some(Absence::Unheard.reason());
         }
-        let has_log =
-            self.voting.status() == VotingStatus::Voter || self.forwarding.target(view!(self)).is_some();
+        let has_log = self.voting.status() == VotingStatus::Voter || Forwarder::target(view!(self)).is_some();
         (!has_log).then_some("this member has no log yet")
     }
 

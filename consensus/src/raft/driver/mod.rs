@@ -39,14 +39,13 @@ use crate::chain::{Ended, Submission};
 use crate::driver::backlog_limit::BacklogState;
 use crate::driver::batch_timer::halt_requested;
 use crate::driver::cluster::{ClusterDriver, DriverIo};
-use crate::driver::shell::{DriverLink, SharedState};
+use crate::driver::shell::SharedState;
 use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
-use crate::support::ConsenterSupport;
 use crate::ticket::TicketId;
 use crate::transport::{ClusterMessage, Peer};
+use crate::wal::LogWrite;
 use crate::wal::writer::Progress;
-use crate::wal::{LogWrite, SharedWal};
 
 mod deferred;
 mod execute;
@@ -90,15 +89,12 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(
-        support: Arc<dyn ConsenterSupport>,
         core: RaftCore,
         first: Vec<Action>,
         timing: Timing,
-        wal: &SharedWal,
-        link: DriverLink<RaftProtocol>,
+        io: DriverIo<Event>,
+        shared: Arc<SharedState<RaftProtocol>>,
     ) -> Self {
-        let shared = Arc::clone(&link.shared);
-        let io = DriverIo::new(support, wal, link);
         Self {
             queries: PeerQueries::new(Arc::clone(&io.support).block_source()),
             submit_streams: io.transport.submit_streams(),
@@ -127,6 +123,7 @@ impl Driver {
 
     fn tick(&mut self) {
         self.unreachable.clear();
+        self.io.saves.tick(self.timing.tick(), &self.io.backlog.open);
         self.step(Event::Tick);
         if self.shared.take_transfer_request() {
             self.step(Event::TransferLeadership);
@@ -268,9 +265,10 @@ impl Driver {
 impl ClusterDriver for Driver {
     type Event = Event;
     type Item = Submission;
+    type Core = RaftCore;
 
-    fn io(&mut self) -> &mut DriverIo<Event> {
-        &mut self.io
+    fn parts(&mut self) -> (&RaftCore, &mut DriverIo<Event>) {
+        (&self.core, &mut self.io)
     }
 
     fn begin(&mut self) -> Duration {
@@ -291,6 +289,7 @@ impl ClusterDriver for Driver {
                 self.io.begin_halt();
                 self.step(Event::Halt);
             }
+            result = self.io.saves.settled() => self.io.save_settled(result),
             progress = self.io.log.progress() => self.log_progress(progress),
             Some(event) = self.io.writing.next(), if !self.io.writing.is_empty() => self.step(event),
             _ = ticks.tick() => self.tick(),
@@ -375,16 +374,13 @@ impl ClusterDriver for Driver {
         self.execute_actions();
     }
 
-    fn last_write(&mut self, _ended: &Ended) -> Option<LogWrite> {
-        let mut rest = self.io.backlog.take_rest();
+    fn finish(&mut self) -> Option<LogWrite> {
         let received = self.received.drain(..).rev();
         let received = received.chain(self.shared.protocol.inbox.close());
-        rest.extend(received.filter_map(unmarked_submission));
-        self.core.last_write(rest)
-    }
-
-    fn log_saved(&self, count: usize, when: &str) {
-        self.notices.log_saved(count, when);
+        for submission in received.filter_map(unmarked_submission) {
+            self.core.keep_unmarked(submission);
+        }
+        self.core.last_write()
     }
 
     fn close_inbox(&self, exit: &DriverExit) -> bool {

@@ -196,6 +196,10 @@ impl SoloCore {
             && !self.in_flight.back().is_some_and(|block| block.is_config)
     }
 
+    pub(crate) fn is_writing(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     /// Whether envelopes are waiting in the cutter.
     pub(crate) fn has_pending_batch(&self) -> bool {
         self.cutter.is_pending()

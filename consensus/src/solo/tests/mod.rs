@@ -1,5 +1,6 @@
 //! Tests of the whole chain with an in-memory support and paused time.
 
+mod saves;
 mod support;
 
 use std::sync::Arc;
@@ -31,7 +32,7 @@ impl World {
     fn not_started(support: FakeSupport) -> Self {
         let support = Arc::new(support);
         let shared = Arc::new(Shared(Arc::clone(&support)));
-        let chain = SoloConsenter.handle_chain(shared, ConsenterMetadata::default());
+        let chain = SoloConsenter::default().handle_chain(shared, ConsenterMetadata::default());
         Self {
             support,
             chain: chain.unwrap(),
@@ -411,7 +412,7 @@ async fn solo_rejects_cluster_messages_and_foreign_metadata() {
     );
     let metadata = ConsenterMetadata(Bytes::from_static(b"raft"));
     let shared = Arc::new(Shared(Arc::clone(&world.support)));
-    assert!(SoloConsenter.handle_chain(shared, metadata).is_err());
+    assert!(SoloConsenter::default().handle_chain(shared, metadata).is_err());
 }
 
 #[test]

@@ -191,8 +191,8 @@ impl ConsenterSupport for Shared {
         Bytes::new()
     }
 
-    fn block(&self, _number: BlockNumber) -> Result<Option<Block>, String> {
-        Ok(None)
+    fn block(&self, number: BlockNumber) -> Result<Option<Block>, String> {
+        Ok((number == BlockNumber::GENESIS).then(|| block::next(number, &[0; 32], Vec::new())))
     }
 
     fn own_place(&self, _members: &[crate::Member]) -> Option<usize> {

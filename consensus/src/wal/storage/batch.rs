@@ -8,15 +8,20 @@ use protos::ChannelId;
 use raft::eraftpb::{Entry, EntryType};
 use raft_engine::{Command, LogBatch};
 
-use super::records::{Bounds, bounds_bytes, checkpoint_bytes, encode_records, number_bytes};
+use super::records::{Bounds, bounds_bytes, checkpoint_bytes, encode_records, number_bytes, save_bytes};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, TABLE};
-use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite};
+use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite, Save};
+
+/// The groups of saves are numbered from here on, above all other groups.
+const SAVES: u64 = 1 << 62;
 
 /// The engine's state for one channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Channel {
     pub(super) number: u64,
     pub(super) bounds: Bounds,
+    /// The index of the newest save, or 0.
+    pub(super) last_save: u64,
 }
 
 impl Channel {
@@ -28,6 +33,15 @@ impl Channel {
     /// Returns the engine group that stores the channel's checkpoint.
     pub(super) fn checkpoint(self) -> u64 {
         2 * self.number + 1
+    }
+
+    /// Returns the engine group that stores the channel's saves.
+    pub(super) fn saves(self) -> u64 {
+        SAVES + self.number
+    }
+
+    pub(super) fn groups(self) -> [u64; 3] {
+        [self.log(), self.checkpoint(), self.saves()]
     }
 }
 
@@ -92,7 +106,10 @@ impl<'a> Batch<'a> {
 
     fn append(&mut self, channel: &ChannelId, write: &LogWrite) -> Result<(), BatchError> {
         let mut found = self.channel(channel)?;
-        let bounds = found.bounds;
+        let (before, bounds) = (found, found.bounds);
+        if let Some(save) = write.effective_save() {
+            self.save(&mut found, save)?;
+        }
         if write.resets {
             self.put(found.log(), CHECKPOINT, number_bytes(0))?;
             self.compact(&mut found, bounds.next);
@@ -107,6 +124,8 @@ impl<'a> Batch<'a> {
         }
         if found.bounds != bounds {
             self.put(found.log(), BOUNDS, bounds_bytes(found.bounds))?;
+        }
+        if found != before {
             self.changes.channels.insert(channel.clone(), found);
         }
         self.records(found, write)
@@ -121,6 +140,7 @@ impl<'a> Batch<'a> {
         let new = Channel {
             number: self.changes.next,
             bounds: Bounds::default(),
+            last_save: 0,
         };
         self.changes.next += 1;
         self.changes.channels.insert(channel.clone(), new);
@@ -137,6 +157,21 @@ impl<'a> Batch<'a> {
         };
         self.items.add_entries::<Format>(channel.checkpoint(), &[entry])?;
         self.put(channel.log(), CHECKPOINT, number_bytes(checkpoint.index))
+    }
+
+    /// Appends a save, and compacts the saves that it does not need.
+    fn save(&mut self, channel: &mut Channel, save: &Save) -> Result<(), BatchError> {
+        channel.last_save += 1;
+        let entry = Entry {
+            index: channel.last_save,
+            data: save_bytes(save),
+            ..Entry::default()
+        };
+        self.items.add_entries::<Format>(channel.saves(), &[entry])?;
+        let index = channel.last_save.saturating_sub(save.extends);
+        self.items
+            .add_command(channel.saves(), Command::Compact { index });
+        Ok(())
     }
 
     fn compact(&mut self, channel: &mut Channel, below: u64) {
@@ -189,7 +224,7 @@ pub(super) fn removal(id: &ChannelId, channel: Channel) -> Result<LogBatch, raft
     let mut batch = LogBatch::default();
     // A deleted record may reappear when the engine compacts its files; an overwritten one does not.
     batch.put(TABLE, name(id), number_bytes(0))?;
-    for group in [channel.log(), channel.checkpoint()] {
+    for group in channel.groups() {
         batch.add_command(group, Command::Clean);
     }
     Ok(batch)

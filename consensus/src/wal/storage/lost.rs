@@ -3,6 +3,7 @@
 //! | corrupt data | lost logs |
 //! |---|---|
 //! | entries or checkpoint of a channel | that channel's log; readable records are kept |
+//! | saves of a channel | none; the saved envelopes are lost |
 //! | data that the engine needs to open its files | all logs; the files are kept under another name |
 
 use std::fs;
@@ -15,7 +16,7 @@ use raft_engine::{Command, LogBatch};
 use super::batch::Batch;
 use super::read::read_records;
 use super::{EngineLog, io_error};
-use crate::wal::{Identity, LogError, LogState, LogWrite, Wal as _};
+use crate::wal::{Identity, LogError, LogState, LogWrite, SavedEnvelopes, Wal as _};
 
 /// Suffix for a directory whose files cannot be opened, followed by a number.
 const UNREADABLE: &str = ".unreadable-";
@@ -25,17 +26,25 @@ const KEPT_MAX: u32 = 100;
 impl EngineLog {
     /// Durably marks the log of `channel` as lost and drops its entries, because the engine cannot purge files that
     /// hold live but unreadable data. Returns the remaining state.
-    pub(super) fn mark_lost(&self, channel: &ChannelId, why: &str) -> Result<LogState, LogError> {
+    pub(super) fn mark_lost(
+        &self,
+        channel: &ChannelId,
+        saved: SavedEnvelopes,
+        why: &str,
+    ) -> Result<LogState, LogError> {
         let mut state = self.state();
         let Some(corrupt) = state.channels.remove(channel) else {
             return Ok(LogState::default());
         };
-        let left = read_records(&self.engine, corrupt).without_entries(why);
+        let left = LogState {
+            saved,
+            ..read_records(&self.engine, corrupt).without_entries(why)
+        };
         // Use a new channel number so that no old data can reappear.
         let mut batch = Batch::new(&state.channels, state.next, LogBatch::default());
         let added = batch.add(channel, &LogWrite::from_records(&left));
         let (mut items, changes) = batch.finish();
-        for group in [corrupt.log(), corrupt.checkpoint()] {
+        for group in corrupt.groups() {
             items.add_command(group, Command::Clean);
         }
         let added = added.map_err(|error| LogError::failed(&self.folder, error));

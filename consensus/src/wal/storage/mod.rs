@@ -22,8 +22,9 @@
 //! # In the engine
 //! The engine stores *groups*, each with a sequence of entries and named records. Group 1 is the channel table: record
 //! `channel/<name>` holds the channel's number, or 0 after removal; `next` holds the next unused number; `marker`
-//! identifies the directory's marker file. Channel `n` has two groups: `2n` holds its entries (`eraftpb.Entry`) and
-//! records; `2n + 1` holds one entry, at index 1, whose data is the latest checkpoint. A checkpoint contains a whole
+//! identifies the directory's marker file. Channel `n` has three groups: `2n` holds its entries (`eraftpb.Entry`) and
+//! records; `2n + 1` holds one entry, at index 1, whose data is the latest checkpoint; `2^62 + n` holds one entry for
+//! each [`Save`](crate::wal::Save) that is still needed. A checkpoint contains a whole
 //! block, and entries are stored only on disk, whereas records are also kept in memory. Numbers are never reused, so
 //! data of a removed channel cannot reappear. A channel removed from this node only keeps its number and the state that
 //! a member must not forget ([`retire`]): some records, a checkpoint, and the few entries after it.
@@ -57,10 +58,10 @@ use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryM
 use self::batch::{Batch, Changes, Channel};
 use self::error::{engine_error, guarded, io_error};
 use self::files::{CheckedFiles, Engine};
-use self::read::{read_channel, read_records, read_table};
+use self::read::{ReadError, read_channel, read_records, read_saved, read_table};
 use self::snap_dir::{SnapDir, remove_folder};
 use crate::wal::retire;
-use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, Wal};
+use crate::wal::{Checkpoint, LogError, LogState, LogWrite, RetiredLogOrigin, SavedEnvelopes, Wal};
 
 mod batch;
 mod error;
@@ -261,9 +262,16 @@ impl EngineLog {
         let Some(known) = known else {
             return Ok(LogState::default());
         };
-        let read = guarded(&self.folder, || Ok(read_channel(&self.engine, known)));
-        read.and_then(|read| read.map_err(|error| LogError::failed(&self.folder, error)))
-            .or_else(|error| self.mark_lost(channel, &error.to_string()))
+        let saved = self.saved(channel)?;
+        match self.read_guarded(|engine| read_channel(engine, known)) {
+            Ok(state) => Ok(LogState { saved, ..state }),
+            Err(error) => self.mark_lost(channel, saved, &error.to_string()),
+        }
+    }
+
+    fn read_guarded<T>(&self, read: impl FnOnce(&Engine) -> Result<T, ReadError>) -> Result<T, LogError> {
+        guarded(&self.folder, || Ok(read(&self.engine)))?
+            .map_err(|error| LogError::failed(&self.folder, error))
     }
 
     /// Recreates missing directories and files that tools inspect.
@@ -283,10 +291,29 @@ impl Wal for EngineLog {
         Ok(state)
     }
 
+    /// Unreadable saves are replaced, because the engine cannot purge files that hold live but unreadable data.
+    fn saved(&self, channel: &ChannelId) -> Result<SavedEnvelopes, LogError> {
+        let known = self.state().channels.get(channel).copied();
+        let Some(known) = known else {
+            return Ok(SavedEnvelopes::default());
+        };
+        self.read_guarded(|engine| read_saved(engine, known)).or_else(|error| {
+            let clear = LogWrite {
+                save: Some(Box::default()),
+                ..LogWrite::default()
+            };
+            self.write(&[(channel.clone(), clear)])?;
+            tracing::error!(%channel, "cannot read the saved envelopes, so acknowledged envelopes may be lost: {error}");
+            Ok(SavedEnvelopes::default())
+        })
+    }
+
     fn channels(&self) -> Vec<ChannelId> {
         let state = self.state();
-        let known = state.channels.iter();
-        let known = known.filter(|(_, known)| read_records(&self.engine, **known).retired.is_none());
+        let known = state.channels.iter().filter(|(_, known)| {
+            let records = read_records(&self.engine, **known);
+            records.retired.is_none() && !(records.is_blank() && known.bounds.is_empty())
+        });
         known.map(|(channel, _)| channel.clone()).collect()
     }
 
@@ -379,10 +406,7 @@ impl State {
 
     /// Frees the groups of removed channels. The engine forgets a removal if the purge that should record it fails.
     fn clean_removed(&mut self, engine: &Engine, folder: &Path) -> Result<(), LogError> {
-        let used = self
-            .channels
-            .values()
-            .flat_map(|channel| [channel.log(), channel.checkpoint()]);
+        let used = self.channels.values().flat_map(|channel| channel.groups());
         let used: BTreeSet<u64> = used.chain([TABLE]).collect();
         let mut batch = LogBatch::default();
         for group in engine

@@ -9,9 +9,11 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::batch::Channel;
 use super::files::Engine;
-use super::records::{Bounds, InvalidRecord, NAMES, read_bounds, read_checkpoint, read_number, read_record};
+use super::records::{
+    Bounds, InvalidRecord, NAMES, read_bounds, read_checkpoint, read_number, read_record, read_save,
+};
 use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, State, TABLE, guarded};
-use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState};
+use crate::wal::{Checkpoint, EntryKind, Identity, LogEntry, LogError, LogState, Save, SavedEnvelopes};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
@@ -77,7 +79,13 @@ pub(super) fn read_table(engine: &Engine, folder: &Path) -> Result<State, LogErr
         let bounds = engine.get(2 * number, BOUNDS);
         let bounds = bounds.map_or(Ok(Bounds::default()), |bytes| read_bounds(&bytes));
         let bounds = bounds.map_err(|error| invalid(&name, error))?;
-        channels.insert(id, Channel { number, bounds });
+        let mut channel = Channel {
+            number,
+            bounds,
+            last_save: 0,
+        };
+        channel.last_save = engine.last_index(channel.saves()).unwrap_or(0);
+        channels.insert(id, channel);
     }
     Ok(State {
         channels,
@@ -98,6 +106,30 @@ pub(super) fn read_channel(engine: &Engine, channel: Channel) -> Result<LogState
         }
     }
     Ok(state)
+}
+
+/// Reads the newest save, and the earlier ones that it needs.
+pub(super) fn read_saved(engine: &Engine, channel: Channel) -> Result<SavedEnvelopes, ReadError> {
+    let mut saved = read_records(engine, channel).saved;
+    let last = channel.last_save;
+    if last == 0 || !saved.envelopes.is_empty() {
+        return Ok(saved);
+    }
+    let read = |index| {
+        let (first, last) = (index, index);
+        let entry = engine.get_entry::<Format>(channel.saves(), index);
+        let entry = entry.map_err(|source| ReadError::Entries { first, last, source })?;
+        let entry = entry.ok_or(ReadError::MissingEntries { first, last })?;
+        read_save(&entry.data).map_err(|error| ReadError::record("save", error))
+    };
+    let newest = read(last)?;
+    let mut added = Vec::new();
+    for index in last.saturating_sub(newest.extends)..last {
+        added.extend(read(index)?.added);
+    }
+    added.extend(newest.added);
+    saved.apply(&Save { added, ..newest });
+    Ok(saved)
 }
 
 /// Returns the readable records of a channel. The engine keeps them in memory, so this works even if the files are

@@ -36,7 +36,7 @@ pub(super) fn revert(engine: &Engine, queue: LogQueue) -> Result<(), LogError> {
     }
 }
 
-/// Repairs a closed log in which a rotation was not reverted: by version 0.6.0 or earlier, or because a power failure
+/// Repairs a closed log in which a rotation was not reverted, for example because a power failure
 /// has undone the deletion. Returns whether a file has changed.
 ///
 /// Only a tail of zeros is removed from the previous file, so the engine still reports any other corruption. As in the

@@ -4,32 +4,15 @@
 use axum::body::Body;
 use axum::http::{Response, StatusCode};
 use ledger::archive::BlockRanges;
-use serde::Serialize;
+use sdk::participation::{ArchiveAcceptance, BlockRange};
 
 use super::{prune, reply};
 use crate::multichannel::retention::{Acceptance, PruneError};
 
-/// An inclusive range of block numbers.
-#[derive(Serialize)]
-pub(super) struct RangeJson {
-    /// First block of the range.
-    from: u64,
-    /// Last block of the range.
-    to: u64,
-}
-
-#[derive(Serialize)]
-struct AcceptanceJson<'a> {
-    /// The archive, if one is configured.
-    location: Option<&'a str>,
-    /// Pruned blocks that the archive lacks.
-    missing: Vec<RangeJson>,
-}
-
-pub(super) fn ranges_json(blocks: &BlockRanges) -> Vec<RangeJson> {
+pub(super) fn ranges_json(blocks: &BlockRanges) -> Vec<BlockRange> {
     let ranges = blocks.ranges().iter();
     ranges
-        .map(|range| RangeJson {
+        .map(|range| BlockRange {
             from: range.start,
             to: range.end - 1,
         })
@@ -39,8 +22,8 @@ pub(super) fn ranges_json(blocks: &BlockRanges) -> Vec<RangeJson> {
 pub(super) fn response(result: &Result<Acceptance, PruneError>) -> Response<Body> {
     match result {
         Ok(acceptance) => {
-            let body = AcceptanceJson {
-                location: acceptance.location.as_deref(),
+            let body = ArchiveAcceptance {
+                location: acceptance.location.clone(),
                 missing: ranges_json(&acceptance.missing),
             };
             reply::uncached(reply::json(StatusCode::OK, &body))

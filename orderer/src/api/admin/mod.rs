@@ -34,5 +34,5 @@ pub mod routes;
 mod tests;
 
 pub use participation::Participation;
-pub use registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
+pub use registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar};
 pub use routes::router;

@@ -11,8 +11,9 @@ use ledger::ReadError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
+use sdk::participation::{Relation, Status};
 
-use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar, Relation, Status};
+use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar};
 use crate::cause::{BoxedError, cause};
 use crate::cluster::catchup::verifier::Anchor;
 use crate::cluster::onboarding::FollowerState;

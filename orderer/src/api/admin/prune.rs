@@ -4,32 +4,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response, StatusCode};
-use serde::Serialize;
 
 use super::reply;
 use crate::config::Window;
 use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ReportJson<'a> {
-    /// First pruned block.
-    from: u64,
-    /// First block that remains on disk.
-    first_block: u64,
-    /// Size of the pruned blocks.
-    bytes: u64,
-    /// The archive or orderer that has a copy of them.
-    copy: Option<&'a str>,
-    /// The member that is holding back pruning.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    held_back: Option<&'a str>,
-    /// Present if this pruning prevents handing the volume back to Fabric.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<&'a str>,
-    /// Whether another request may prune more.
-    unfinished: bool,
-}
 
 #[derive(Debug, thiserror::Error)]
 #[error("invalid parameter '{0}': expected olderThanSeconds=NUMBER or lastCopy=true")]
@@ -64,13 +42,13 @@ pub(super) fn response(result: &Result<PruneReport, PruneError>) -> Response<Bod
         Ok(report) => report,
         Err(error) => return reply::error(status(error), &error.to_string()),
     };
-    let body = ReportJson {
+    let body = sdk::participation::PruneReport {
         from: report.from.0,
         first_block: report.first.0,
         bytes: report.bytes,
-        copy: report.copy.as_deref(),
-        held_back: report.held_back.as_deref(),
-        warning: report.warning.as_deref(),
+        copy: report.copy.clone(),
+        held_back: report.held_back.clone(),
+        warning: report.warning.clone(),
         unfinished: report.is_unfinished,
     };
     reply::uncached(reply::json(StatusCode::OK, &body))

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
+use sdk::participation::{Relation, Status};
 
 use crate::cause::Cause;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
@@ -103,32 +104,6 @@ impl ConsensusInfo {
             None => format!("member {id}"),
         }
     }
-}
-
-/// This node's relation to a channel (`consensusRelation`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Relation {
-    /// Listed as a consenter in the config.
-    Consenter,
-    /// Not a consenter.
-    Follower,
-    /// Not a consenter, on a node with a system channel.
-    ConfigTracker,
-    /// The consensus type has no members (solo).
-    Other,
-}
-
-/// The state of a channel on this node (`status`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
-    /// Ordering, or following at the tip.
-    Active,
-    /// Fetching missing blocks.
-    Onboarding,
-    /// Stopped or quarantined.
-    Inactive,
-    /// Removal of the channel failed.
-    Failed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

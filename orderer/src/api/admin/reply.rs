@@ -1,5 +1,6 @@
 //! Fabric-compatible statuses, headers and JSON bodies.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use axum::body::Body;
@@ -10,109 +11,15 @@ use logging::Excerpt;
 use protos::status::INVALID_METHOD;
 use protos::{ChannelId, ConsenterId, SealedBlock};
 use sdk::participation::keys::KeyStatus;
+use sdk::participation::{self, ChannelEntry, ChannelList, Consensus, Retention};
 use serde::Serialize;
 
-use super::registrar::{ChannelInfo, ConsensusInfo, FetchError, Relation, Status};
+use super::registrar::{ChannelInfo, ConsensusInfo, FetchError};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::RetentionInfo;
 
 /// Prefix of all channel paths.
 pub const CHANNELS_PATH: &str = "/participation/v1/channels";
-
-#[derive(Serialize)]
-struct ShortJson<'a> {
-    /// Name of the channel.
-    name: &'a str,
-    /// Path of the channel's resource.
-    url: String,
-}
-
-/// The channel list. `channels` is omitted when empty,
-/// which both strict and lenient parsers accept (`docs/spec/dropin.md` §3).
-#[derive(Serialize)]
-struct ListJson<'a> {
-    /// The system channel, if the node has one.
-    #[serde(rename = "systemChannel")]
-    system_channel: Option<ShortJson<'a>>,
-    /// The other channels; omitted if there are none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    channels: Vec<ShortJson<'a>>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct InfoJson<'a> {
-    /// Name of the channel.
-    name: &'a str,
-    /// Path of the channel's resource.
-    url: String,
-    /// `consenter`, `follower`, `config-tracker` or `other`.
-    #[serde(rename = "consensusRelation")]
-    relation: &'static str,
-    /// `active`, `onboarding`, `inactive` or `failed`.
-    status: &'static str,
-    /// Number of the newest block on this node, plus one.
-    height: u64,
-    /// The channel's cluster, if the node is a member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    consensus: Option<ConsensusJson<'a>>,
-    /// Why the channel is not active.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'a str>,
-    /// The state of pruning and archiving.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retention: Option<RetentionJson<'a>>,
-    /// IDs of the members that are connected to this node at its address in the current config, if the node is a member.
-    #[serde(rename = "reachedBy", skip_serializing_if = "Option::is_none")]
-    reached_by: Option<Vec<u64>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RetentionJson<'a> {
-    /// First block of the contiguous range on disk.
-    first_block: u64,
-    /// The value of `FileLedger.Retain`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retain: Option<String>,
-    /// First block in the archive.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    archived_from: Option<u64>,
-    /// Number of the newest archived block, plus one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    archived_height: Option<u64>,
-    /// Pruned blocks that are missing or unreadable in the archive.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing: Vec<super::archive::RangeJson>,
-    /// The member that is holding back pruning.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    held_back: Option<&'a str>,
-    /// Why blocks are not archived, pruned or read from the archive.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trouble: Option<&'a str>,
-}
-
-#[derive(Serialize)]
-struct ConsensusJson<'a> {
-    /// The consensus type.
-    #[serde(rename = "type")]
-    kind: &'a str,
-    /// This member's ID.
-    id: u64,
-    /// The leader's ID, or 0 if none is known.
-    leader: u64,
-    /// The Raft term or BFT view.
-    term: u64,
-    /// IDs of all members.
-    members: Vec<u64>,
-    /// Members that the leader hears and that can acknowledge the next entry; empty if that is unknown.
-    active: Vec<u64>,
-    /// Addresses in the order of `members`.
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    addresses: &'a [String],
-    /// Why the channel cannot order.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trouble: Option<&'a str>,
-}
 
 #[derive(Serialize)]
 struct ErrorJson<'a> {
@@ -125,17 +32,14 @@ pub(super) fn channel_path(channel: &ChannelId) -> String {
 }
 
 pub(super) fn list(channels: &[ChannelId], system: Option<&ChannelId>) -> Response<Body> {
-    let short = |channel| ShortJson {
-        name: ChannelId::as_str(channel),
+    let entry = |channel: &ChannelId| ChannelEntry {
+        name: channel.to_string(),
         url: channel_path(channel),
     };
-    let body = ListJson {
-        system_channel: system.map(short),
-        channels: channels
-            .iter()
-            .filter(|name| Some(*name) != system)
-            .map(short)
-            .collect(),
+    let others = channels.iter().filter(|name| Some(*name) != system);
+    let body = ChannelList {
+        system_channel: system.map(entry),
+        channels: others.map(entry).collect(),
     };
     uncached(json(StatusCode::OK, &body))
 }
@@ -235,43 +139,34 @@ pub(super) fn error(status: StatusCode, text: &str) -> Response<Body> {
     json(status, &ErrorJson { error })
 }
 
-pub(crate) fn info_json(channel: &ChannelInfo) -> InfoJson<'_> {
-    InfoJson {
-        name: channel.name.as_str(),
+pub(crate) fn info_json(channel: &ChannelInfo) -> participation::ChannelInfo {
+    participation::ChannelInfo {
+        name: channel.name.to_string(),
         url: channel_path(&channel.name),
-        relation: match channel.relation {
-            Relation::Consenter => "consenter",
-            Relation::Follower => "follower",
-            Relation::ConfigTracker => "config-tracker",
-            Relation::Other => "other",
-        },
-        status: match channel.status {
-            Status::Active => "active",
-            Status::Onboarding => "onboarding",
-            Status::Inactive => "inactive",
-            Status::Failed => "failed",
-        },
+        consensus_relation: channel.relation.clone(),
+        status: channel.status.clone(),
         height: channel.height.0,
         consensus: channel.consensus.as_ref().map(consensus_json),
-        reason: channel.reason.as_deref(),
+        reason: channel.reason.clone(),
         retention: channel.retention.as_ref().map(retention_json),
         reached_by: channel
             .consensus
             .as_ref()
             .map(|consensus| numbers(&consensus.reached_by)),
+        unknown: BTreeMap::new(),
     }
 }
 
-fn retention_json(retention: &RetentionInfo) -> RetentionJson<'_> {
+fn retention_json(retention: &RetentionInfo) -> Retention {
     let archived = retention.archived.as_ref();
-    RetentionJson {
+    Retention {
         first_block: retention.first.0,
         retain: retention.window.as_ref().map(ToString::to_string),
         archived_from: archived.map(|blocks| blocks.start.0),
         archived_height: archived.map(|blocks| blocks.end.0),
         missing: super::archive::ranges_json(&retention.missing),
-        held_back: retention.held_back.as_deref(),
-        trouble: retention.last_error.as_deref(),
+        held_back: retention.held_back.clone(),
+        trouble: retention.last_error.clone(),
     }
 }
 
@@ -279,27 +174,27 @@ fn numbers(ids: &[ConsenterId]) -> Vec<u64> {
     ids.iter().map(|id| id.0).collect()
 }
 
-fn consensus_json(consensus: &ConsensusInfo) -> ConsensusJson<'_> {
+fn consensus_json(consensus: &ConsensusInfo) -> Consensus {
     let ConsensusInfo {
         kind,
         cluster,
         addresses,
         ..
     } = consensus;
-    ConsensusJson {
-        kind,
+    Consensus {
+        kind: kind.clone(),
         id: cluster.id.0,
         leader: cluster.leader.map_or(0, |leader| leader.0),
         term: cluster.term,
         members: numbers(&cluster.members),
         active: numbers(&cluster.active),
-        addresses,
-        trouble: cluster.trouble.as_deref(),
+        addresses: addresses.clone(),
+        trouble: cluster.trouble.clone(),
     }
 }
 
 pub(super) fn json(status: StatusCode, body: &impl Serialize) -> Response<Body> {
-    // Serialization cannot fail: these types have string keys and no maps.
+    // Serialization cannot fail: these types have only string keys.
     let text = serde_json::to_string(body).unwrap_or_default();
     let mut reply = Response::new(Body::from(Bytes::from(escaped(&text))));
     *reply.status_mut() = status;

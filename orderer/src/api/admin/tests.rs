@@ -14,6 +14,7 @@ use prost::Message;
 use protos::wire::common::{Block, BlockData, BlockHeader};
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 use sdk::participation::recent::TrustedBlock;
+use sdk::participation::{Relation, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;

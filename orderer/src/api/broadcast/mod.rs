@@ -1,7 +1,7 @@
 //! The Broadcast RPC: sends one response per envelope, in order.
 //!
 //! ```text
-//!          up to 128 per batch           checks, on the pool       chain accepts       durable, if `committed`
+//!          up to 128 per batch           checks, on the pool       chain accepts       saved or committed
 //! client ───────────────────────> read ───────────────────> enqueue ───────────> respond ────────────────────> client
 //! ```
 //!

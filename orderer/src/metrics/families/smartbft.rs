@@ -46,7 +46,7 @@ const GAUGES: [(&str, &str, Read); 10] = [
     (
         "consensus.smartbft.view_phase",
         "View phase: 0 no proposal, 1 this member is voting for a proposal, 2 a quorum is voting for it, 3 view change.",
-        |state| state.phase,
+        |state| state.phase as u64,
     ),
     (
         "consensus.smartbft.view_count_txs_in_batch",

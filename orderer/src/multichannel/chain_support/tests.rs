@@ -47,6 +47,7 @@ impl World {
             envelope: checked.envelope,
             kind: checked.kind,
             config_seq: checked.config_seq,
+            needs_save: false,
         };
         let ticket = chain
             .enqueue(submission)

@@ -251,6 +251,7 @@ async fn each_forwarded_envelope_gets_its_own_verdict() {
         ),
     ];
     let submissions = cases.clone().map(|(entry, kind, _)| consensus::Submission {
+        needs_save: false,
         envelope: protos::Envelope::from_received(entry).unwrap(),
         kind,
         config_seq: ConfigSeq(0),

@@ -10,6 +10,7 @@ use protos::status::INTAKE_PAUSED;
 use protos::wire::common::{HeaderType, Status};
 
 use super::{CheckedBatch, CheckedEnvelope, DeferredUpdate, Intake, Outcome, Refusal, TracedEnvelope};
+use crate::config::Acknowledge;
 use crate::metrics::channel::ResponseSeries;
 use crate::metrics::{Counter, MessageType};
 use crate::telemetry::EnvelopeTrace;
@@ -90,11 +91,12 @@ impl Intake {
     pub async fn enqueue(
         &self,
         batch: CheckedBatch,
+        level: Acknowledge,
         mut report: impl FnMut(Result<Enqueued, Refusal>) -> bool,
     ) -> bool {
         let (check_time, checked_at) = (batch.check_time, batch.checked_at);
         for run in runs(batch.outcomes, batch.traces) {
-            let result = self.enqueue_run(run, check_time, checked_at).await;
+            let result = self.enqueue_run(run, level, check_time, checked_at).await;
             let is_refused = result.is_err();
             if !report(result) || is_refused {
                 return false;
@@ -104,14 +106,22 @@ impl Intake {
     }
 
     /// Enqueues a batch of one envelope.
-    pub(super) async fn enqueue_only(&self, batch: CheckedBatch) -> Option<Result<Enqueued, Refusal>> {
+    pub(super) async fn enqueue_only(
+        &self,
+        batch: CheckedBatch,
+        level: Acknowledge,
+    ) -> Option<Result<Enqueued, Refusal>> {
         let run = runs(batch.outcomes, batch.traces).pop()?;
-        Some(self.enqueue_run(run, batch.check_time, batch.checked_at).await)
+        Some(
+            self.enqueue_run(run, level, batch.check_time, batch.checked_at)
+                .await,
+        )
     }
 
     async fn enqueue_run(
         &self,
         run: Run,
+        level: Acknowledge,
         mut check_time: Duration,
         mut checked_at: Instant,
     ) -> Result<Enqueued, Refusal> {
@@ -132,7 +142,7 @@ impl Intake {
             channel,
             chain,
             kind,
-            submissions,
+            mut submissions,
         } = match accepted {
             Ok(accepted) => accepted,
             Err(refusal) => {
@@ -141,6 +151,9 @@ impl Intake {
                 return Err(refusal);
             }
         };
+        for submission in &mut submissions {
+            submission.needs_save = level == Acknowledge::Accepted;
+        }
         let count = submissions.len();
         let counted = self.count_checks(&channel, kind, count, check_time);
         let tickets = match self.offer(&*chain, submissions).await {

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{Checker, Enqueued, Outcome, Refusal};
+use crate::config::Acknowledge;
 use crate::multichannel::node_context::NodeContext;
 use crate::processor::verify_pool::{VerifyPool, Work, panic_text};
 use crate::telemetry::{EnvelopeTrace, TraceParent};
@@ -130,6 +131,7 @@ impl Intake {
     pub async fn submit(
         self: &Arc<Self>,
         envelope: Bytes,
+        level: Acknowledge,
         parent: Option<TraceParent>,
     ) -> Result<Result<Enqueued, Refusal>, CheckError> {
         let (sender, pending) = PendingCheck::new();
@@ -137,7 +139,10 @@ impl Intake {
         self.put(vec![envelope], self.sample(1, parent), move |checked| {
             let mut enqueuing = Box::pin(async move {
                 let result = match checked {
-                    Ok(batch) => intake.enqueue_only(batch).await.ok_or(CheckError::NoVerdict),
+                    Ok(batch) => intake
+                        .enqueue_only(batch, level)
+                        .await
+                        .ok_or(CheckError::NoVerdict),
                     Err(error) => Err(error),
                 };
                 // Fails if the client has disconnected.

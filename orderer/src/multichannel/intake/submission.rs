@@ -57,6 +57,7 @@ impl Manager {
             envelope: checked.envelope,
             kind: checked.kind,
             config_seq: checked.config_seq,
+            needs_save: false,
         })
     }
 

@@ -20,13 +20,6 @@ impl TracedEnvelope {
         self.telemetry.finish_later(self.trace, self.channel, outcome);
     }
 
-    /// Waits until the envelope is durable or lost, and ends the trace.
-    pub async fn finish(self, mut tickets: Tickets) -> Option<TicketError> {
-        let result = tickets.next().await;
-        self.finish_with(result.as_ref());
-        result.and_then(Result::err)
-    }
-
     pub(crate) fn finish_with(self, result: Option<&Result<BlockNumber, TicketError>>) {
         self.telemetry.finish(&self.trace, &self.channel, outcome(result));
     }

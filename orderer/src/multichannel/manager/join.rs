@@ -58,7 +58,7 @@ impl Manager {
         let block = JoinBlock::read(&join.block).map_err(JoinError::invalid)?;
         let recent = self.node.cluster.fetch_recent(block, at).await;
         let recent = recent.map_err(JoinError::refused)?;
-        // If no block would be omitted, keep the ledger in a format that older versions can open.
+        // If no block would be omitted, this is an ordinary join.
         let has_gaps = std::iter::zip(0.., &recent.blocks).any(|(index, block)| block.number().0 != index);
         self.join_checked(join, has_gaps.then_some(recent)).await
     }

@@ -187,7 +187,8 @@ fn with_ca_bundle(environment: &Environment) -> Result<ClientOptions, OpenError>
 }
 
 fn read_certificates(file: &Path) -> io::Result<Vec<Certificate>> {
-    let certificates = Certificate::from_pem_bundle(&input::file::read(file)?).map_err(io::Error::other)?;
+    let certificates =
+        Certificate::from_pem_bundle(&input::file::read_text_or_binary(file)?).map_err(io::Error::other)?;
     if certificates.is_empty() {
         return Err(io::Error::other("the file contains no PEM certificate"));
     }

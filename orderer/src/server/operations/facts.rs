@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
+use sdk::readiness::Disk;
 use sdk::tls::expiry::{ExpiringCertificate, Role};
 use settings::CertificatePair;
 
 use super::lags::Lags;
-use super::readiness::{Certificate, ChannelFacts, Disk, Facts, Stage};
+use super::readiness::{Certificate, ChannelFacts, Facts, Stage};
 use crate::api::admin::Participation;
 use crate::api::admin::Registrar as _;
 use crate::config::{Config, DiskGuard, General};
@@ -155,8 +156,8 @@ impl FactsSource {
         for (purpose, folder) in &self.folders {
             match rustix::fs::statvfs(folder) {
                 Ok(stat) if seen.insert(stat.f_fsid) => disks.push(Disk {
-                    purpose,
-                    folder: folder.clone(),
+                    purpose: (*purpose).to_owned(),
+                    folder: folder.display().to_string(),
                     free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
                     total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
                 }),

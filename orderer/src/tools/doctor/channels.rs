@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 use client::config_change::certificate;
 use client::consenters::RunningNodes;
 use client::diagnostics::{self, Code, Finding, channel, nodes};
-use client::operations::Reason;
 use client::status::NodeStatus;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
@@ -18,7 +17,8 @@ use protos::wire::common::Block;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use sdk::Address;
-use sdk::participation::{AdminClient, AdminError, BlockChoice};
+use sdk::participation::{AdminClient, AdminError, BlockChoice, Relation};
+use sdk::readiness::{Reason, ReasonCode};
 use sdk::tls::{ClientCertificate, ClientTls, holds_for};
 use tokio::time::timeout;
 
@@ -30,8 +30,6 @@ use crate::tls::{TlsError, files};
 
 /// Timeout for each request to the running node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The warning code for a key that is on disk but not yet in use.
-const NEW_KEY: &str = "new_key";
 
 /// Why a config or a listener of this node is not available.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +66,10 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
         configs_from_files(blocks)
     };
     // With a new key, the node is not using the files on disk, and the warning already gives the next step.
-    let has_new_key = status.reasons.iter().any(|reason| reason.code == NEW_KEY);
+    let has_new_key = status
+        .reasons
+        .iter()
+        .any(|reason| reason.code == ReasonCode::NewKey);
     for bundle in &configs {
         if !has_new_key && !reports_refused_identity(&status, bundle) {
             findings.extend(check_own_membership(config, bundle));
@@ -96,25 +97,25 @@ pub(super) async fn findings(config: &Config, blocks: &[PathBuf]) -> Vec<Finding
 /// may fail.
 fn process_findings(status: &NodeStatus) -> impl Iterator<Item = Finding> {
     let is_own = |reason: &&Reason| {
-        [
-            NEW_KEY,
-            "disk_full",
-            "disk_hangs",
-            "hsm_failing",
-            "out_of_descriptors",
-        ]
-        .contains(&reason.code.as_str())
+        matches!(
+            reason.code,
+            ReasonCode::NewKey
+                | ReasonCode::DiskFull
+                | ReasonCode::DiskHangs
+                | ReasonCode::HsmFailing
+                | ReasonCode::OutOfDescriptors
+        )
     };
     let reasons = status.reasons.iter().filter(is_own);
     reasons.map(|reason| nodes::of_reason("this node", reason))
 }
 
 fn reports_refused_identity(status: &NodeStatus, bundle: &Bundle) -> bool {
-    let channels = status.channels.iter().map(|channel| &channel.said);
+    let channels = status.channels.iter().map(|channel| &channel.report);
     channels
         .filter(|channel| channel.info.name == bundle.channel_id().as_str())
         .flat_map(|channel| &channel.reasons)
-        .any(|reason| reason.code == "identity_refused")
+        .any(|reason| reason.code == ReasonCode::IdentityRefused)
 }
 
 fn configs_from_files(blocks: &[PathBuf]) -> (Vec<Bundle>, Vec<Finding>) {
@@ -169,8 +170,8 @@ async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>
         let channel = status
             .channels
             .iter()
-            .find(|channel| channel.said.info.name == entry.name);
-        if channel.is_some_and(|channel| channel.said.info.consensus_relation == "config-tracker") {
+            .find(|channel| channel.report.info.name == entry.name);
+        if channel.is_some_and(|channel| channel.report.info.consensus_relation == Relation::ConfigTracker) {
             // The node does not serve this channel, and has only its genesis block.
             continue;
         }
@@ -259,7 +260,7 @@ fn own_tls(config: &Config, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
 
 fn client_tls(pair: Option<&CertificatePair>, cas: &[Vec<u8>]) -> Result<ClientTls, AccessError> {
     let read = |file: &Path| {
-        input::file::read(file).map_err(|source| TlsError::Unreadable {
+        input::file::read_text_or_binary(file).map_err(|source| TlsError::Unreadable {
             file: file.to_owned(),
             source,
         })
@@ -378,12 +379,12 @@ pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Opti
 /// Returns the TLS certificate that this node presents to other orderers; empty if it cannot be read.
 fn own_certificate(config: &Config) -> Vec<u8> {
     let file = config.general.cluster_server_certificate();
-    file.map(|file| input::file::read(file).unwrap_or_default())
+    file.map(|file| input::file::read_text_or_binary(file).unwrap_or_default())
         .unwrap_or_default()
 }
 
 fn own_key(file: Option<&Path>) -> Option<[u8; 32]> {
-    key_from_pem(&input::file::read(file?).ok()?)
+    key_from_pem(&input::file::read_text_or_binary(file?).ok()?)
 }
 
 pub(super) fn key_from_pem(pem: &[u8]) -> Option<[u8; 32]> {

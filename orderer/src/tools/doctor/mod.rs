@@ -26,10 +26,10 @@ mod running;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use client::diagnostics::{Code, Diagnosis, Finding, Severity};
+use client::diagnostics::{Code, Diagnosis, Finding};
 
 use super::config_check;
-use crate::config::{Acknowledge, Config, Environment, locate};
+use crate::config::{Config, Environment, locate};
 
 /// Exit status for problems and warnings.
 const FOUND: u8 = 2;
@@ -74,7 +74,7 @@ pub fn run(arguments: &Arguments, environment: &Environment) -> ExitCode {
     } else {
         cli::output::text(diagnosis.text(false))
     };
-    if diagnosis.is_well() {
+    if diagnosis.is_healthy() {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(FOUND)
@@ -91,7 +91,6 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
     let Ok(config) = config else {
         return findings;
     };
-    findings.extend(early_acknowledgement(&config));
     findings.extend(ports::findings(&config));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
@@ -103,10 +102,4 @@ fn examine(arguments: &Arguments, environment: &Environment) -> Vec<Finding> {
         )),
     }
     findings
-}
-
-fn early_acknowledgement(config: &Config) -> Option<Finding> {
-    let what = "General.Broadcast.Acknowledge is accepted, so a crash can lose a transaction that a Fabric gateway has submitted";
-    (config.general.acknowledge == Acknowledge::Accepted)
-        .then(|| Finding::new(Severity::Ok, Code::AcknowledgesBeforeCommit, "settings", what))
 }

@@ -11,7 +11,7 @@ use configtx::join::check_join_block;
 use consensus::stopped::{LedgerEnd, LogCheck};
 use consensus::{ConsenterMetadata, Requirements, consenters};
 use ledger::RecordLocation;
-use ledger::factory::{INDEX, OLDER_INDEX};
+use ledger::factory::INDEX;
 use ledger::index::{Index as _, SledIndex};
 use prost::Message as _;
 use protos::wire::common::Block;
@@ -137,13 +137,8 @@ fn open_index(location: &Path, copies: &Path, report: &mut Report) -> Result<Opt
         return Ok(None);
     }
     copy(&from, &to)?;
-    match SledIndex::open_with_legacy_path(&to, location.join(OLDER_INDEX)) {
+    match SledIndex::open(&to) {
         Ok(index) => Ok(Some(index)),
-        Err(error @ ledger::index::IndexError::Outdated) => {
-            let note = format!("{error}; the index will be rebuilt from the blocks at the next startup");
-            report.notes.push(note);
-            Ok(None)
-        }
         Err(error) => {
             report
                 .problems

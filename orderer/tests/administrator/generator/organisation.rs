@@ -4,8 +4,8 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 use client::crypto::{OrgKind, OrgPaths};
-use client::msp_folder::signing_identity;
 use configtx::identity::SigningIdentity;
+use sdk::msp_folder::signing_identity;
 
 use super::Issuer;
 

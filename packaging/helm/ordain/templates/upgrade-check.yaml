@@ -1,7 +1,7 @@
 {{- $name := printf "%s-upgrade-check" (.Release.Name | trunc 49 | trimSuffix "-") }}
 {{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $metadata := dict "name" $name "labels" (include "ordain.labels" . | fromYaml) "annotations" $hook }}
-{{ include "ordain.access" (list . $metadata "get, patch" "") }}
+{{ include "ordain.access" (list . $metadata "get" "") }}
 ---
 # Kubernetes removes surplus pods immediately, so a lower `nodes` must be checked before it is applied.
 apiVersion: batch/v1

@@ -27,7 +27,6 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, Sig
 use super::names::check_name;
 use super::signature::SignatureVerifier;
 use anchor::Anchor;
-#[doc(hidden)]
 pub use organisations::OrganisationCas;
 use presented::{Names, Presented};
 

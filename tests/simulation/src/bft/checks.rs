@@ -68,6 +68,7 @@ impl Checks {
             envelope: Envelope::from_received(entry).map_err(violation)?,
             kind: SubmissionKind::Config,
             config_seq: self.rules.sequence,
+            needs_save: false,
         })
     }
 
@@ -83,6 +84,7 @@ impl Checks {
                 SubmissionKind::Normal
             },
             config_seq: self.rules.sequence,
+            needs_save: false,
         })
     }
 

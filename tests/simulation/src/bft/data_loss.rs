@@ -128,6 +128,9 @@ impl World<Bft> {
     }
 
     fn wipe(&mut self, node: usize, wipe: Wipe) -> SimResult {
+        if !matches!(wipe, Wipe::Log) {
+            self.invariants.acknowledged.saved_may_be_lost(node);
+        }
         let machine = &mut self.nodes[node];
         match wipe {
             Wipe::Log => SimLog::make_unreadable(&machine.disk.root()).map_err(violation)?,

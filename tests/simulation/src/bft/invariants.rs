@@ -174,7 +174,7 @@ impl World<Bft> {
                 }
                 // Requests of earlier runs have no ticket that would identify them.
                 Action::Notice(Notice::GivenUp { .. }) if self.is_removal_due(run, Micros(0)) => {
-                    self.invariants.acknowledged.left_is_lost(run.node);
+                    self.invariants.acknowledged.saved_may_be_lost(run.node);
                 }
                 _ => {}
             }

@@ -11,7 +11,7 @@ use protos::BlockNumber;
 use super::Bft;
 use super::config::MemberEntry;
 use crate::Bug;
-use crate::kernel::{Member, Micros, Process, Run, SimLog, SimResult, World, has_pending};
+use crate::kernel::{Member, Micros, Process, Run, SimLog, SimResult, World};
 
 /// How long a halting node waits for the others. A short timeout leaves more requests for the next run.
 const HALT_TIMEOUTS: [Duration; 3] = [
@@ -63,8 +63,11 @@ impl World<Bft> {
             |write| mark = Some(write),
             seed,
         );
-        let InitialState { mut start, new_log } =
-            opened.map_err(|error| format!("node {node} cannot start: {error}"))?;
+        let InitialState {
+            mut start,
+            new_log,
+            saver,
+        } = opened.map_err(|error| format!("node {node} cannot start: {error}"))?;
         self.check_opened(node, start.may_have_forgotten)?;
         if mark.is_some_and(|mark| log.append(&mark).and_then(|()| log.sync()).is_err()) {
             return self.disk_failed(run);
@@ -77,7 +80,7 @@ impl World<Bft> {
             format!("becomes consenter {id}: {records} records, {waiting} requests, forgotten: {forgotten}")
         });
         let (core, actions) = BftCore::open_with_limits(start, self.protocol.options.limits, self.state(run));
-        let mut member = Member::<Bft>::new(id, core, log);
+        let mut member = Member::<Bft>::new(id, core, log, saver);
         member.state.new_log = new_log;
         self.set_member(run, Some(member));
         let window = self
@@ -95,18 +98,13 @@ impl World<Bft> {
     /// Flushes log and ledger, and then drops the core.
     pub(super) fn end_chain(&mut self, run: Run, ended: &Ended) -> SimResult {
         let is_halt = *ended == Ended::Halted;
-        let last = self
-            .member(run)
-            .and_then(|member| member.core.last_write(Vec::new()))
-            .filter(|_| is_halt);
-        let has_pending = has_pending(last.as_ref());
-        self.flush_log(run, last.filter(|_| !self.has_bug(Bug::PendingNotSaved)))?;
+        self.flush_log(run, None)?;
         let Some(old_id) = self.member(run).map(|member| member.id) else {
             return Ok(()); // the node crashed while flushing
         };
         self.sync_ledger(run)?;
         if is_halt {
-            self.exit(run, has_pending);
+            self.exit(run);
             return Ok(());
         }
         self.log(run.node, || format!("stops ordering: {ended:?}"));

@@ -154,6 +154,7 @@ impl Protocol for Bft {
         Bug::UncheckedSenders,
         Bug::HeightsNotForwarded,
         Bug::PendingNotSaved,
+        Bug::AcknowledgedFromMemory,
     ];
 
     type Core = BftCore;

@@ -1,10 +1,11 @@
 //! Every acknowledgement is honoured, and no envelope appears in the chain more often than it was sent.
 //!
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
-//! - An accepted submission (level `accepted`) gets such an outcome, unless the node crashed first, left the channel,
-//!   or reports that a config dropped it. If the node shut down gracefully first, the envelope must still end up in a
-//!   block. Only configs can be dropped here, because no simulated config invalidates a client envelope. A submission
-//!   times out only if a fault of the leader or its links lasts far into the quorum phase.
+//! - An envelope that is acknowledged at level `accepted` ends up in a block, whatever happens to the process. It may be
+//!   lost only with the node's disk, if the node never orders the channel again, or after BFT's auto-remove timeout.
+//! - Every submission gets an outcome, unless the node stopped first. Only configs can be dropped here, because no
+//!   simulated config invalidates a client envelope. A Raft submission times out only at level `committed`, and only if a
+//!   fault of the leader or its links lasts far into the quorum phase.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
 //! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
@@ -42,15 +43,18 @@ struct Promise {
     kind: SubmissionKind,
     state: State,
     may_expire: bool,
+    needs_save: bool,
+    /// The node may have responded with SUCCESS at level `accepted`.
+    is_saved: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Pending,
     InBlock(BlockNumber),
-    /// The node shut down gracefully and saved the submission for its next run.
+    /// The run has ended, and has saved the submission for a later run.
     Saved,
-    /// The submission was saved, and the run that resumed it reports it as ordered.
+    /// The submission was saved, and the run that restored it has no envelopes left.
     InSomeBlock,
     /// The submission may or may not be in a block.
     Open,
@@ -85,14 +89,42 @@ impl Acknowledged {
     }
 
     /// Records that a node accepted a submission.
-    pub fn accepted(&mut self, run: Run, ticket: TicketId, kind: SubmissionKind, identity: Bytes) {
+    pub fn accepted(
+        &mut self,
+        run: Run,
+        ticket: TicketId,
+        kind: SubmissionKind,
+        identity: Bytes,
+        needs_save: bool,
+    ) {
         let state = State::Pending;
         self.promises.entry((run, ticket)).or_insert(Promise {
             identity,
             kind,
             state,
             may_expire: false,
+            needs_save,
+            is_saved: false,
         });
+    }
+
+    /// Records that a node has saved the submissions up to `through` that have no outcome.
+    pub fn saved(&mut self, run: Run, through: TicketId) {
+        for (_, promise) in self.promises.range_mut((run, TicketId(0))..=(run, through)) {
+            promise.is_saved |= promise.needs_save && promise.state == State::Pending;
+        }
+    }
+
+    pub fn is_saved(&self, run: Run, ticket: TicketId) -> bool {
+        self.promises
+            .get(&(run, ticket))
+            .is_some_and(|promise| promise.is_saved)
+    }
+
+    pub fn needs_save(&self, run: Run, ticket: TicketId) -> bool {
+        self.promises
+            .get(&(run, ticket))
+            .is_some_and(|promise| promise.needs_save)
     }
 
     /// Permits a timeout as the outcome of a submission.
@@ -111,7 +143,7 @@ impl Acknowledged {
                 ticket.0
             )
         })?;
-        let is_ending = promise.state == State::Open;
+        let is_ending = matches!(promise.state, State::Open | State::Saved);
         if promise.state != State::Pending && !is_ending {
             return Err(format!(
                 "acknowledged: node {node} resolves ticket {} twice",
@@ -127,7 +159,7 @@ impl Acknowledged {
         promise.state = match outcome {
             Ok(number) => State::InBlock(*number),
             Err(TicketError::Dropped { .. }) if promise.kind == SubmissionKind::Config => State::Dropped,
-            Err(TicketError::Unknown { .. } | TicketError::Halted) if is_ending => State::Open,
+            Err(TicketError::Unknown { .. } | TicketError::Halted) if is_ending => promise.state.clone(),
             Err(TicketError::Dropped { .. }) if promise.may_expire => State::Dropped,
             Err(TicketError::Unknown { .. }) if promise.may_expire => State::Open,
             Err(error) => return wrong(error),
@@ -153,44 +185,34 @@ impl Acknowledged {
         }
     }
 
-    /// Records that a run crashed or left the channel. Its pending submissions may be lost, including those resumed
-    /// from earlier runs.
+    /// Records that a run crashed, shut down or left the channel. Only its saved submissions are still owed, except configs,
+    /// which a later run may drop without notification.
     pub fn run_ended(&mut self, run: Run) {
-        self.left_is_lost(run.node);
-        self.change_all(run, &State::Pending, &State::Open);
-    }
-
-    /// Records a graceful shutdown with nothing pending except the submissions reported to [`left`](Self::left). All
-    /// submissions resumed from earlier runs are then ordered.
-    pub fn run_finished(&mut self, run: Run) {
-        for number in 0..run.number {
-            let earlier = Run { number, ..run };
-            self.change_all(earlier, &State::Saved, &State::InSomeBlock);
-        }
-        self.change_all(run, &State::Pending, &State::Open);
-    }
-
-    /// Records a graceful shutdown that saves pending envelopes, both the run's own and those of earlier runs.
-    pub fn left(&mut self, run: Run) {
-        self.change_all(run, &State::Pending, &State::Saved);
-    }
-
-    /// Records that the submissions saved by earlier runs of a node will not be resumed.
-    pub fn left_is_lost(&mut self, node: usize) {
-        for ((run, _), promise) in &mut self.promises {
-            if run.node == node && promise.state == State::Saved {
-                promise.state = State::Open;
+        for (_, promise) in self
+            .promises
+            .range_mut((run, TicketId(0))..=(run, TicketId(u64::MAX)))
+        {
+            if promise.state == State::Pending {
+                let is_owed = promise.is_saved && promise.kind == SubmissionKind::Normal;
+                promise.state = if is_owed { State::Saved } else { State::Open };
             }
         }
     }
 
-    /// A saved config may be dropped without notification.
-    fn change_all(&mut self, run: Run, from: &State, to: &State) {
-        let of_run = (run, TicketId(0))..=(run, TicketId(u64::MAX));
-        for (_, promise) in self.promises.range_mut(of_run) {
-            if promise.state == *from {
-                let may_be_dropped = *to == State::Saved && promise.kind == SubmissionKind::Config;
-                promise.state = if may_be_dropped { State::Open } else { to.clone() };
+    /// Records that a node has nothing left of the submissions that its earlier runs have saved.
+    pub fn saved_are_ordered(&mut self, node: usize) {
+        self.change_saved(node, &State::InSomeBlock);
+    }
+
+    /// Records a permitted loss of the submissions that the earlier runs of a node have saved.
+    pub fn saved_may_be_lost(&mut self, node: usize) {
+        self.change_saved(node, &State::Open);
+    }
+
+    fn change_saved(&mut self, node: usize, to: &State) {
+        for ((run, _), promise) in &mut self.promises {
+            if run.node == node && promise.state == State::Saved {
+                promise.state = to.clone();
             }
         }
     }
@@ -315,7 +337,7 @@ impl Acknowledged {
             if found < count {
                 let name = name(identity);
                 return Err(format!(
-                    "acknowledged: node {node}, {name}: saved at a graceful shutdown, but ordered only {found} of {count} times"
+                    "acknowledged: node {node}, {name}: acknowledged as saved, but ordered only {found} of {count} times"
                 ));
             }
         }
@@ -373,7 +395,7 @@ mod tests {
         for (index, name) in sent.iter().enumerate() {
             let (ticket, entry) = (TicketId(index as u64 + 1), Bytes::from_static(name.as_bytes()));
             checker.sent(entry.clone());
-            checker.accepted(RUN, ticket, SubmissionKind::Normal, entry);
+            checker.accepted(RUN, ticket, SubmissionKind::Normal, entry, true);
             if let Some(outcome) = outcomes.get(index) {
                 checker.resolved(RUN, ticket, outcome).unwrap();
             }
@@ -411,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn crash_allows_pending_submissions_to_be_lost() {
+    fn crash_allows_unsaved_submissions_to_be_lost() {
         let mut checker = checker(&["a"], &[]);
         assert_eq!(checker.counts().pending, 1);
         checker.run_ended(RUN);
@@ -420,28 +442,29 @@ mod tests {
     }
 
     #[test]
-    fn saved_submission_must_be_ordered_unless_next_run_crashes() {
-        let next = Run { number: 2, ..RUN };
-        let with = chain(&[&["genesis"], &["a"]]);
+    fn saved_submission_must_be_ordered_unless_its_disk_is_lost() {
         let without = chain(&[&["genesis"], &["b"]]);
-        let left = || {
+        let crashed = || {
             let mut checker = checker(&["a", "b"], &[]);
-            checker.left(RUN);
+            checker.saved(RUN, TicketId(1));
+            checker.run_ended(RUN);
+            checker.run_ended(Run { number: 2, ..RUN });
             checker
         };
+        assert_eq!(crashed().check(chain(&[&["genesis"], &["a"]]).iter()), Ok(()));
         assert!(
-            left()
-                .check(with.iter())
+            crashed()
+                .check(without.iter())
                 .unwrap_err()
-                .contains("saved at a graceful shutdown")
+                .contains("acknowledged as saved")
         );
-        let mut finished = left();
-        finished.run_finished(next);
-        finished.left_is_lost(RUN.node);
+        let mut finished = crashed();
+        finished.saved_are_ordered(RUN.node);
+        finished.saved_may_be_lost(RUN.node);
         assert!(finished.check(without.iter()).is_err());
-        let mut crashed = left();
-        crashed.run_ended(next);
-        assert_eq!(crashed.check(with.iter()), Ok(()));
+        let mut wiped = crashed();
+        wiped.saved_may_be_lost(RUN.node);
+        assert_eq!(wiped.check(without.iter()), Ok(()));
     }
 
     #[test]

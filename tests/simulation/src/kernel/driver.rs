@@ -34,6 +34,7 @@ impl<P: Protocol> World<P> {
     pub fn tick(&mut self, run: Run) -> SimResult {
         self.schedule_for(run, self.nodes[run.node].tick, Self::tick);
         P::on_tick(self, run)?;
+        self.with_member(run, |member| member.saver.tick(Duration::from_micros(P::TICK.0)));
         self.step(run, Input::Tick.into())
     }
 
@@ -51,7 +52,8 @@ impl<P: Protocol> World<P> {
         self.trace.record((self.now.0, run));
         let actions = P::step(self, run, event)?;
         self.trace.record(actions.len());
-        self.execute_all(run, actions)
+        self.execute_all(run, actions)?;
+        self.poll_saver(run)
     }
 
     /// Executes actions in order. The node may crash between two of them.
@@ -139,7 +141,7 @@ impl<P: Protocol> World<P> {
 
     /// Queues a log write. The core is notified when the write is durable.
     pub fn persist(&mut self, run: Run, number: u64, write: LogWrite) -> SimResult {
-        self.with_member(run, |member| member.queued.push((number, write)));
+        self.with_member(run, |member| member.queued.push((Some(number), write)));
         if self.has_bug(Bug::PersistedBeforeSync) {
             self.schedule_input(run, Micros(0), Input::Persisted(number));
         }
@@ -147,7 +149,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Appends the queued writes, unless a sync is in progress.
-    fn append_to_log(&mut self, run: Run) -> SimResult {
+    pub(super) fn append_to_log(&mut self, run: Run) -> SimResult {
         let member = self.member(run);
         let Some(member) = member.filter(|member| member.unsynced.is_empty() && !member.queued.is_empty())
         else {
@@ -181,14 +183,24 @@ impl<P: Protocol> World<P> {
         }
         self.invariants.durable.synced(run.node, &writes);
         P::on_log_synced(&mut self.nodes[run.node].state, &writes);
-        if let Some(number) = numbers.last().filter(|_| !self.has_bug(Bug::PersistedBeforeSync)) {
-            self.step(run, Input::Persisted(*number).into())?;
+        if numbers.contains(&None) {
+            self.save_synced(run)?;
         }
-        self.append_to_log(run)
+        let number = numbers.into_iter().flatten().last();
+        if let Some(number) = number.filter(|_| !self.has_bug(Bug::PersistedBeforeSync)) {
+            self.step(run, Input::Persisted(number).into())?;
+        }
+        self.poll_saver(run)
     }
 
-    /// Makes all outstanding log writes durable, followed by `last`. The node may crash in the process.
+    /// Makes all outstanding log writes durable, followed by a last save and by `last`. The node may crash in the process.
     pub fn flush_log(&mut self, run: Run, last: Option<LogWrite>) -> SimResult {
+        self.sync_outstanding(run, None)?;
+        self.save_at_end(run)?;
+        self.sync_outstanding(run, last)
+    }
+
+    fn sync_outstanding(&mut self, run: Run, last: Option<LogWrite>) -> SimResult {
         let Some(member) = self.member(run) else {
             return Ok(());
         };
@@ -202,7 +214,7 @@ impl<P: Protocol> World<P> {
             return self.disk_failed(run);
         }
         self.invariants.durable.synced(run.node, &writes);
-        Ok(())
+        self.save_synced(run)
     }
 
     /// Begins a graceful shutdown of a member. Submissions still reach the core until the front end is closed.
@@ -216,23 +228,12 @@ impl<P: Protocol> World<P> {
     }
 
     /// Completes a graceful shutdown and schedules the restart.
-    pub fn exit(&mut self, run: Run, has_pending: bool) {
-        if has_pending {
-            self.log(run.node, || "exits with pending envelopes");
-            self.invariants.acknowledged.left(run);
-        } else {
-            self.invariants.acknowledged.run_finished(run);
-        }
+    pub fn exit(&mut self, run: Run) {
+        self.invariants.acknowledged.run_ended(run);
         self.nodes[run.node].process = None;
         // After a fast restart, the leader may still hold the envelopes that the node has saved.
         let (min, max) = self.rng.pick(&[(1, 20), (50, 2_000)]);
         let delay = self.rng.millis(min, max);
         self.schedule_start(run.node, delay);
     }
-}
-
-/// Whether a core's last log write saves pending envelopes for the next run.
-pub fn has_pending(last: Option<&LogWrite>) -> bool {
-    last.and_then(|write| write.saved.as_ref())
-        .is_some_and(|saved| saved.waiting() > 0)
 }

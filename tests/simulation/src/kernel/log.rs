@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::wal::storage::records::{
-    InvalidRecord, checkpoint_bytes, encode_records, read_checkpoint, read_record,
+    InvalidRecord, checkpoint_bytes, encode_records, read_checkpoint, read_record, read_save, save_bytes,
 };
 use consensus::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite};
 use ledger::disk::{Directory, File};
@@ -218,6 +218,8 @@ struct Frame {
     /// The generation of the disk on which the frame was written.
     #[prost(uint64, optional, tag = "7")]
     generation: Option<u64>,
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    save: Option<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -251,6 +253,7 @@ impl Frame {
             compact_below: write.compact_below,
             exists: true,
             generation: None,
+            save: write.effective_save().map(save_bytes),
         }
     }
 
@@ -270,6 +273,7 @@ impl Frame {
             entries: self.entries.into_iter().map(entry).collect(),
             resets: self.resets,
             compact_below: self.compact_below,
+            save: self.save.as_ref().map(read_save).transpose()?.map(Box::new),
             ..LogWrite::default()
         });
         let mut records = self.records.iter();

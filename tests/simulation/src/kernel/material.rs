@@ -8,9 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::Address;
 use client::config_update::UpdateEnvelope;
-use client::envelope::EnvelopeSigner;
 use client::genesis::{BatchSpec, ConsensusSpec, GenesisOrg, GenesisSpec};
 use client::msp_folder;
 use configtx::compute_update::compute_update;
@@ -18,6 +16,8 @@ use configtx::genesis::Profile;
 use configtx::identity::SigningIdentity;
 use protos::ChannelId;
 use protos::wire::common::{Config, HeaderType};
+use sdk::Address;
+use sdk::envelope::EnvelopeSigner;
 
 /// The number of nodes that have an identity.
 pub const IDENTITIES: usize = 5;

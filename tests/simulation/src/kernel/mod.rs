@@ -36,6 +36,7 @@ mod quorum;
 mod retries;
 mod rng;
 mod runner;
+mod saves;
 pub mod trace;
 mod triggers;
 mod workload;
@@ -45,7 +46,6 @@ use protos::BlockNumber;
 use protos::wire::common::Block;
 
 pub use clock::Micros;
-pub use driver::has_pending;
 pub use faults::Fault;
 pub use log::SimLog;
 pub use material::Material;

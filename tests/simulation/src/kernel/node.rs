@@ -1,6 +1,7 @@
 //! A simulated node. Its state has three layers with different lifetimes: machine, process and channel member.
 
 use consensus::Peer;
+use consensus::saving::Saver;
 use consensus::ticket::TimerToken;
 use consensus::wal::LogWrite;
 use ledger::disk::SimDisk;
@@ -85,21 +86,23 @@ pub struct Member<P: Protocol> {
     pub peers: Vec<Peer>,
     pub batch_timer: Option<TimerToken>,
     pub(super) log: SimLog,
-    /// Numbered log writes that are not appended yet.
-    pub(super) queued: Vec<(u64, LogWrite)>,
-    /// Numbered log writes that are appended but not synced.
-    pub(super) unsynced: Vec<(u64, LogWrite)>,
+    pub(super) saver: Saver,
+    /// Log writes that are not appended yet. The core's writes have a number, and saves have none.
+    pub(super) queued: Vec<(Option<u64>, LogWrite)>,
+    /// Log writes that are appended but not synced.
+    pub(super) unsynced: Vec<(Option<u64>, LogWrite)>,
     pub state: P::Member,
 }
 
 impl<P: Protocol> Member<P> {
-    pub fn new(id: ConsenterId, core: P::Core, log: SimLog) -> Self {
+    pub fn new(id: ConsenterId, core: P::Core, log: SimLog, saver: Saver) -> Self {
         Self {
             id,
             core,
             peers: Vec::new(),
             batch_timer: None,
             log,
+            saver,
             queued: Vec::new(),
             unsynced: Vec::new(),
             state: P::Member::default(),

@@ -3,10 +3,12 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use consensus::saving::Unordered;
 use consensus::ticket::{TicketId, TimerToken};
 use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, ClusterStatus, Submission};
 use protos::ConfigSeq;
+use sdk::broadcast::Acknowledge;
 
 use super::{Fault, LinkEvent, Member, Micros, Rng, Run, SimResult, World};
 use crate::Bug;
@@ -37,7 +39,7 @@ pub trait Protocol: Sized + 'static {
     /// The planted bugs that the simulation of this protocol must catch.
     const BUGS: &'static [Bug];
 
-    type Core;
+    type Core: Unordered;
     type Event: From<Input>;
     type Action;
     /// Protocol-specific faults, such as data loss.
@@ -77,7 +79,17 @@ pub trait Protocol: Sized + 'static {
         submission: Submission,
     ) -> SimResult<Option<Self::Event>>;
     /// Runs when an honest node has accepted a submission, before its core processes it.
-    fn on_accepted(_world: &mut World<Self>, _run: Run, _ticket: TicketId, _envelope: Bytes) -> SimResult {
+    fn on_accepted(
+        _world: &mut World<Self>,
+        _run: Run,
+        _ticket: TicketId,
+        _envelope: Bytes,
+        _level: Acknowledge,
+    ) -> SimResult {
+        Ok(())
+    }
+    /// Runs when a node may acknowledge more submissions at level `accepted`.
+    fn on_saved(_world: &mut World<Self>, _run: Run) -> SimResult {
         Ok(())
     }
     /// Submits a random config update.

@@ -190,6 +190,7 @@ impl<P: Protocol> World<P> {
             envelope: opened.envelope,
             kind: SubmissionKind::Normal,
             config_seq,
+            needs_save: false,
         };
         process.last_ticket += 1;
         let ticket = TicketId(process.last_ticket);

@@ -81,6 +81,13 @@ impl<P: Protocol> World<P> {
         } else {
             P::finish(self)?;
         }
+        // The envelopes of a node that does not order the channel again stay on its disk.
+        for node in (0..P::NODES)
+            .filter(|node| !self.honest_members().contains(node))
+            .collect::<Vec<_>>()
+        {
+            self.invariants.acknowledged.saved_may_be_lost(node);
+        }
         chain::check(self.invariants.no_fork.chain())?;
         self.invariants
             .acknowledged
@@ -94,6 +101,9 @@ impl<P: Protocol> World<P> {
         loop {
             self.run_until(self.now + PROBE_INTERVAL)?;
             let Some(reason) = self.unsettled() else {
+                for node in self.honest_members() {
+                    self.invariants.acknowledged.saved_are_ordered(node);
+                }
                 return Ok(());
             };
             if self.now >= deadline {
@@ -107,14 +117,26 @@ impl<P: Protocol> World<P> {
         }
     }
 
+    fn honest_members(&self) -> Vec<usize> {
+        let honest = self.honest().into_iter();
+        honest.filter(|node| self.member_of(*node).is_some()).collect()
+    }
+
     fn unsettled(&self) -> Option<String> {
         let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
         if let Some(node) = self.honest().into_iter().find(is_down) {
             return Some(format!("node {node} is down"));
         }
-        P::unsettled(self).or_else(|| {
-            let pending = self.invariants.acknowledged.counts().pending;
-            (pending > 0).then(|| format!("{pending} submissions are pending"))
-        })
+        P::unsettled(self)
+            .or_else(|| {
+                let pending = self.invariants.acknowledged.counts().pending;
+                (pending > 0).then(|| format!("{pending} submissions are pending"))
+            })
+            .or_else(|| {
+                Some(format!(
+                    "node {} has saved envelopes",
+                    self.member_with_saved_envelopes()?
+                ))
+            })
     }
 }

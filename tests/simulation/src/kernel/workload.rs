@@ -6,9 +6,11 @@ use bytes::Bytes;
 use consensus::ticket::TicketId;
 use consensus::{Submission, SubmissionKind};
 use protos::Envelope;
+use sdk::broadcast::Acknowledge;
 
 use super::material::ENVELOPES;
 use super::{Material, Micros, Process, Protocol, Run, SimResult, World, violation};
+use crate::Bug;
 use crate::invariants::acknowledged::identity;
 
 /// Envelopes that the fault phase does not use, so that they are fresh afterwards.
@@ -77,12 +79,16 @@ impl<P: Protocol> World<P> {
             envelope: Envelope::from_received(bytes.clone()).map_err(violation)?,
             kind: SubmissionKind::Normal,
             config_seq,
+            needs_save: false,
         };
         self.submit(run, submission)
     }
 
     /// Passes a validated submission to the core. Returns whether the core accepted it and is still running.
-    pub fn submit(&mut self, run: Run, submission: Submission) -> SimResult<bool> {
+    pub fn submit(&mut self, run: Run, mut submission: Submission) -> SimResult<bool> {
+        let level = self.rng.pick(&[Acknowledge::Accepted, Acknowledge::Committed]);
+        let needs_save = level == Acknowledge::Accepted || self.has_bug(Bug::LevelIgnored);
+        submission.needs_save = needs_save;
         let Some(Process {
             member: Some(member),
             last_ticket,
@@ -98,10 +104,18 @@ impl<P: Protocol> World<P> {
             return Ok(false);
         };
         *last_ticket = ticket.0;
+        if needs_save {
+            member.saver.submitted(ticket);
+        }
         self.invariants.acknowledged.sent(identity.clone());
         if !self.nodes[run.node].is_byzantine {
-            self.invariants.acknowledged.accepted(run, ticket, kind, identity);
-            P::on_accepted(self, run, ticket, entry)?;
+            self.invariants
+                .acknowledged
+                .accepted(run, ticket, kind, identity, needs_save);
+            P::on_accepted(self, run, ticket, entry, level)?;
+        }
+        if self.has_bug(Bug::AcknowledgedFromMemory) {
+            self.acknowledge(run, ticket)?;
         }
         self.step(run, event)?;
         Ok(self.member(run).is_some())

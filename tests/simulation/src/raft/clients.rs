@@ -18,13 +18,14 @@ use tokio::sync::mpsc;
 
 use super::Raft;
 use crate::Bug;
-use crate::kernel::{Material, Rng, Run, SimResult, World, violation};
+use crate::invariants::acknowledged::Acknowledged;
+use crate::kernel::{Material, Run, SimResult, World, violation};
 
 /// Maximum number of in-flight submissions per stream. This exceeds the number of submissions in a seed.
 const IN_FLIGHT_MAX: usize = 1 << 16;
 
+#[derive(Default)]
 pub(super) struct Clients {
-    rng: Rng,
     streams: Vec<Stream>,
 }
 
@@ -40,13 +41,6 @@ struct Stream {
     responses: mpsc::Sender<Bytes>,
     /// The submissions without a response, in order, each with its outcome once the core has reported it.
     in_flight: VecDeque<(TicketId, Option<Outcome>)>,
-}
-
-impl Clients {
-    pub(super) fn new(rng: Rng) -> Self {
-        let streams = Vec::new();
-        Self { rng, streams }
-    }
 }
 
 impl Stream {
@@ -74,29 +68,34 @@ impl Stream {
     }
 
     /// Returns the node's framed response to the oldest submission, if it is due.
-    fn next_response(&self) -> Option<Bytes> {
-        match (self.node_level, &self.in_flight.front()?.1) {
-            (NodeLevel::Accepted, _) | (NodeLevel::Committed, Some(Ok(_))) => Some(reply::successes(1)),
-            (NodeLevel::Committed, Some(Err(error))) => {
+    fn next_response(&self, promises: &Acknowledged) -> Option<Bytes> {
+        let (ticket, outcome) = self.in_flight.front()?;
+        match (
+            self.node_level == NodeLevel::Accepted && promises.is_saved(self.run, *ticket),
+            outcome,
+        ) {
+            (true, _) | (false, Some(Ok(_))) => Some(reply::successes(1)),
+            (false, Some(Err(error))) => {
                 let refusal =
                     Refusal::unavailable(&Material::get().channel, MessageType::default(), "", error);
                 Some(reply::refused(&refusal))
             }
-            (NodeLevel::Committed, None) => None,
+            (false, None) => None,
         }
     }
 }
 
 impl World<Raft> {
     /// Adds an accepted submission to one of the node's streams.
-    pub(super) fn track_submission(&mut self, run: Run, ticket: TicketId, envelope: Bytes) -> SimResult {
+    pub(super) fn track_submission(
+        &mut self,
+        run: Run,
+        ticket: TicketId,
+        envelope: Bytes,
+        level: Acknowledge,
+    ) -> SimResult {
         let is_level_ignored = self.has_bug(Bug::LevelIgnored);
-        let Clients { rng, streams } = &mut self.protocol.clients;
-        let level = rng.pick(&[
-            Acknowledge::Accepted,
-            Acknowledge::Committed,
-            Acknowledge::Committed,
-        ]);
+        let streams = &mut self.protocol.clients.streams;
         let open = streams
             .iter()
             .position(|stream| stream.run == run && stream.level == level);
@@ -130,6 +129,14 @@ impl World<Raft> {
         Ok(())
     }
 
+    /// Sends the responses that a save has made due.
+    pub(super) fn respond_after_save(&mut self, run: Run) -> SimResult {
+        let streams = self.take_streams(run.node);
+        streams
+            .into_iter()
+            .try_for_each(|stream| self.send_responses(stream))
+    }
+
     /// Ends the streams to a node without further responses.
     pub(super) fn break_streams(&mut self, node: usize) {
         for mut stream in self.take_streams(node) {
@@ -146,7 +153,7 @@ impl World<Raft> {
 
     /// Passes the due responses to the SDK. The stream stays open unless one of them is a refusal.
     fn send_responses(&mut self, mut stream: Stream) -> SimResult {
-        while let Some(framed) = stream.next_response() {
+        while let Some(framed) = stream.next_response(&self.invariants.acknowledged) {
             stream
                 .responses
                 .try_send(framed.slice(PREFIX_BYTES..))

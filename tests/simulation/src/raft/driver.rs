@@ -112,7 +112,8 @@ impl World<Raft> {
             }),
             Action::Resolve { tickets, outcome } => {
                 for ticket in &tickets {
-                    if self.may_expire(run, *ticket) {
+                    if self.may_expire(run, *ticket) && !self.invariants.acknowledged.needs_save(run, *ticket)
+                    {
                         self.invariants.acknowledged.allow_expiry(run, *ticket);
                     }
                 }
@@ -127,10 +128,6 @@ impl World<Raft> {
             Action::Notice(Notice::VotesFrom { from: 0 }) => {
                 self.invariants.durable.becomes_voter(run.node)?;
                 self.trigger(run, Trigger::Recovery);
-            }
-            // Envelopes of earlier runs expire without a ticket.
-            Action::Notice(Notice::GivenUp { .. } | Notice::Dropped { .. }) if self.has_short_timeout() => {
-                self.invariants.acknowledged.left_is_lost(run.node);
             }
             // The invariant `no_fork` detects forks, and simulated streams are always opened in advance.
             Action::FindFork { .. } | Action::OpenStreams | Action::Notice(_) => {}

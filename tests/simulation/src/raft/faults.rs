@@ -164,6 +164,7 @@ impl World<Raft> {
         self.nodes[node].state.has_removed_channel = true;
         self.join(node, joins_late);
         self.power_cycle(run);
+        self.invariants.acknowledged.saved_may_be_lost(node);
         Ok(())
     }
 
@@ -192,6 +193,9 @@ impl World<Raft> {
 
     fn record_lost_log(&mut self, node: usize, id: ConsenterId, cause: DataLoss) {
         self.record_wipe(node, cause);
+        if !matches!(cause, DataLoss::Wipe(Wipe::Entries)) {
+            self.invariants.acknowledged.saved_may_be_lost(node);
+        }
         // The node's ledger may be too old to show its current id.
         let listed = self.active_memberships().into_iter().flatten();
         let newest_id = listed.filter(|(other, _)| *other == node).map(|(_, id)| id).max();

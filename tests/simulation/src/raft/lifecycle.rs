@@ -5,6 +5,7 @@ use std::time::Duration;
 use consensus::Ended;
 use consensus::raft::core::{OpenError, RaftCore, Start};
 use consensus::raft::opening::{self, StartSettings};
+use consensus::saving::Saver;
 use protos::{BlockNumber, ConsenterId};
 
 use super::catch_up::PULL_INTERVAL;
@@ -14,7 +15,7 @@ use super::options::RaftOptions;
 use super::wal::NodeWal;
 use super::{Raft, TICK_MILLIS};
 use crate::Bug;
-use crate::kernel::{Material, Member, Process, Run, SimResult, World, has_pending, violation};
+use crate::kernel::{Material, Member, Process, Run, SimResult, World, violation};
 
 const TICK: Duration = Duration::from_millis(TICK_MILLIS);
 /// How long a halting node waits for the others. The short timeout leaves more envelopes for the next run.
@@ -94,7 +95,6 @@ impl World<Raft> {
         let listed_id = state.own_id(&consenters(state.checks.rules())?);
         if listed_id.is_none() || listed_id == stale_id {
             self.nodes[node].state.stale_id = listed_id;
-            self.invariants.acknowledged.left_is_lost(node);
             return self.record_following(run);
         }
         self.open_core(run)
@@ -121,21 +121,18 @@ impl World<Raft> {
             0 => start.config.consenters.len(),
             voters => voters,
         };
-        if start.origin.is_some() || stored.identity.as_ref().is_none_or(|own| own.id != id) {
-            self.invariants.acknowledged.left_is_lost(node);
-        }
+        let saver = Saver::new(&stored.saved);
         self.log(node, || format!("becomes consenter {id}"));
         let (core, actions) = match RaftCore::open(start) {
             Ok(opened) => opened,
             Err(OpenError::LostLog { reason }) => {
                 self.state(run).follow_reason = Some(reason);
-                self.invariants.acknowledged.left_is_lost(node);
                 self.nodes[node].state.stale_id = Some(id);
                 return self.report_lost_log(node, id, "the loss is recorded in the log");
             }
             Err(error) => return Err(format!("node {node} cannot open its core: {error}")),
         };
-        let mut member = Member::<Raft>::new(id, core, log);
+        let mut member = Member::<Raft>::new(id, core, log, saver);
         member.state.voters = voters;
         member.state.led_at = self.now;
         self.set_member(run, Some(member));
@@ -215,15 +212,7 @@ impl World<Raft> {
 
     /// Flushes ledger and log, so that their next owner finds no write in flight, and then drops the core.
     pub(super) fn end_chain(&mut self, run: Run, ended: &Ended) -> SimResult {
-        let mut last = self
-            .member(run)
-            .and_then(|member| member.core.last_write(Vec::new()));
-        let has_pending = has_pending(last.as_ref());
-        match (self.bug, last.as_mut().map(|write| &mut write.saved)) {
-            (Some(Bug::PendingNotSaved), Some(saved)) => *saved = None,
-            (Some(Bug::SavedForwardedAgain), Some(Some(saved))) => saved.incarnation ^= 1,
-            _ => {}
-        }
+        let last = self.member(run).and_then(|member| member.core.last_write());
         self.flush_blocks(run)?;
         self.flush_log(run, last)?;
         let Some(id) = self.member(run).map(|member| member.id) else {
@@ -233,7 +222,7 @@ impl World<Raft> {
         match ended {
             Ended::Halted => {
                 self.reconnect_all(run.node);
-                self.exit(run, has_pending);
+                self.exit(run);
             }
             Ended::NotMember => {
                 self.record_departure(run);

@@ -4,12 +4,12 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use client::envelope::EnvelopeSigner;
 use consensus::ClusterMessage;
 use orderer::cluster::message::{Outgoing, decode};
 use orderer::codec::{Deframed, Deframer};
 use protos::Envelope;
 use protos::wire::common::HeaderType;
+use sdk::envelope::EnvelopeSigner;
 
 use super::{NODES, Raft};
 use crate::kernel::material::nonce_of;

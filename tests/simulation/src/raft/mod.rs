@@ -52,6 +52,7 @@ use consensus::wal::LogWrite;
 use consensus::{ClusterMessage, ClusterStatus, Submission};
 use protos::wire::common::Block;
 use protos::{ConfigSeq, ConsenterId};
+use sdk::broadcast::Acknowledge;
 
 use super::Bug;
 use super::kernel::{
@@ -110,6 +111,7 @@ impl Protocol for Raft {
         Bug::VoteNotPersisted,
         Bug::RestoredDiskVotes,
         Bug::PendingNotSaved,
+        Bug::AcknowledgedFromMemory,
         Bug::SavedForwardedAgain,
         Bug::ConstantIncarnation,
         Bug::RemovalNotReported,
@@ -140,7 +142,7 @@ impl Protocol for Raft {
             options,
             configs,
             verified: VerifiedBlocks::default(),
-            clients: Clients::new(rng.fork()),
+            clients: Clients::default(),
             genesis,
             founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
@@ -227,12 +229,22 @@ impl Protocol for Raft {
             .then_some(Event::Submitted { ticket, submission }))
     }
 
-    fn on_accepted(world: &mut World<Self>, run: Run, ticket: TicketId, envelope: Bytes) -> SimResult {
+    fn on_accepted(
+        world: &mut World<Self>,
+        run: Run,
+        ticket: TicketId,
+        envelope: Bytes,
+        level: Acknowledge,
+    ) -> SimResult {
         let now = world.now;
         world.with_member(run, |member| {
             member.state.accepted_at.insert(ticket, now);
         });
-        world.track_submission(run, ticket, envelope)
+        world.track_submission(run, ticket, envelope, level)
+    }
+
+    fn on_saved(world: &mut World<Self>, run: Run) -> SimResult {
+        world.respond_after_save(run)
     }
 
     fn update_config(world: &mut World<Self>) -> SimResult {

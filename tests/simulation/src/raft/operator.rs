@@ -244,6 +244,7 @@ impl World<Raft> {
                     envelope: valid.envelope,
                     kind: valid.kind,
                     config_seq: valid.config_seq,
+                    needs_save: false,
                 };
                 self.submit(*run, submission)?;
             }

@@ -1,7 +1,6 @@
 //! Liveness scenarios and final checks on a healed cluster.
 
 use bytes::Bytes;
-use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use configtx::encode::encode_config_envelope;
@@ -14,6 +13,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{Config, HeaderType};
 use protos::wire::orderer::ConsensusType;
 use protos::{BlockNumber, Envelope};
+use sdk::envelope::EnvelopeSigner;
 
 use super::config::is_raft;
 use super::operator::Change;
@@ -327,6 +327,7 @@ fn type_change(node: usize, rules: &Rules) -> SimResult<Submission> {
         envelope: Envelope::from_received(config_entry(node, bundle, &config)?).map_err(violation)?,
         kind: SubmissionKind::Config,
         config_seq: bundle.sequence(),
+        needs_save: false,
     })
 }
 

@@ -173,7 +173,7 @@ fn name_of_different_members_selects_no_swap_channel() {
     north.succeed(&words("swap finish former --timeout 2m"));
 }
 
-/// Leaves the records as 0.6.0 wrote them.
+/// Leaves records that store the names only in the channels.
 fn delete_stored_names(runtime: &Runtime, agent: &mut Agent) {
     agent.kill();
     let mut folders = std::fs::read_dir(agent.records()).expect("the agent's folder");

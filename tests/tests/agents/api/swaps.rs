@@ -42,11 +42,6 @@ pub(super) fn listed(agent: &Agent) -> Vec<Value> {
     list["swap_channels"].as_array().expect("a list").clone()
 }
 
-/// Whether `doctor` reports a guard whose handshake is not bound to the TLS session.
-pub(super) fn has_unbound_guard(agent: &Agent) -> bool {
-    String::from_utf8_lossy(&agent.run(&["doctor", "--json"]).stdout).contains("guard_unbound")
-}
-
 pub(super) fn restart(agent: &mut Agent) {
     agent.kill();
     agent.launch();
@@ -169,7 +164,6 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         let mut market = Market::start().await;
         market.open().await;
         let north = &market.agents[1];
-        assert!(!has_unbound_guard(north));
         for (command, expected) in [
             (
                 "offer south --give eur=1 --get rome/eur=1",

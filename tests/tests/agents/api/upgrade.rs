@@ -1,14 +1,12 @@
-//! Agents of an older release (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
+//! Agents of the previous release (`ORDAIN_OLD_AGENT`) and of this build pay and guard each other during a rolling upgrade.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 use tests::fixture::command::copy;
 use tests::fixture::variables;
 
-use super::swaps::{CHANNELS, Market, OFFER, has_unbound_guard, listed, restart, words};
+use super::swaps::{CHANNELS, Market, OFFER, listed, restart, words};
 use super::*;
 
 const GUARD: usize = 0;
@@ -35,12 +33,6 @@ fn registered(agent: &Agent) -> Vec<u64> {
         .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
     rows.map(|row| row["version"].as_u64().expect("a version"))
         .collect()
-}
-
-/// Whether the binary is from before handshakes were bound to the TLS session.
-fn is_unbound(binary: &Path) -> bool {
-    let version = Command::new(binary).arg("--version").output();
-    String::from_utf8_lossy(&version.expect("a version").stdout).contains(" 0.2.")
 }
 
 /// Whether the agent reports that its payment channel or its swap channel lacks a guard's confirmation.
@@ -75,7 +67,7 @@ async fn lose_guards_records(market: &mut Market, launch: impl Fn(&mut Agent)) {
 /// version 0 while north is offline.
 async fn upgrade_and_cheat(upgraded: &[usize]) {
     let old = variables::path("ORDAIN_OLD_AGENT")
-        .expect("ORDAIN_OLD_AGENT should be the ordain-agent of an earlier release");
+        .expect("ORDAIN_OLD_AGENT should be the ordain-agent of the previous release");
     let mut market = Market::start_with(|agent| agent.launch_binary(&old)).await;
     market.open().await;
     market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 3s --timeout 60s"));
@@ -103,10 +95,6 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     }
 
     let is_guard_old = !upgraded.contains(&GUARD);
-    assert_eq!(
-        has_unbound_guard(&market.agents[NORTH]),
-        is_guard_old && is_unbound(&old)
-    );
     if upgraded.contains(&NORTH) {
         let launch = |guard: &mut Agent| {
             if is_guard_old {

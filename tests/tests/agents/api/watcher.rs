@@ -385,7 +385,10 @@ fn game_program_is_played_on_the_channel() {
         let games = [(&bank, Part::Leader), (&south, Part::Follower)]
             .map(|(member, part)| game::play(member, &pair.keys[part as usize], part, first.clone()));
         let dispute = async {
-            until("it is watched", async || bank.watcher().kept(&id).await.is_some()).await;
+            until("it is watched", async || {
+                bank.watcher().record(&id).await.is_some()
+            })
+            .await;
             let Signed { leader, follower, .. } = pair.sign(OPEN, &pair.params);
             assert_eq!(
                 bank.open_watched(&id, leader, follower).await.unwrap(),

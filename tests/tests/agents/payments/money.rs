@@ -31,7 +31,7 @@ async fn balances_statements_and_totals_agree_on_every_agent() {
             north
                 .transfer(south.account(), EURO, 701, "more than it has")
                 .await,
-            Code::Poor,
+            Code::InsufficientFunds,
         ),
     ] {
         assert_eq!(code.expect("the request should get a response"), expected);

@@ -8,10 +8,10 @@ use fakeorderer::{FakeOrderer, Faults};
 use protos::{SealedBlock, block};
 use sdk::connection_file::OrdererAddresses;
 use sdk::{Client, ConnectionFile, Options};
-use services::life::TaskGroup;
 use services::modules::Rules;
 use services::replica::{Position, Replica};
 use services::store::Store;
+use services::tasks::TaskGroup;
 
 use super::*;
 
@@ -76,7 +76,7 @@ fn follow(members: &Members, orderers: &[SocketAddr], folder: &Path, tasks: &Tas
     let genesis = std::fs::read(file.genesis.expect("a genesis block")).expect("a genesis block");
     let genesis = SealedBlock::from_bytes(genesis.into()).expect("a block");
     let store = Store::open(&folder.join("state.redb")).expect("a store");
-    Replica::start(client, &genesis, Rules::default(), store, tasks).expect("a replica")
+    Replica::start(None, client, &genesis, Rules::default(), store, tasks).expect("a replica")
 }
 
 async fn wait_for(replica: &Replica, holds: impl FnMut(&Position) -> bool) {

@@ -1,6 +1,7 @@
 //! The life cycle of payment channels.
 
 use super::*;
+use services::state::operations::Pending;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn off_chain_payments_are_paid_out() {
@@ -13,7 +14,10 @@ async fn off_chain_payments_are_paid_out() {
     }
     pay(&south, &id, 50).await.unwrap();
     let too_much = pay(&south, &id, 251).await;
-    assert!(matches!(too_much, Err(PaymentError::Poor)), "{too_much:?}");
+    assert!(
+        matches!(too_much, Err(PaymentError::InsufficientFunds)),
+        "{too_much:?}"
+    );
     assert_eq!(received.recv().await.unwrap().amount, 30);
     in_time(north.payments().finish(&id)).await.unwrap();
     assert_eq!(balance(&north), 1000 - 250);
@@ -25,8 +29,8 @@ async fn payment_channel_opens_even_if_opener_stops_waiting() {
     let (members, _bank, north) = channel(&["bank"]).await;
     let south = members.member("south").await;
     let is_sent = async {
-        let is_open = |(key, _): &(Vec<u8>, _)| key.starts_with(b"open/");
-        while !north.submitter().open().iter().any(is_open) {
+        let is_open = |open: &services::submit::OpenMessage| open.key.starts_with(b"open/");
+        while !north.submitter().open(Pending::All).iter().any(is_open) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };

@@ -52,7 +52,7 @@ async fn foreseeable_rejection_never_reaches_the_channel() {
     ];
     assert_eq!(
         codes.map(|code| code.expect("the request should get a response")),
-        [Code::Poor; 3]
+        [Code::InsufficientFunds; 3]
     );
     let outcomes = bank
         .state_view()
@@ -61,7 +61,7 @@ async fn foreseeable_rejection_never_reaches_the_channel() {
     for (_, outcome) in outcomes.expect("outcomes") {
         assert_ne!(
             Outcome::decode(&outcome[..]).expect("an outcome").code,
-            Code::Poor as u32
+            Code::InsufficientFunds as u32
         );
     }
 }
@@ -76,7 +76,7 @@ impl Module for Fickle {
 
     fn apply(&self, _state: &mut StateTx<'_>, _message: &Message, _block: &BlockCtx<'_>) -> Code {
         if self.0.swap(true, Ordering::Relaxed) {
-            Code::Poor
+            Code::InsufficientFunds
         } else {
             Code::Ok
         }
@@ -95,7 +95,10 @@ async fn order_rejected_after_a_race_is_voided() {
     for rules in [RulesVersion::V2, RulesVersion::V3] {
         let (_members, bank) = channel_with(rules, 100).await;
         let code = in_time(bank.order(ORDER, |number| number, |order| order)).await;
-        assert_eq!(code.expect("the request should get a response"), Code::Poor);
+        assert_eq!(
+            code.expect("the request should get a response"),
+            Code::InsufficientFunds
+        );
         assert_eq!((next_order(&bank), balance(&bank)), (1, 100), "{rules:?}");
     }
 }

@@ -28,12 +28,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::envelope::EnvelopeSigner;
-use client::{Target, msp_folder};
+use client::msp_folder;
 use configtx::identity::SigningIdentity;
 use protos::ChannelId;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use sdk::Target;
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::cluster::Cluster;
 use tests::fixture::cluster::bft_chain::NodeKeys;
 use tokio::runtime::Runtime;

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Target;
-use client::deliver::{DeliverStream, Position, Resume, Seek};
 use h2::SendStream;
 use prost::Message as _;
 use protos::block::{SLOT_SIGNATURES, metadata};
@@ -18,6 +16,8 @@ use protos::{BlockNumber, ChannelId};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
+use sdk::Target;
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use tests::fixture::cluster::peer;
 use tokio::sync::mpsc;
 use tokio::time::sleep;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use client::json::{self, Options};
 use prost::Message;
+use protojson::Options;
 use protos::wire::common::{Config, ConfigUpdate};
 use serde::Deserialize;
 use serde_json::Value;
@@ -24,6 +24,7 @@ pub(crate) fn run(case: &Value, context: &Context) -> Result<(), String> {
             context,
             &parse::<Translation>(case)?.args("decode", context)?,
         ),
+        "encode" if case["id"] == "escapes" => encode_lone_surrogate(parse(case)?, context),
         "encode" => encode(&parse(case)?, context),
         "encode_error" => refused(
             case,
@@ -129,11 +130,11 @@ fn decode(case: &Translation, context: &Context) -> Result<(), String> {
 fn stable(type_name: &str, shown: &[u8]) -> Result<(), String> {
     let options = Options::default();
     let encode = |text: &str| {
-        json::encode(type_name, text, options).map_err(|error| format!("encoded again: {error}"))
+        protojson::encode(type_name, text, options).map_err(|error| format!("encoded again: {error}"))
     };
     let first = encode(&String::from_utf8_lossy(shown))?;
     let again =
-        json::decode(type_name, &first, options).map_err(|error| format!("decoded again: {error}"))?;
+        protojson::decode(type_name, &first, options).map_err(|error| format!("decoded again: {error}"))?;
     same_bytes(type_name, &first, &encode(&again)?)
 }
 
@@ -147,6 +148,19 @@ fn encode(case: &Translation, context: &Context) -> Result<(), String> {
         }
         other => Err(format!("nothing compares {} by {other:?}", case.type_name)),
     }
+}
+
+/// Applies an intentional difference (`docs/spec/tools.md` §3.3): a lone surrogate is an error, while configtxlator
+/// replaces it. With that replacement in the input, the results must be equal.
+fn encode_lone_surrogate(mut case: Translation, context: &Context) -> Result<(), String> {
+    let expected = serde_json::json!({"must_contain": ["hex escape at line 1"]});
+    refused(&expected, context, &case.args("encode", context)?)?;
+    let input = context.bytes(&case.input.input)?;
+    let replaced = String::from_utf8_lossy(&input).replace(r"\ud83d.", r"\ufffd.");
+    let path = context.scratch("replaced.json");
+    std::fs::write(&path, replaced).map_err(|error| format!("the replaced input: {error}"))?;
+    case.input.input = text(&path);
+    encode(&case, context)
 }
 
 fn compute_update(case: &Update, context: &Context) -> Result<(), String> {
@@ -214,8 +228,8 @@ fn same_message<T: Message + Default + PartialEq>(
 
 fn same_content(type_name: &str, expected: &[u8], got: &[u8]) -> Result<(), String> {
     let shown = |bytes| {
-        let text =
-            json::decode(type_name, bytes, Options { lenient: true }).map_err(|error| error.to_string())?;
+        let text = protojson::decode(type_name, bytes, Options { lenient: true })
+            .map_err(|error| error.to_string())?;
         serde_json::from_str::<Value>(&text).map_err(|error| error.to_string())
     };
     difference::values(&shown(expected)?, &shown(got)?)

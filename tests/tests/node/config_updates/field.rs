@@ -6,14 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::broadcast::{self, Acknowledge, BroadcastError, BroadcastOptions};
 use client::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
 use client::genesis::{BatchSpec, ConsensusSpec, ConsenterSpec, GenesisOrg, GenesisSpec};
-use client::participation::AdminClient;
-use client::tls::{ClientCertificate, ClientTls};
-use client::{Address, Connection, Target, msp_folder};
+use client::msp_folder;
 use configtx::block_verify::verify_block;
 use configtx::compute_update::compute_update;
 use configtx::encode::encode_config_update;
@@ -25,6 +20,12 @@ use protos::wire::common::{
     SignatureHeader,
 };
 use protos::{BlockNumber, ChannelId, SealedBlock, block};
+use sdk::broadcast::{self, Acknowledge, BroadcastError, BroadcastOptions};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::AdminClient;
+use sdk::tls::{ClientCertificate, ClientTls};
+use sdk::{Address, Connection, Target};
 use tempfile::TempDir;
 use tests::fixture::ports;
 use tests::fixture::process::Node;
@@ -229,7 +230,7 @@ impl Field {
             .expect("the connection should succeed")
     }
 
-    pub(crate) async fn connect_as(&self, org: &Org) -> Result<Connection, client::connection::ConnectError> {
+    pub(crate) async fn connect_as(&self, org: &Org) -> Result<Connection, sdk::connection::ConnectError> {
         let target = Target {
             address: self.address.clone(),
             tls: Some(self.tls(org)),

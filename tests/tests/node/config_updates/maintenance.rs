@@ -6,7 +6,6 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use client::crypto::KeyType;
-use client::deliver::{DeliverError, Position, Seek};
 use configtx::capability::encode_capabilities;
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::{Bundle, Severity, validator};
@@ -17,6 +16,7 @@ use protos::wire::common::{ConfigGroup, ConfigValue, Consenter, Orderers, Status
 use protos::wire::orderer::ConsensusType;
 use protos::wire::orderer::consensus_type::State;
 use protos::{BlockNumber, block};
+use sdk::deliver::{DeliverError, Position, Seek};
 
 use super::field::{Field, group, refusal, replay, set_batch, set_value};
 
@@ -70,7 +70,7 @@ async fn entering_maintenance_allows_no_other_change() {
         .await;
     let (status, info) = refusal(
         field
-            .send(client::broadcast::Acknowledge::Committed, vec![both])
+            .send(sdk::broadcast::Acknowledge::Committed, vec![both])
             .await,
     );
     assert_eq!(status, Status::BadRequest as i32);

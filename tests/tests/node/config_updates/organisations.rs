@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use client::broadcast::Acknowledge;
 use client::crypto::OrgKind;
-use client::deliver::{DeliverError, Position, Seek};
 use prost::Message as _;
 use protos::wire::common::Status;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
+use sdk::broadcast::Acknowledge;
+use sdk::deliver::{DeliverError, Position, Seek};
 use testca::Authority;
 use tests::fixture::wait;
 
@@ -170,11 +170,11 @@ async fn is_served(field: &Field, org: &Org) -> bool {
         return false;
     };
     let message = field.alpha.signer("User1").transaction("m".into()).bytes;
-    let options = client::broadcast::BroadcastOptions {
+    let options = sdk::broadcast::BroadcastOptions {
         acknowledge: Some(Acknowledge::Committed),
         ..Default::default()
     };
-    client::broadcast::submit_all(&connection, options, [message])
+    sdk::broadcast::submit_all(&connection, options, [message])
         .await
         .is_ok()
 }

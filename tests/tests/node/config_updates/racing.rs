@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError};
 use configtx::genesis::implicit;
 use futures::future::join_all;
 use prost::Message as _;
@@ -11,6 +10,7 @@ use protos::block::is_config_block;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::{ConfigGroup, Status};
 use protos::wire::orderer::BatchTimeout;
+use sdk::broadcast::{Acknowledge, BroadcastError};
 
 use super::field::{Field, TIMEOUT, group, refusal, replay, set_batch, set_value};
 
@@ -49,12 +49,23 @@ async fn conflicting_update_gets_reason_at_level_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflict_at_level_accepted_is_logged_and_counted() {
+async fn conflict_at_level_accepted_is_reported_logged_and_counted() {
     let field = Field::start().await;
     for round in 1..=ROUNDS_MAX {
         let both = conflicting(&field, 10 * round).await;
         // If the second update is validated after the first is applied, it is rejected immediately.
-        if field.send(Acknowledge::Accepted, both).await.is_ok() {
+        // Otherwise the chain drops it before it can be saved.
+        let outcome = field.send(Acknowledge::Accepted, both).await;
+        let Err(BroadcastError::Refused {
+            index: 1,
+            status,
+            info,
+        }) = outcome
+        else {
+            panic!("the second update is in conflict: {outcome:?}");
+        };
+        assert!(info.contains(STALE), "{info}");
+        if status == Status::ServiceUnavailable as i32 {
             field.node.wait_for("dropped=1", TIMEOUT);
             field.node.wait_for(STALE, TIMEOUT);
             return;

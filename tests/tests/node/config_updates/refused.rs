@@ -3,7 +3,6 @@
 use std::fs;
 use std::sync::Arc;
 
-use client::deliver::{Position, Seek};
 use consensus::ConsenterMetadata;
 use ledger::{LedgerFactory, LedgerOptions};
 use orderer::multichannel::seal;
@@ -12,6 +11,7 @@ use protos::wire::common::{
     ChannelHeader, Config, ConfigEnvelope, Envelope, Header, HeaderType, Payload, Status,
 };
 use protos::{BlockNumber, ChannelId, SealedBlock, block};
+use sdk::deliver::{Position, Seek};
 
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, set_batch};
 
@@ -61,7 +61,7 @@ async fn invalid_committed_config_quarantines_channel_with_report() {
     }
     assert_eq!(read, 3);
     // The other channel is unaffected.
-    let other = client::envelope::EnvelopeSigner::new(Arc::new(field.alpha.member("User1")), channel(OTHER));
+    let other = sdk::envelope::EnvelopeSigner::new(Arc::new(field.alpha.member("User1")), channel(OTHER));
     field.order(&other).await.expect("ordered");
 }
 

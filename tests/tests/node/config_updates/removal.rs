@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use client::deliver::{DeliverError, Position, Seek};
-use client::participation::AdminError;
 use protos::ChannelId;
 use protos::wire::common::Status;
+use sdk::deliver::{DeliverError, Position, Seek};
+use sdk::participation::AdminError;
 
 use super::field::{CHANNEL, Field, TIMEOUT, refusal, replay, set_batch};
 

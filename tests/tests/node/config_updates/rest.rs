@@ -4,11 +4,11 @@ use std::fs;
 use std::process::Command;
 
 use bytes::Bytes;
-use client::broadcast::Acknowledge;
-use client::participation::AdminError;
 use configtx::encode::encode_config_update;
 use prost::Message as _;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
+use sdk::broadcast::Acknowledge;
+use sdk::participation::AdminError;
 use tests::fixture::binaries;
 use tests::fixture::command::ended_with;
 
@@ -31,7 +31,7 @@ async fn until_batch(field: &Field, messages: u32) {
         .expect("the update is ordered");
 }
 
-fn refused(outcome: Result<client::participation::ChannelInfo, AdminError>) -> (u16, String) {
+fn refused(outcome: Result<sdk::participation::ChannelInfo, AdminError>) -> (u16, String) {
     match outcome {
         Err(AdminError::Refused { status, reason }) => (status, reason),
         other => panic!("expected a refusal, not {other:?}"),
@@ -105,7 +105,7 @@ async fn update_of_unknown_channel_is_rejected_without_blocking() {
     until_batch(&field, 3).await;
 }
 
-fn wrapped(signer: &client::envelope::EnvelopeSigner, config_update: Bytes) -> Bytes {
+fn wrapped(signer: &sdk::envelope::EnvelopeSigner, config_update: Bytes) -> Bytes {
     let envelope = ConfigUpdateEnvelope {
         config_update,
         ..ConfigUpdateEnvelope::default()

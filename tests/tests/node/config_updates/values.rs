@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use client::broadcast::Acknowledge;
-use client::deliver::{Position, Seek};
 use configtx::genesis::implicit;
 use protos::block::is_config_block;
 use protos::wire::common::Status;
 use protos::wire::common::implicit_meta_policy::Rule;
+use sdk::broadcast::Acknowledge;
+use sdk::deliver::{Position, Seek};
 
 use super::field::{CHANNEL, Field, TIMEOUT, group, refusal, replay, set_batch};
 

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bytes::Bytes;
-use client::deliver::{Position, Seek};
-use client::participation::AdminError;
 use ledger::factory::INDEX;
 use prost::Message as _;
 use protos::wire::common::Status;
 use protos::{BlockNumber, SealedBlock};
+use sdk::deliver::{Position, Seek};
+use sdk::participation::AdminError;
 use tests::fixture::binaries;
 use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};

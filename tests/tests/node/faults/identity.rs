@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use client::deliver::{Position, Seek};
-use client::envelope::EnvelopeSigner;
-use client::participation::{AdminError, IDENTITY_REFUSED};
 use prost::Message as _;
 use protos::wire::common::{Block, Status};
+use sdk::deliver::{Position, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminError, IDENTITY_REFUSED};
 use tests::fixture::bystander::Bystander;
 use tests::fixture::command::ordain;
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};

@@ -24,11 +24,11 @@ mod wire;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::BroadcastError;
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
 use protos::SealedBlock;
 use protos::wire::common::Status;
+use sdk::broadcast::BroadcastError;
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::clients::commit;
 use tests::fixture::network::{Network, NetworkSpec};
 

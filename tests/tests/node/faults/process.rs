@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
 use client::genesis::BatchSpec;
 use prost::Message as _;
 use protos::wire::common::Status;
+use sdk::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
 use tests::fixture::bystander::Bystander;
 use tests::fixture::clients::{Load, LoadSpec, read_chain, until};
 use tests::fixture::network::{Network, NetworkSpec};

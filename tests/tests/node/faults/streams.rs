@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::broadcast::{BroadcastOptions, submit_all};
-use client::envelope::EnvelopeSigner;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::wire::common::{HeaderType, Status};
@@ -14,6 +12,8 @@ use protos::wire::orderer::{
     BroadcastResponse, DeliverResponse, SeekInfo, SeekPosition, SeekSpecified, deliver_response,
     seek_position,
 };
+use sdk::broadcast::{BroadcastOptions, submit_all};
+use sdk::envelope::EnvelopeSigner;
 use tests::fixture::bystander::{self, Bystander};
 use tests::fixture::clients::until;
 use tests::fixture::memory;

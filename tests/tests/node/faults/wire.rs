@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tonic::Code;
 
 use super::{TIMEOUT, assert_refused, fetch, noise, running, submit};
-use client::deliver::{Position, Seek};
+use sdk::deliver::{Position, Seek};
 
 /// Default of `General.MaxRecvMsgSize`.
 const MESSAGE_BYTES_MAX: usize = 100 << 20;

@@ -295,7 +295,6 @@ fn founding_admission_and_migration_accept_the_same_cas() {
                 if is_accepted { 2 } else { 0 },
                 "{reported}"
             );
-            assert_eq!(reported.contains("0.4.0 refuses"), name == "Rsa", "{reported}");
         }
     }
 }

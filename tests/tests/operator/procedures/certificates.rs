@@ -94,7 +94,7 @@ fn names_of_nodes(network: &Network) -> Vec<(String, Vec<String>)> {
     let names = |node: &Node| {
         let pem = std::fs::read(node.directory.join("tls/server.crt")).expect("a file");
         let certificate = Certificate::from_pem(&pem).expect("a certificate");
-        let hosts = client::tls::names::hosts(&certificate.der().to_vec().into());
+        let hosts = sdk::tls::names::hosts(&certificate.der().to_vec().into());
         (certificate.subject().to_owned(), hosts)
     };
     network.nodes.iter().map(names).collect()

@@ -104,7 +104,7 @@ fn rolling_restart(network: &mut Network) {
     }
 }
 
-/// The variables stay set through a hand-back. The timeouts are long enough for Fabric members on a busy machine.
+/// The variable stays set through a hand-back. The timeouts are long enough for Fabric members on a busy machine.
 fn tune(network: &mut Network) {
     let site = network.any_member();
     let number = network.rng.random_range(150..250);
@@ -123,9 +123,7 @@ fn tune(network: &mut Network) {
     }
     for node in network.ordain_nodes() {
         let process = &mut network.nodes[node].process;
-        process.set_variable("ORDERER_GENERAL_BROADCAST_CUTWHENIDLE", "true");
-        process.set_variable("ORDERER_GENERAL_BROADCAST_MINCUTINTERVAL", "50ms");
-        process.set_variable("ORDERER_GENERAL_BROADCAST_ACKNOWLEDGE", "committed");
+        process.set_variable("ORDERER_GENERAL_KEEPALIVE_SERVERMININTERVAL", "5s");
     }
     rolling_restart(network);
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
 use protos::wire::common::Status;
+use sdk::broadcast::{Acknowledge, BroadcastError, BroadcastOptions, submit_all};
 use tests::fixture::bystander::{Bystander, entries, orders};
 use tests::fixture::clients::until;
 use tests::fixture::cluster::check::oracle;
@@ -247,7 +247,7 @@ pub(crate) async fn full_disk_pauses_intake_until_space_is_freed() {
         .info(network.channel())
         .await
         .expect("the channel is listed");
-    assert_eq!(info.status, "active");
+    assert_eq!(info.status.as_str(), "active");
 
     drop(filler);
     bystander.orders().await;

@@ -32,9 +32,7 @@ use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigValue};
 use serde::{Serialize, Serializer};
 
 use facts::Fact;
-#[doc(hidden)]
 pub use printable::{escaped, printable};
-#[doc(hidden)]
 pub use written::{unreadable_policy, written};
 
 /// A changed element.
@@ -72,9 +70,6 @@ pub enum ChangeKind {
     /// The element's content changed.
     Changed,
 }
-
-/// The former name of `ChangeKind`.
-pub use ChangeKind as What;
 
 impl Change {
     /// The kind of change.

@@ -11,6 +11,7 @@
 
 use std::fmt;
 
+use cli::table::Color;
 use configtx::keys;
 use configtx::tree::Kind;
 
@@ -18,9 +19,6 @@ use super::facts::msp::LIST;
 use super::{Change, ChangeKind, Detail, printable};
 
 const STEP: &str = "  ";
-const RED: &str = "31";
-const GREEN: &str = "32";
-const YELLOW: &str = "33";
 /// Old and new text are printed on separate lines if together they exceed this length.
 const LINE_CHARS_MAX: usize = 80;
 /// The values whose author chooses the labels of their parts.
@@ -173,15 +171,11 @@ impl Tree<'_> {
 
     fn coloured(&self, what: ChangeKind, text: &str) -> String {
         let colour = match what {
-            ChangeKind::Added => GREEN,
-            ChangeKind::Removed => RED,
-            ChangeKind::Changed => YELLOW,
+            ChangeKind::Added => Color::Green,
+            ChangeKind::Removed => Color::Red,
+            ChangeKind::Changed => Color::Yellow,
         };
-        if self.colours {
-            format!("\u{1b}[{colour}m{text}\u{1b}[0m")
-        } else {
-            text.to_owned()
-        }
+        colour.paint(text, self.colours)
     }
 }
 

@@ -13,13 +13,13 @@ use prost::Message as _;
 use protos::wire::common::{Config, Consenter, Orderers};
 use protos::wire::etcdraft::ConfigMetadata;
 use protos::wire::orderer::ConsensusType;
+use sdk::connection::Address;
 
 use super::EditError;
 use super::consenter::{TlsCertificates, TlsChange};
 use super::consenter_list::{ConsenterList, Endpoint as _};
 use super::group::{Group, decode};
 use super::policy::set_policy;
-use crate::connection::Address;
 use crate::genesis::bft_options;
 
 /// The block signing identity of a consenter.

@@ -13,13 +13,13 @@ use prost::Message as _;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::{ConfigMetadata, Consenter, Options};
 use protos::wire::orderer::ConsensusType;
+use sdk::connection::Address;
 
 use super::EditError;
 use super::bft_consenter::{self, Enrolment, is_bft};
 use super::consenter_list::{ConsenterList, Endpoint as _};
 use super::group::{Group, decode};
 use super::organisation::add_endpoint;
-use crate::connection::Address;
 use crate::crypto::pem_block;
 
 /// The TLS certificates of a consenter, as PEM files.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use configtx::identity::Certificate;
 use protos::address::host_port;
 use protos::wire::{common, etcdraft};
+use sdk::connection::Address;
 
 use super::EditError;
-use crate::connection::Address;
 
 pub(super) trait Endpoint {
     fn host_and_port(&self) -> (&str, u32);

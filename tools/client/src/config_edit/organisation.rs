@@ -4,11 +4,11 @@ use configtx::{keys, tree};
 use protos::address::host_port;
 use protos::wire::common::{Config, ConfigGroup, OrdererAddresses, Orderers};
 use protos::wire::protos::{AnchorPeer, AnchorPeers};
+use sdk::connection::Address;
 
 use super::EditError;
 use super::group::Group;
 use super::msp::msp_id;
-use crate::connection::Address;
 
 /// An organisation's role in a channel. An organisation can have both roles, in which case it has two groups with the
 /// same name.

@@ -16,8 +16,7 @@ use protos::wire::common::{
     ChannelHeader, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, Envelope, Header, HeaderType,
     Payload, SignatureHeader,
 };
-
-use crate::envelope::Nonce;
+use sdk::envelope::Nonce;
 
 /// A config update with the signatures collected so far.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +45,9 @@ pub enum UpdateFileError {
         /// The reason that the name is invalid.
         source: ChannelIdError,
     },
+    /// The update is too large to decode.
+    #[error("the config update {0}")]
+    Limit(#[from] protos::limits::LimitError),
     /// A message cannot be decoded.
     #[error("cannot decode {what}: {source}")]
     Decode {
@@ -79,9 +81,7 @@ impl UpdateEnvelope {
             source,
         })?;
         let decode = |what| move |source| UpdateFileError::Decode { what, source };
-        configtx::limits::check_update_envelope(&opened.data)
-            .map_err(prost::DecodeError::from)
-            .map_err(decode("the config update"))?;
+        configtx::limits::check_update_envelope(&opened.data)?;
         let content =
             ConfigUpdateEnvelope::decode(opened.data).map_err(decode("the config update envelope"))?;
         ConfigUpdate::decode(content.config_update.clone()).map_err(decode("the config update"))?;

@@ -9,7 +9,6 @@
 //! |---|---|
 //! | [`envelope`] | the file that signers exchange |
 //! | [`explain`] | an update's changes and required signatures |
-//! | [`fetch`] | the current config |
 //! | [`submit`] | waiting for the block with an update |
 
 pub mod envelope;
@@ -20,8 +19,4 @@ mod tests;
 
 pub use envelope::{UpdateEnvelope, UpdateFileError};
 pub use explain::ExplainedUpdate;
-pub use fetch::{FetchError, FetchedConfig, newest_config};
-pub use sdk::config_fetch as fetch;
-#[allow(deprecated, reason = "a former name")]
-pub use submit::Ordered;
 pub use submit::{OrderedUpdate, WaitError, wait_until_ordered};

@@ -11,11 +11,11 @@ use protos::block::SealError;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, ConfigUpdateEnvelope, Envelope};
 use protos::{BlockNumber, ConfigSeq, SealedBlock, block};
+use sdk::connection::Connection;
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 
 use super::UpdateEnvelope;
-use crate::connection::Connection;
-use crate::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use crate::envelope::EnvelopeSigner;
 
 /// The position of an ordered update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,10 +25,6 @@ pub struct OrderedUpdate {
     /// Sequence of the new config.
     pub sequence: ConfigSeq,
 }
-
-/// The former name of [`OrderedUpdate`].
-#[deprecated(note = "renamed to OrderedUpdate")]
-pub type Ordered = OrderedUpdate;
 
 /// Error waiting for an update to be committed.
 #[derive(Debug, thiserror::Error)]

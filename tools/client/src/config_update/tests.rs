@@ -13,10 +13,10 @@ use protos::wire::common::{
     Block, ChannelHeader, Config, ConfigEnvelope, ConfigUpdateEnvelope, Envelope, Header, HeaderType, Payload,
 };
 use protos::{BlockNumber, ConfigSeq};
+use sdk::envelope::EnvelopeSigner;
 
 use super::*;
 use crate::config_edit::batch::{BatchChange, set_batch};
-use crate::envelope::EnvelopeSigner;
 use crate::fake_orderer::{FakeOrderer, Faults, signer, target};
 
 fn vector(path: &str) -> PathBuf {

@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use configtx::genesis::GenesisError;
+use yaml::YamlError;
 
 use super::setting::Fault;
-use crate::yaml::YamlError;
 
 /// Error reading or using a configtx.yaml.
 #[derive(Debug, thiserror::Error)]

@@ -17,7 +17,7 @@
 //! key's path in upper case, joined by `_`. Profiles are copies, so overriding a section does not affect profiles that
 //! merged it.
 //!
-//! [`crate::yaml`] limits the file's size and nesting with all aliases expanded, so no file can exhaust memory.
+//! [`yaml`] limits the file's size and nesting with all aliases expanded, so no file can exhaust memory.
 //!
 //! Source: `docs/spec/tools.md` §2.1 to §2.5.
 
@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 
 use configtx::genesis::{application_group, application_org_group, orderer_org_group};
 use configtx::keys;
+use protojson::Organisation;
 use protos::wire::common::ConfigGroup;
 
 pub use error::ConfigtxError;
@@ -42,8 +43,6 @@ pub use find::{Source, find};
 pub use setting::Variables;
 
 use crate::genesis::ReadProfile;
-use crate::json::Organisation;
-use crate::yaml;
 use convert::Converter;
 use read::Read as _;
 use sections::Root;

@@ -72,7 +72,7 @@ fn file_content(setting: &Setting<'_>, entries: Vec<(&str, Setting<'_>)>) -> Res
         return Err(path.expected("a file path"));
     };
     let file = scalar.text();
-    yaml::pasted::read_to_string(&file)
+    input::file::read_to_string(&file)
         .map_err(|error| path.at.invalid(format!("cannot read {file}: {error}")))
 }
 

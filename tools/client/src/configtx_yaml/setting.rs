@@ -1,7 +1,8 @@
 //! A value from the file or the environment, with its position.
 
+use yaml::{Entry, Node, Value};
+
 use super::scalar::Scalar;
-use crate::yaml::{Entry, Node, Value};
 
 /// Looks up an environment variable. An empty variable is treated as unset.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -18,11 +18,10 @@ use configtx::intake::bft::has_derived_policy;
 use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER};
 use configtx::validator::consenters::{self, ConsenterError, Fault, address, entries};
 use protos::wire::common::Consenter;
+use sdk::tls::{holds_for, names};
 
 pub use running::{Mismatch, RunningNode, RunningNodes};
 pub use settings::{NEW_VIEW_ADVICE, oversized_new_view};
-
-use crate::tls::{holds_for, names};
 
 /// The reason that a config update would harm the channel.
 #[derive(Debug, thiserror::Error)]

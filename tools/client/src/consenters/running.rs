@@ -20,20 +20,20 @@ use protos::block::{SLOT_SIGNATURES, metadata};
 use protos::wire::common::{Consenter, SignatureHeader};
 use protos::wire::msp::SerializedIdentity;
 use protos::{BlockNumber, SealedBlock};
+use sdk::connection::Target;
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::keys::KeyStatus;
+use sdk::tls::ClientTls;
 use tokio::time::timeout;
 
 use super::{UpdateError, is_bft_tls_fault};
 use crate::config_edit::bft_consenter::Enrolment;
-use crate::connection::Target;
 use crate::crypto::pem_block;
-use crate::deliver::{DeliverStream, Position, Resume, Seek};
 use crate::diagnostics::channel::authorities;
 use crate::diagnostics::dial::dial;
-use crate::envelope::EnvelopeSigner;
-use crate::participation::keys::KeyStatus;
 use crate::removal;
 use crate::status::NodeAccess;
-use crate::tls::ClientTls;
 
 /// A node that does not respond within this time counts as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(8);

@@ -6,6 +6,9 @@ use configtx::policy_rule::parse_policy;
 use prost::Message as _;
 use protos::wire::common::{Block, Config, ConfigUpdate};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
+use sdk::connection::Address;
+use sdk::msp_folder::signing_identity;
+use sdk::participation::keys::{self, KeyStatus};
 
 use super::*;
 use crate::config_edit::EditError;
@@ -16,9 +19,6 @@ use crate::config_edit::options::set_options;
 use crate::config_edit::policy::set_policy;
 use crate::config_edit::settings::{CapabilityGroup, set_capabilities};
 use crate::config_update::UpdateEnvelope;
-use crate::connection::Address;
-use crate::msp_folder::signing_identity;
-use crate::participation::keys::{self, KeyStatus};
 
 fn vector(path: &str) -> Bytes {
     let vectors = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors");

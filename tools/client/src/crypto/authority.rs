@@ -344,8 +344,8 @@ fn find(folder: &Path, ending: &str) -> Result<Vec<PathBuf>, CryptoError> {
 
 /// Reads a file as text. Invalid UTF-8 is skipped, since PEM is ASCII.
 fn read(path: &Path) -> Result<String, CryptoError> {
-    let content = input::file::read(path).map_err(|source| CryptoError::read(path, source))?;
-    Ok(String::from_utf8_lossy(&yaml::pasted::normalize_key(content)).into_owned())
+    let content = input::file::read_text_or_binary(path).map_err(|source| CryptoError::read(path, source))?;
+    Ok(String::from_utf8_lossy(&content).into_owned())
 }
 
 pub(super) fn private_key(text: &str) -> Result<PrivateKey, &'static str> {

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use protos::wire::msp::FabricNodeOUs;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use sdk::tls::holds_for;
 
 use super::{CryptoError, OrgPaths, OrgSpec};
 use crate::msp_folder::MspFolder;
-use crate::tls::holds_for;
 
 /// Parts of an MSP folder that all members share.
 const SHARED: [&str; 5] = [
@@ -89,7 +89,8 @@ impl ExistingOrg {
 fn local_names(paths: &OrgPaths) -> Vec<&'static str> {
     let nodes = fs::read_dir(paths.nodes()).into_iter().flatten().flatten();
     let certificates: Vec<_> = nodes
-        .filter_map(|node| CertificateDer::from_pem_file(node.path().join("tls/server.crt")).ok())
+        .filter_map(|node| input::file::read_text_or_binary(node.path().join("tls/server.crt")).ok())
+        .filter_map(|pem| CertificateDer::from_pem_slice(&pem).ok())
         .collect();
     if certificates.is_empty() {
         return Vec::new();

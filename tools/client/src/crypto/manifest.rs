@@ -58,11 +58,11 @@ impl Manifest {
     /// Reads the manifest in the folder `root`.
     pub fn read(root: &Path) -> Result<Self, ManifestError> {
         let path = root.join(FILE);
-        let text = input::file::read(&path).map_err(|source| ManifestError::Io {
+        let text = input::file::read_to_string(&path).map_err(|source| ManifestError::Io {
             path: path.clone(),
             source,
         })?;
-        serde_json::from_slice(&text).map_err(|source| ManifestError::Parse { path, source })
+        input::json::parse(&text).map_err(|source| ManifestError::Parse { path, source })
     }
 
     /// Writes the manifest to the folder `root`, replacing an existing one.

@@ -21,12 +21,10 @@ mod key;
 mod manifest;
 mod organisation;
 mod paths;
-#[doc(hidden)]
 pub mod profile;
 mod renewal;
 mod replacement;
 mod requests;
-#[doc(hidden)]
 pub mod revocation;
 mod tree;
 
@@ -359,10 +357,6 @@ pub struct ExtendedOrg {
     /// Common names of nodes and users added to an existing organisation.
     pub added: Vec<String>,
 }
-
-/// The former name of [`ExtendedOrg`].
-#[deprecated(note = "renamed to ExtendedOrg")]
-pub type Extended = ExtendedOrg;
 
 /// Adds missing organisations below `root`, and missing nodes and users of existing ones.
 ///

@@ -8,6 +8,8 @@ use configtx::identity::Certificate;
 use jiff::Timestamp;
 use protos::der::Reader;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use sdk::tls::fault::certificate_fault;
+use sdk::tls::{Authorities, holds_for};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
@@ -16,8 +18,6 @@ use super::authority::{Authority, private_key};
 use super::certificate::{Attribute, Name, Purpose, alternative_names, general_names};
 use super::key::PrivateKey;
 use super::{CryptoError, KeyType, SubjectSpec, der, pem_block};
-use crate::tls::fault::certificate_fault;
-use crate::tls::{Authorities, holds_for};
 
 const EXTENSION_REQUEST: &[u32] = &[1, 2, 840, 113_549, 1, 9, 14];
 const ROLES: [&str; 4] = ["admin", "client", "orderer", "peer"];

@@ -273,7 +273,7 @@ fn new_node_inherits_role_and_local_names() {
     let tls = certificate_of(&made[0], "orderers/o2.a.test/tls/server.crt");
     let tls = rustls::pki_types::CertificateDer::from(tls.der().to_vec());
     for host in ["o2", "localhost", "127.0.0.1"] {
-        assert!(crate::tls::holds_for(&tls, host), "{host}");
+        assert!(sdk::tls::holds_for(&tls, host), "{host}");
     }
 }
 
@@ -299,7 +299,7 @@ fn renewal_keeps_key_and_names_within_ca_validity() {
         assert_eq!(new.common_name(), "o2.a.test");
         assert!(new.expires_at() > old.expires_at() && new.expires_at() == renewed.expires_at);
         let hosts = |certificate: &configtx::identity::Certificate| {
-            crate::tls::names::hosts(&rustls::pki_types::CertificateDer::from(
+            sdk::tls::names::hosts(&rustls::pki_types::CertificateDer::from(
                 certificate.der().to_vec(),
             ))
         };

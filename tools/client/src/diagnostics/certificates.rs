@@ -2,10 +2,10 @@
 
 use std::time::SystemTime;
 
+use sdk::readiness::Certificate;
 use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, WARNING_TIME};
 
 use super::{Code, Finding, Severity};
-use crate::operations::Certificate;
 
 /// Returns one finding for each affected certificate, except those that a node has `reported`.
 pub fn findings(all: &[ExpiringCertificate], reported: &[&Certificate], now: SystemTime) -> Vec<Finding> {

@@ -12,17 +12,17 @@ use protos::ChannelId;
 use protos::address::host_port;
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::Consenter;
+use sdk::connection::Address;
+use sdk::readiness::Certificate as NodeCertificate;
+use sdk::tls::ClientTls;
+use sdk::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::dial::{DialError, Shown, inspect};
 use super::{Code, Finding, Severity};
 use crate::config_change::certificate;
-use crate::connection::Address;
 use crate::consenters::{RunningNodes, oversized_new_view};
-use crate::operations::Certificate as NodeCertificate;
-use crate::tls::ClientTls;
-use crate::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
 
 /// Connects to all consenters of `config` with the certificate of `tls`, and compares the enrolment certificates in a BFT config with
 /// the keys of `nodes`. Omits expiry warnings for the certificates in `reported`, which the nodes [report](super::nodes::expiring) themselves.
@@ -37,7 +37,7 @@ pub async fn findings(
     let location = format!("channel {channel}");
     let (consenters, quorum, identified_by) = match consenters_of(config.orderer()) {
         Ok(Consenters::Raft(consenters)) => {
-            let majority = consenters.len() / 2 + 1;
+            let majority = configtx::raft::quorum(consenters.len());
             (consenters, majority, IdentifiedBy::TlsKey)
         }
         Ok(Consenters::Bft(members)) => {

@@ -180,8 +180,6 @@ codes! {
          CA (Channel.TLS.RootCAs). A running agent also trusts the channel's CAs, which this check does not use",
     /// The agent does not respond.
     AgentUnreachable => "start the agent with ordain-agent, and check its log",
-    /// A running agent of version 0.2.0 or older reports a warning or problem.
-    AgentStatus,
     /// An organisation given with `--leaving` is not a voter.
     UnknownVoter => "run ordain-agent resolutions voters to list the voters",
     /// Without the leaving voters, escrow contracts cannot pay out.
@@ -202,8 +200,6 @@ codes! {
         MSP directory with --sign-as. To appoint a successor, see docs/operating/users.md#replace-an-administrator",
     /// A channel has Fabric's default timeouts, or longer ones.
     SlowDefaults => TUNING,
-    /// The node returns SUCCESS before the commit, so a crash can lose acknowledged transactions.
-    AcknowledgesBeforeCommit => TUNING,
     /// The other nodes have pruned blocks that only one node still serves.
     SingleCopy => "run ordain backup, and keep that node's data; set FileLedger.Archive before you prune more blocks: \
         docs/operating/retention.md",

@@ -6,12 +6,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
+use sdk::connection::{Address, dial as host};
+use sdk::tls::fault::certificate_fault;
+use sdk::tls::{Authorities, ClientTls, ServerInspector, TlsConnection, server_name};
 use tokio::io::AsyncReadExt as _;
 
 use super::Code;
-use crate::connection::{Address, dial as host};
-use crate::tls::fault::certificate_fault;
-use crate::tls::{Authorities, ClientTls, ServerInspector, TlsConnection, server_name};
 
 /// Timeout for the TCP connection, and again for the TLS handshake.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);

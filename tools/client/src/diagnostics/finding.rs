@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
+use cli::table::Color;
 use input::escape;
+use sdk::connection::Address;
 use serde::Serialize;
 
 use super::Code;
-use crate::connection::Address;
 
 /// Severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -18,18 +19,6 @@ pub enum Severity {
     Warning,
     /// The component does not work.
     Problem,
-}
-
-impl Severity {
-    /// Returns `word` in this severity's terminal colour.
-    fn paint(self, word: &str) -> String {
-        let color = match self {
-            Self::Ok => 32,
-            Self::Warning => 33,
-            Self::Problem => 31,
-        };
-        format!("\x1b[{color}m{word}\x1b[0m")
-    }
 }
 
 /// The result of a check.
@@ -107,14 +96,14 @@ impl Finding {
         first.filter(|first| *first != self)
     }
 
-    fn line(&self, message: &str, paint: impl Fn(Severity, &str) -> String) -> String {
-        let word = match self.severity {
-            Severity::Ok if self.next.is_some() => "note",
-            Severity::Ok => "ok",
-            Severity::Warning => "warning",
-            Severity::Problem => "PROBLEM",
+    fn line(&self, message: &str, colors: bool) -> String {
+        let (word, color) = match self.severity {
+            Severity::Ok if self.next.is_some() => ("note", Color::Green),
+            Severity::Ok => ("ok", Color::Green),
+            Severity::Warning => ("warning", Color::Yellow),
+            Severity::Problem => ("PROBLEM", Color::Red),
         };
-        let (word, blanks) = (paint(self.severity, word), " ".repeat(8 - word.len()));
+        let (word, blanks) = (color.paint(word, colors), " ".repeat(8 - word.len()));
         format!(
             "{word}{blanks} {}\n",
             escape::lines(message).replace('\n', "\n         ")
@@ -131,7 +120,7 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     /// Whether there are neither problems nor warnings.
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.count(Severity::Ok) == self.findings.len()
     }
 
@@ -150,24 +139,19 @@ impl Diagnosis {
             Severity::Warning => "warning",
             Severity::Problem => "problem",
         };
-        let count = self.count(severity);
-        format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+        cli::output::counted(self.count(severity), noun)
     }
 
     /// Formats the findings in check order, without locations or advice.
     pub fn brief(&self) -> String {
         self.findings
             .iter()
-            .map(|finding| finding.line(&finding.what, plain))
+            .map(|finding| finding.line(&finding.what, false))
             .collect()
     }
 
     /// Formats the findings and their advice, with problems first and a summary at the end.
     pub fn text(&self, colors: bool) -> String {
-        self.painted(if colors { Severity::paint } else { plain })
-    }
-
-    pub(crate) fn painted(&self, paint: impl Fn(Severity, &str) -> String) -> String {
         let (mut causes, mut consequences) = (Self::default(), Vec::new());
         for finding in &self.findings {
             match finding.cause(&self.findings) {
@@ -178,13 +162,13 @@ impl Diagnosis {
         causes.findings.sort_by_key(|finding| Reverse(finding.severity));
         let mut text = String::new();
         for finding in &causes.findings {
-            text += &finding.line(&format!("{}: {}", finding.place, finding.what), &paint);
+            text += &finding.line(&format!("{}: {}", finding.place, finding.what), colors);
             let own = consequences.iter().filter(|(cause, _)| *cause == finding);
             let own = own.map(|(_, one)| format!("         - {}: {}", one.place, one.what));
             let next = finding.next.as_ref().map(|next| format!("   next: {next}"));
             text.extend(own.chain(next).map(|line| escape::line(&line) + "\n"));
         }
-        if self.is_well() {
+        if self.is_healthy() {
             return text + "\nno problems found\n";
         }
         let (problems, warnings) = (
@@ -193,10 +177,6 @@ impl Diagnosis {
         );
         format!("{text}\n{problems}, {warnings}; fix them in the order shown\n")
     }
-}
-
-fn plain(_: Severity, word: &str) -> String {
-    word.to_owned()
 }
 
 #[cfg(test)]
@@ -226,7 +206,7 @@ mod tests {
                 Finding::problem(Code::NodeUnreachable, "n2", "does not answer").with_next("start it"),
             ],
         };
-        assert!(!diagnosis.is_well());
+        assert!(!diagnosis.is_healthy());
         assert_eq!(
             diagnosis.text(false),
             "\
@@ -288,7 +268,7 @@ warning  n1: misses n3
         let diagnosis = Diagnosis {
             findings: vec![Finding::ok("clocks", "agree")],
         };
-        assert!(diagnosis.is_well());
+        assert!(diagnosis.is_healthy());
         assert_eq!(
             diagnosis.text(false),
             "ok       clocks: agree\n\nno problems found\n"

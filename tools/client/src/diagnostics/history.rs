@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use sdk::participation::Retention;
+
 use super::{Code, Finding};
-use crate::retention::Retention;
 use crate::status::ClusterStatus;
 
 /// Returns a warning for each channel whose full history no node serves now, or will continue to serve.
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut channels: BTreeMap<&str, Vec<Retention>> = BTreeMap::new();
     for channel in status.nodes.iter().flat_map(|node| &node.channels) {
-        let info = &channel.said.info;
+        let info = &channel.report.info;
         channels
             .entry(&info.name)
             .or_default()
-            .push(Retention::of(info).unwrap_or_default());
+            .push(info.retention.clone().unwrap_or_default());
     }
     let found = channels
         .iter()

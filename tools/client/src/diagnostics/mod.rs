@@ -21,7 +21,6 @@
 //!
 //! All checks are read-only.
 
-#[doc(hidden)]
 pub mod certificates;
 pub mod channel;
 mod code;
@@ -31,7 +30,6 @@ mod finding;
 mod history;
 pub mod nodes;
 pub mod policies;
-#[doc(hidden)]
 pub mod throughput;
 
 pub use code::Code;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use sdk::readiness::{Certificate, NodeState, Reason, ReasonCode};
+
 use super::code::CERTIFICATE_RENEWAL;
 use super::{Code, Finding, Severity};
-use crate::operations::{Certificate, Reason};
-use crate::status::{ALIVE, ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus};
+use crate::status::{ChannelStatus, ClusterStatus, NodeStatus};
 
 const NOT_A_MEMBER: &str = "the channel does not accept this node's identity. If its organisation is not admitted yet, wait for the \
      admission; if it was removed, run ordain channel remove; otherwise check the node's enrolment certificate";
@@ -38,7 +39,7 @@ fn check_node(node: &NodeStatus) -> Vec<Finding> {
         ];
     }
     let mut findings = Vec::new();
-    if node.state == ALIVE {
+    if node.state == NodeState::Alive {
         let what = match &node.error {
             Some(error) => format!("the node is alive, but its channels cannot be listed: {error}"),
             None => "the node is alive, but its channels cannot be listed: no admin listener is specified"
@@ -50,25 +51,21 @@ fn check_node(node: &NodeStatus) -> Vec<Finding> {
     }
     findings.extend(node.reasons.iter().map(|reason| of_reason(&location, reason)));
     for channel in &node.channels {
-        let location = format!("channel {} at {}", channel.said.info.name, node.node);
+        let location = format!("channel {} at {}", channel.report.info.name, node.node);
         findings.extend(of_channel(&location, channel));
     }
-    if findings.is_empty() && node.state == EXTERNAL {
+    if findings.is_empty() && node.state == NodeState::External {
         let what = node
             .note
             .as_deref()
             .unwrap_or("serves the channel; only its own operator sees more");
         findings.push(Finding::ok(location, what));
     } else if findings.is_empty() {
-        let channels = node.channels.len();
+        let channels = cli::output::counted(node.channels.len(), "channel");
         let unknown = node.note.as_ref().map(|text| format!("; {text}"));
         findings.push(Finding::ok(
             location,
-            format!(
-                "ready, with {channels} channel{}{}",
-                if channels == 1 { "" } else { "s" },
-                unknown.unwrap_or_default()
-            ),
+            format!("ready, with {channels}{}", unknown.unwrap_or_default()),
         ));
     }
     findings
@@ -76,7 +73,7 @@ fn check_node(node: &NodeStatus) -> Vec<Finding> {
 
 /// Returns the problems that a channel has on one node.
 pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
-    let reasons = channel.said.reasons.iter();
+    let reasons = channel.report.reasons.iter();
     reasons
         .map(|reason| of_reason(location, reason).due_to(&suspects(channel, reason)))
         .collect()
@@ -84,13 +81,13 @@ pub fn of_channel(location: &str, channel: &ChannelStatus) -> Vec<Finding> {
 
 /// Returns the addresses of the members whose outage would cause `reason`.
 fn suspects(channel: &ChannelStatus, reason: &Reason) -> Vec<String> {
-    let Some(cluster) = &channel.said.info.consensus else {
+    let Some(cluster) = &channel.report.info.consensus else {
         return Vec::new();
     };
     let members = std::iter::zip(&cluster.members, &cluster.addresses);
-    let suspects = members.filter(|(id, _)| match reason.code.as_str() {
-        "member_missing" => cluster.missing().contains(id),
-        "no_leader" | "no_quorum" => **id != cluster.id,
+    let suspects = members.filter(|(id, _)| match reason.code {
+        ReasonCode::MemberMissing => cluster.missing().contains(id),
+        ReasonCode::NoLeader | ReasonCode::NoQuorum => **id != cluster.id,
         _ => false,
     });
     suspects.map(|(_, address)| address.clone()).collect()
@@ -101,7 +98,10 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
     let is_reported = |node: &NodeStatus, certificate: &Certificate| {
         let mut reasons = node.reasons.iter();
         reasons.any(|reason| {
-            reason.code.starts_with("certificate_") && reason.message.contains(&certificate.not_after)
+            matches!(
+                reason.code,
+                ReasonCode::CertificateExpired | ReasonCode::CertificateExpires
+            ) && reason.message.contains(&certificate.not_after)
         })
     };
     let mut certificates = Vec::new();
@@ -117,7 +117,7 @@ pub fn expiring(status: &ClusterStatus) -> Vec<&Certificate> {
 
 /// Returns the description of a problem and the next step.
 pub fn explain(reason: &Reason) -> (&str, &str) {
-    let is_fetching = ["behind", "onboarding"].contains(&reason.code.as_str());
+    let is_fetching = matches!(reason.code, ReasonCode::Behind | ReasonCode::Onboarding);
     // A next step in the message is more specific than the advice for its code.
     match input::advice::split(&reason.message) {
         (cause, Some(next)) => (cause, next),
@@ -134,62 +134,66 @@ pub fn of_reason(location: &str, reason: &Reason) -> Finding {
     } else {
         Severity::Warning
     };
-    Finding::new(severity, Code::Reported(reason.code.clone()), location, what).with_next(next)
+    Finding::new(severity, Code::Reported(reason.code.to_string()), location, what).with_next(next)
 }
 
 /// Returns the advice for a `/readyz` reason code.
-fn next_step(code: &str) -> &'static str {
+fn next_step(code: &ReasonCode) -> &'static str {
     match code {
-        "starting" => "wait until the node has opened its channels; the log shows the progress",
-        "stopping" => "restart the node if the shutdown was unintended",
-        "disk_full" | "disk_low" => {
+        ReasonCode::Starting => "wait until the node has opened its channels; the log shows the progress",
+        ReasonCode::Stopping => "restart the node if the shutdown was unintended",
+        ReasonCode::DiskFull | ReasonCode::DiskLow => {
             "free some space or enlarge the file system: the node then resumes automatically. For files that \
              may be deleted, see docs/operating/runbooks.md"
         }
-        "out_of_descriptors" => "raise the open file limit; the node resumes automatically",
-        "disk_hangs" => "check the disk (dmesg, iostat); restarting the node will not help",
-        "certificate_expired" | "certificate_expires" => CERTIFICATE_RENEWAL,
-        "unreadable" => {
+        ReasonCode::OutOfDescriptors => "raise the open file limit; the node resumes automatically",
+        ReasonCode::DiskHangs => "check the disk (dmesg, iostat); restarting the node will not help",
+        ReasonCode::CertificateExpired | ReasonCode::CertificateExpires => CERTIFICATE_RENEWAL,
+        ReasonCode::Unreadable => {
             "before restarting the node, restore the file or its permissions, or install the matching key"
         }
-        "quarantined" => {
+        ReasonCode::Quarantined => {
             "channels without this finding are not affected. Fix the cause, then restart the node. If the channel's \
              blocks are corrupt and other nodes have copies, run ordain channel remove and then ordain \
              channel join, passing -c and this node's --admin address to both"
         }
-        "damaged_block" => {
+        ReasonCode::DamagedBlock => {
             "if other nodes in the channel are running, wait for this node to fetch the block from them. If \
              no node has the block, see docs/operating/recover.md#corrupt-blocks"
         }
-        "retention_stalled" => "docs/operating/retention.md#when-the-archive-fails",
-        "removing" => "if the removal does not finish, run ordain channel remove again to resume it",
-        "onboarding" => {
+        ReasonCode::RetentionStalled => "docs/operating/retention.md#when-the-archive-fails",
+        ReasonCode::Removing => {
+            "if the removal does not finish, run ordain channel remove again to resume it"
+        }
+        ReasonCode::Onboarding => {
             "wait for the node to catch up. If the height does not increase, check that this node can reach \
              the channel's orderer endpoints"
         }
-        "behind" => {
+        ReasonCode::Behind => {
             "check that this node can reach the channel's orderer endpoints and that they still serve the channel"
         }
-        "two_histories" => {
+        ReasonCode::TwoHistories => {
             "find out which node was restored to an older disk state, decide which history to keep, and \
              rebuild the nodes that diverge from it; see docs/operating/recover.md"
         }
-        "channel_missing" => {
+        ReasonCode::ChannelMissing => {
             "if the node never joined the channel, run ordain channel join with -c and this node's --admin \
              address. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
              docs/operating/recover.md#a-lost-disk. With a system channel, see docs/operating/system-channel.md#add-a-node"
         }
-        "not_taking_part" => {
+        ReasonCode::NotTakingPart => {
             "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \
              ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log); if there is \
              no quorum without it, see orderer ledger allow-vote --help"
         }
-        "no_leader" | "no_quorum" => {
+        ReasonCode::NoLeader | ReasonCode::NoQuorum => {
             "start enough members to form a quorum; run ordain doctor to list the unreachable members. If all are \
              running, check that they can reach each other at their addresses in the config"
         }
-        "maintenance" => "finish the migration, or run ordain config maintenance off --channel NAME",
-        "member_missing" => "investigate the unresponsive member before another member fails",
+        ReasonCode::Maintenance => {
+            "finish the migration, or run ordain config maintenance off --channel NAME"
+        }
+        ReasonCode::MemberMissing => "investigate the unresponsive member before another member fails",
         _ => "check the node's log",
     }
 }
@@ -250,7 +254,7 @@ mod tests {
     fn node(name: &str, clock_ms: i64) -> NodeStatus {
         NodeStatus {
             node: name.to_owned(),
-            state: "ready".to_owned(),
+            state: NodeState::Ready,
             version: Some("0.1.0".to_owned()),
             clock_ms: Some(clock_ms),
             ..NodeStatus::default()
@@ -299,7 +303,7 @@ mod tests {
     fn each_reason_has_advice() {
         let mut broken = node("a", 0);
         broken.reasons = vec![Reason {
-            code: "disk_low".to_owned(),
+            code: ReasonCode::DiskLow,
             message: "blocks in /data: 5 MiB free".to_owned(),
             blocking: false,
         }];
@@ -312,7 +316,7 @@ mod tests {
     fn unresponsive_node_is_a_problem() {
         let gone = NodeStatus {
             node: "a".to_owned(),
-            state: crate::status::UNREACHABLE.to_owned(),
+            state: NodeState::Unreachable,
             error: Some("connection refused".to_owned()),
             ..NodeStatus::default()
         };
@@ -323,15 +327,15 @@ mod tests {
 
     #[test]
     fn fabric_orderer_is_healthy_only_with_known_channels() {
-        let fabric = |state: &str| NodeStatus {
-            state: state.to_owned(),
+        let fabric = |state: NodeState| NodeStatus {
+            state,
             note: Some("it has no /readyz".to_owned()),
             ..node("a", 0)
         };
-        let findings = findings_for(vec![fabric("ready")]);
+        let findings = findings_for(vec![fabric(NodeState::Ready)]);
         assert_eq!(findings[0].severity, Severity::Ok);
         assert_eq!(findings[0].what, "ready, with 0 channels; it has no /readyz");
-        let findings = findings_for(vec![fabric(ALIVE)]);
+        let findings = findings_for(vec![fabric(NodeState::Alive)]);
         assert_eq!(findings[0].severity, Severity::Warning);
         assert!(
             findings[0].next.as_ref().unwrap().contains("--admin"),

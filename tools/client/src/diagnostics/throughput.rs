@@ -29,7 +29,8 @@ pub struct Activity {
 impl Activity {
     /// Samples a node. Returns `None` if the node is idle or serves no metrics.
     pub async fn measure(access: &NodeAccess, node: &NodeStatus) -> Option<Self> {
-        let is_busy = |channel: &ChannelStatus| channel.said.since_block().is_some_and(|age| age <= INTERVAL);
+        let is_busy =
+            |channel: &ChannelStatus| channel.report.since_block().is_some_and(|age| age <= INTERVAL);
         if !node.channels.iter().any(is_busy) {
             return None;
         }

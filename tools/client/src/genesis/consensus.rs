@@ -8,9 +8,9 @@ use configtx::intake::bft::check_key;
 use protos::wire::common::Consenter;
 use protos::wire::etcdraft;
 use protos::wire::orderer::smartbft;
+use sdk::connection::Address;
 
 use super::GenesisSpecError;
-use crate::connection::Address;
 use crate::crypto::{ManifestOrg, OrgPaths};
 
 /// A consensus type without its members.
@@ -164,12 +164,12 @@ impl ConsenterSpec {
     }
 
     fn certificate(&self, path: &Path) -> Result<Bytes, GenesisSpecError> {
-        let read = input::file::read(path).map_err(|source| GenesisSpecError::Consenter {
+        let read = input::file::read_text_or_binary(path).map_err(|source| GenesisSpecError::Consenter {
             address: self.address.clone(),
             path: path.to_owned(),
             source,
         })?;
-        Ok(yaml::pasted::normalize_key(read).into())
+        Ok(read.into())
     }
 }
 

@@ -31,9 +31,8 @@ pub fn assemble(
     })
 }
 
-/// Returns the block that version 0.4.0 assembles, whose orderer groups let every member write. Not part of the API.
-#[doc(hidden)]
-pub fn assemble_as_in_0_4(
+/// Returns the block whose orderer groups let every member write. A saved genesis block can have this form.
+pub fn assemble_with_wide_writers(
     channel: &ChannelId,
     kind: ConsensusKind,
     batch: BatchSpec,

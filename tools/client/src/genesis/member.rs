@@ -12,13 +12,13 @@ use configtx::validator::consenters::{address, check_identity, entries};
 use prost::Message as _;
 use protos::wire::common::ConfigGroup;
 use protos::wire::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig};
+use sdk::connection::Address;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::founding::config_of;
 use super::{application_org_policies, orderer_org_policies};
 use crate::config_change::facts::plain;
 use crate::config_edit::organisation::Part;
-use crate::connection::Address;
 use crate::msp_folder::crypto_config;
 
 /// Enough for several hundred nodes. Every config block contains the certificates.
@@ -105,7 +105,7 @@ impl Member {
                 "the file exceeds {FILE_BYTES_MAX} bytes"
             )));
         }
-        let member: Self = serde_json::from_str(text).map_err(MemberError::new)?;
+        let member: Self = input::json::parse(text).map_err(MemberError::new)?;
         member.validate()?;
         Ok(member)
     }

@@ -35,21 +35,20 @@ use protos::wire::common::{Block, Capabilities, Config, ConfigGroup, Policy};
 use protos::wire::msp::FabricNodeOUs;
 use protos::wire::orderer::BatchSize;
 use sdk::atomic_file::AtomicFile;
+use sdk::connection::Address;
+use sdk::msp_folder::MspFolderError;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
 pub use founding::assemble;
-#[doc(hidden)]
-pub use founding::assemble_as_in_0_4;
-#[doc(hidden)]
+pub use founding::assemble_with_wide_writers;
 pub use long_links::tune_for_long_links;
 pub use member::{Member, MemberError, MemberNode};
 pub use review::review;
 
 use crate::config_edit::organisation::Part;
-use crate::connection::Address;
 use crate::crypto::{Manifest, OrgKind};
-use crate::msp_folder::{MspFolder, MspFolderError};
+use crate::msp_folder::MspFolder;
 
 /// A profile together with the content of all files that it refers to.
 #[derive(Clone, Debug)]
@@ -321,8 +320,7 @@ pub fn organisation_group(
 }
 
 /// Adapts a generated orderer `group` to the channel with this `config`. Below the capability `V1_4_3`, no identity has
-/// the orderer role, so every member must be able to write. Not part of the API.
-#[doc(hidden)]
+/// the orderer role, so every member must be able to write.
 pub fn adapt_orderer_group(group: &mut ConfigGroup, msp_id: &str, config: &Config) {
     let value = config
         .channel_group

@@ -17,8 +17,8 @@ use configtx::{Bundle, intake, known_good};
 use protos::ChannelId;
 use protos::address::host_port;
 use protos::wire::common::{Block, Capabilities, Capability, Consenter};
+use sdk::connection::Address;
 
-use crate::connection::Address;
 use crate::consenters::{NEW_VIEW_ADVICE, check_host, oversized_new_view};
 use crate::lockout::{Definition, defective_lists};
 

@@ -149,7 +149,7 @@ fn orderer_group_admits_users_only_without_an_orderer_ou() {
         let config = Bundle::from_block(&spec.block(SystemTime::now()).unwrap()).unwrap();
         let policy = config.policy(configtx::keys::BLOCK_VALIDATION_PATH).unwrap();
         folders.each_ref().map(|folder| {
-            let signer = crate::msp_folder::signing_identity(folder, "OrdererMSP").unwrap();
+            let signer = sdk::msp_folder::signing_identity(folder, "OrdererMSP").unwrap();
             policy
                 .evaluate_identities(&[config.identify(signer.serialized()).unwrap()])
                 .is_ok()
@@ -185,7 +185,7 @@ fn every_member_writes_in_a_channel_without_the_orderer_role() {
 }
 
 #[test]
-fn block_of_version_0_4_differs_only_in_the_orderers_writers() {
+fn block_with_wide_writers_differs_only_in_the_orderers_writers() {
     let read = |path: &str| {
         fs::read_to_string(
             vectors()
@@ -206,7 +206,7 @@ fn block_of_version_0_4_differs_only_in_the_orderers_writers() {
     .map(|path| vec![pem(path).to_pem()]);
     let members = [Member::new("A".to_owned(), ca, tls_ca, vec![node])];
     let (channel, batch) = (ChannelId::parse("test").unwrap(), BatchSpec::default());
-    let [old, new] = [assemble_as_in_0_4, assemble].map(|assemble| {
+    let [old, new] = [assemble_with_wide_writers, assemble].map(|assemble| {
         let block = assemble(&channel, ConsensusKind::Etcdraft, batch, &members).unwrap();
         group_of(&block)
     });

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use load::*;
 use protos::SealedBlock;
+use sdk::verify::ChainVerifier;
 
 use crate::crypto::KeyType;
 use crate::fake_orderer::{FakeOrderer, Faults, signer, signer_for, target};
-use crate::load::*;
-use crate::verify::ChainVerifier;
 
 async fn run_against(faults: Faults) -> LoadReport {
     let (_orderer, address) = FakeOrderer::start(faults, 3, None).await;

@@ -25,8 +25,9 @@ use crate::diagnostics::policies::absolute_bytes_min;
 pub(super) const READERS: &str = "/Channel/Readers";
 pub(super) const WRITERS: &str = "/Channel/Writers";
 
-/// Whether `key` are an organisation's endpoints, and `policy` is its administrators', as by default. An admission hands
-/// the endpoints over in its last step.
+/// Whether `key` is the `Endpoints` value of an organisation, and `policy` is that organisation's `Admins` policy, which
+/// is the default. The last step of an admission gives the new member control of its endpoints in this way, so the
+/// signers are not warned that they cannot undo it.
 fn are_own_endpoints(key: &Key, policy: &str) -> bool {
     let organisation = key.path.strip_suffix("/Endpoints");
     organisation.is_some() && organisation == policy.strip_suffix("/Admins")

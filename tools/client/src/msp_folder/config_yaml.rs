@@ -6,9 +6,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use protos::wire::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier};
+use yaml::{Cursor, YamlError};
 
 use super::{MspFolderError, read};
-use crate::yaml::{self, Cursor, YamlError};
 
 /// Adds the file's content to `settings`. The file may be missing.
 pub(super) fn apply(

@@ -13,8 +13,8 @@ use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, IdemixMspConfig, Ms
 use crate::config_change::certificate;
 use crate::crypto::revocation::RevocationList;
 pub(crate) use revocations::{remove_revoked_admins, split_lists, without_admins};
-use sdk::msp_folder::files;
-pub use sdk::msp_folder::{MspFolderError, PKCS11_FILE, signing_identity};
+pub use sdk::msp_folder::signing_identity;
+use sdk::msp_folder::{MspFolderError, files};
 
 /// The content of an MSP folder for verification.
 #[derive(Clone, Debug)]
@@ -111,8 +111,7 @@ fn pem_files(folder: &Path, warnings: &mut Vec<String>) -> Result<Vec<Bytes>, Ms
 }
 
 fn read(path: &Path) -> Result<Bytes, MspFolderError> {
-    input::file::read(path)
-        .map(yaml::pasted::normalize_key)
+    input::file::read_text_or_binary(path)
         .map(Bytes::from)
         .map_err(|source| MspFolderError::Read {
             path: path.to_owned(),

@@ -18,8 +18,8 @@ use configtx::identity::{Certificate, Msp};
 use configtx::policy::Requirement;
 use configtx::validator::consenters::{address, entries, quorum};
 use protos::wire::common::{Config, Consenter};
+use sdk::Address;
 
-use crate::Address;
 use crate::config_edit::EditError;
 use crate::config_edit::consenter::remove_consenter;
 use crate::config_edit::organisation::{

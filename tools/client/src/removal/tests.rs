@@ -12,13 +12,13 @@ use prost::Message as _;
 use protos::wire::common::{ConfigGroup, ConfigPolicy};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use protos::{ChannelId, der};
+use sdk::msp_folder::signing_identity;
 
 use super::*;
 use crate::config_update::UpdateEnvelope;
 use crate::crypto::{self, KeyType, OrgKind, OrgPaths, OrgSpec};
 use crate::genesis::{BatchSpec, ConsensusKind, Member, MemberNode, assemble};
 use crate::lockout::Impact;
-use crate::msp_folder::signing_identity;
 
 const LEAVING: &str = "X";
 
@@ -113,7 +113,7 @@ impl Consortium {
                 update.sign(admin, rand::random());
             }
             let new = propose_config_update(current, update.data()).unwrap().bundle;
-            // Fabric and Ordain 0.3.0 refuse a config with an invalid Raft consenter.
+            // Fabric refuses a config with an invalid Raft consenter.
             assert_eq!(faults(&new, SystemTime::now()), []);
             assert_eq!(Impact::new(current, &new, &update, &[]).lockouts, [""; 0]);
             configs.push(new);

@@ -8,10 +8,11 @@ use futures::future::join_all;
 use sdk::blocks::{BlockSource, ReadError};
 use sdk::deliver::{DeliverError, DeliverService};
 use sdk::envelope::EnvelopeSigner;
+use sdk::participation::Relation;
+use sdk::readiness::{NodeState, Reason, ReasonCode};
 use sdk::{Address, Target};
 
-use super::{ClusterStatus, EXTERNAL, NodeAccess, NodeStatus, Verdict, maintenance, node_verdict};
-use crate::operations::Reason;
+use super::{ClusterStatus, NodeAccess, NodeStatus, Verdict, maintenance, node_verdict};
 
 impl ClusterStatus {
     /// Requests the newest block from each of the `nodes` that has no listener. `targets` are the channel's current
@@ -36,12 +37,12 @@ impl ClusterStatus {
 
     /// Returns the channels that the listed nodes only follow. A follower cannot tell an idle channel from a halted one.
     pub fn followed_channels(&self) -> BTreeSet<String> {
-        let with_relation = |relation: &str| -> BTreeSet<String> {
+        let with_relation = |relation: Relation| -> BTreeSet<String> {
             let channels = self.nodes.iter().flat_map(|node| &node.channels);
-            let matching = channels.filter(|channel| channel.said.info.consensus_relation == relation);
-            matching.map(|channel| channel.said.info.name.clone()).collect()
+            let matching = channels.filter(|channel| channel.report.info.consensus_relation == relation);
+            matching.map(|channel| channel.report.info.name.clone()).collect()
         };
-        &with_relation("follower") - &with_relation("consenter")
+        &with_relation(Relation::Follower) - &with_relation(Relation::Consenter)
     }
 
     /// Reports a problem unless enough of the `endpoints` in `config` are ordering the signer's channel.
@@ -75,7 +76,7 @@ impl ClusterStatus {
 }
 
 async fn probe(status: &mut NodeStatus, source: &BlockSource, signer: &EnvelopeSigner, has_own: bool) {
-    *status = NodeStatus::new(&status.node, EXTERNAL);
+    *status = NodeStatus::new(&status.node, NodeState::External);
     let address = status.node.parse::<Address>().ok();
     let index = source
         .nodes_from(0)
@@ -109,9 +110,5 @@ async fn probe(status: &mut NodeStatus, source: &BlockSource, signer: &EnvelopeS
 }
 
 fn not_ordering(message: String) -> Reason {
-    Reason {
-        code: "not_ordering".to_owned(),
-        message,
-        blocking: true,
-    }
+    Reason::blocking(ReasonCode::NotOrdering, message)
 }

@@ -10,13 +10,10 @@ use futures::StreamExt as _;
 use futures::stream;
 use protos::ChannelId;
 use protos::block::Hash;
+use sdk::participation::BlockChoice;
+use sdk::readiness::{Reason, ReasonCode};
 
 use super::{NodeAccess, NodeStatus};
-use crate::operations::Reason;
-use crate::participation::BlockChoice;
-
-/// Problem code for two nodes that have different blocks with the same number.
-const TWO_HISTORIES: &str = "two_histories";
 
 /// Time limit for a comparison.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -58,11 +55,7 @@ pub(super) async fn compare(access: &[NodeAccess], nodes: &mut [NodeStatus]) {
     } in found
     {
         for node_name in affected {
-            let reason = Reason {
-                code: TWO_HISTORIES.to_owned(),
-                message: message.clone(),
-                blocking: true,
-            };
+            let reason = Reason::blocking(ReasonCode::TwoHistories, message.as_str());
             nodes[node_name].add_problem(&channel, reason);
         }
     }
@@ -82,13 +75,13 @@ fn pairs<'a>(access: &'a [NodeAccess], nodes: &[NodeStatus]) -> Vec<Pair<'a>> {
     let mut holders: BTreeMap<ChannelId, Vec<Holder<'a>>> = BTreeMap::new();
     for (node, (access, status)) in access.iter().zip(nodes).enumerate() {
         for channel in &status.channels {
-            let height = channel.said.info.height;
-            if let (Ok(id), true) = (ChannelId::parse(&channel.said.info.name), height > 0) {
+            let height = channel.report.info.height;
+            if let (Ok(id), true) = (ChannelId::parse(&channel.report.info.name), height > 0) {
                 holders.entry(id).or_default().push(Holder {
                     node,
                     access,
                     height,
-                    newest_hash: channel.said.newest_hash(),
+                    newest_hash: channel.report.newest_hash(),
                 });
             }
         }

@@ -5,18 +5,18 @@ use protos::envelope::maintenance_probe;
 use protos::status::Condition;
 use sdk::blocks::BlockSource;
 use sdk::broadcast::{BroadcastError, BroadcastOptions, submit_all};
+use sdk::config_fetch::newest_config;
 use sdk::envelope::EnvelopeSigner;
+use sdk::participation::Status;
+use sdk::readiness::{ChannelReadiness, Reason, ReasonCode};
 use tokio::time::timeout;
 
-use super::MAINTENANCE;
 use super::query::NODE_TIMEOUT;
-use crate::config_update::newest_config;
-use crate::operations::{ChannelReadiness, Reason};
 
 /// Adds a warning if `/readyz` reports the mode. A node that is still fetching blocks has an old config.
 pub(super) fn with_warning(mut report: ChannelReadiness) -> ChannelReadiness {
-    if report.info.status == "active" && report.info.more.get(MAINTENANCE) == Some(&true.into()) {
-        report.reasons.push(warning());
+    if report.info.status == Status::Active && report.maintenance == Some(true) {
+        report.reasons.push(maintenance_warning());
     }
     report
 }
@@ -26,12 +26,12 @@ pub(super) async fn external_warning(
     node: usize,
     signer: &EnvelopeSigner,
 ) -> Option<Reason> {
-    is_in_maintenance(source, node, signer).await?.then(warning)
+    is_in_maintenance(source, node, signer)
+        .await?
+        .then(maintenance_warning)
 }
 
-/// Checks another organisation's node. The mode denies read access to most identities, which then ask Broadcast. Not
-/// part of the API.
-#[doc(hidden)]
+/// Checks another organisation's node. The mode denies read access to most identities, which then ask Broadcast.
 pub async fn is_in_maintenance(source: &BlockSource, node: usize, signer: &EnvelopeSigner) -> Option<bool> {
     let check = Box::pin(async {
         let connection = source.connect(node).await.ok()?;
@@ -49,10 +49,10 @@ pub async fn is_in_maintenance(source: &BlockSource, node: usize, signer: &Envel
     timeout(NODE_TIMEOUT, check).await.ok()?
 }
 
-fn warning() -> Reason {
-    Reason {
-        code: MAINTENANCE.to_owned(),
-        message: "the channel is in maintenance mode, so clients cannot write".to_owned(),
-        blocking: false,
-    }
+/// Returns the warning about a channel in maintenance mode.
+pub fn maintenance_warning() -> Reason {
+    Reason::warning(
+        ReasonCode::Maintenance,
+        "the channel is in maintenance mode, so clients cannot write",
+    )
 }

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use sdk::participation::{AdminClient, Relation, stalled};
+use sdk::readiness::{Certificate, ChannelReadiness, Disk, NodeState, Reason, ReasonCode};
 use serde::Serialize;
 
-use crate::operations::{Certificate, ChannelReadiness, Disk, OperationsClient, Reason};
-use crate::participation::{AdminClient, stalled};
+use crate::operations::OperationsClient;
 
-#[doc(hidden)]
-pub use maintenance::is_in_maintenance;
+pub use maintenance::{is_in_maintenance, maintenance_warning};
 pub use query::missing_members;
 
 /// A node with its listeners.
@@ -66,9 +66,11 @@ pub enum Verdict {
 pub struct NodeStatus {
     /// The node's display name.
     pub node: String,
-    /// `ready`, `not_ready`, `starting`, `stopping` or `unreachable`; `alive` if its channels are unknown;
-    /// `external` if only its address for clients is known.
-    pub state: String,
+    /// The node's state.
+    pub state: NodeState,
+    /// Whether the status comes from `/readyz`, which only Ordain's nodes have.
+    #[serde(skip)]
+    pub is_from_readyz: bool,
     /// The error message, if a request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -98,47 +100,29 @@ pub struct ChannelStatus {
     pub lag: u64,
     /// The channel status as reported by the node.
     #[serde(flatten)]
-    pub said: ChannelReadiness,
+    pub report: ChannelReadiness,
 }
-
-/// State of a node that does not respond.
-pub const UNREACHABLE: &str = "unreachable";
-/// State of a node with unknown channels.
-pub const ALIVE: &str = "alive";
-/// State of a node that responds, but whose operations and admin listeners are not available to this operator.
-pub const EXTERNAL: &str = "external";
-/// The relation of a node that has a system channel to a channel that it does not serve.
-const TRACKER: &str = "config-tracker";
-const READY: &str = "ready";
-const NOT_READY: &str = "not_ready";
 
 /// Maximum expected time for a new block to reach all nodes.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Problem code for missing blocks.
-const BEHIND: &str = "behind";
-/// Warning code for a member that does not respond to the others.
-const MEMBER_MISSING: &str = "member_missing";
-/// Warning code for maintenance mode, and the field of `/readyz?verbose` that reports it.
-const MAINTENANCE: &str = "maintenance";
-
 impl NodeStatus {
     /// Whether the node responded.
     pub fn answered(&self) -> bool {
-        self.state != UNREACHABLE
+        self.state != NodeState::Unreachable
     }
 
     fn unreachable(node: &str, error: String) -> Self {
         Self {
             error: Some(error),
-            ..Self::new(node, UNREACHABLE)
+            ..Self::new(node, NodeState::Unreachable)
         }
     }
 
-    fn new(node: &str, state: &str) -> Self {
+    fn new(node: &str, state: NodeState) -> Self {
         Self {
             node: node.to_owned(),
-            state: state.to_owned(),
+            state,
             ..Self::default()
         }
     }
@@ -146,25 +130,25 @@ impl NodeStatus {
     /// Whether the list of channels is complete. The list is incomplete while the node is opening or closing its
     /// channels.
     fn has_listed_channels(&self) -> bool {
-        [READY, NOT_READY].contains(&self.state.as_str())
+        matches!(self.state, NodeState::Ready | NodeState::NotReady)
     }
 
     fn has(&self, channel: &str) -> bool {
         self.channels
             .iter()
-            .any(|status| status.said.info.name == channel)
+            .any(|status| status.report.info.name == channel)
     }
 
     /// Adds a channel problem that the node cannot detect itself.
     fn add_problem(&mut self, channel: &str, reason: Reason) {
         let mut channels = self.channels.iter_mut();
-        let Some(found) = channels.find(|status| status.said.info.name == channel) else {
+        let Some(found) = channels.find(|status| status.report.info.name == channel) else {
             return;
         };
-        found.said.ready = false;
-        found.said.reasons.push(reason);
-        if self.state == READY {
-            NOT_READY.clone_into(&mut self.state);
+        found.report.ready = false;
+        found.report.reasons.push(reason);
+        if self.state == NodeState::Ready {
+            self.state = NodeState::NotReady;
         }
     }
 }
@@ -173,7 +157,11 @@ impl ClusterStatus {
     /// Reports `channel` as missing if no node has it.
     pub fn expect_channel(&mut self, channel: &str) {
         let is_missing = |node: &NodeStatus| node.has_listed_channels() && !node.has(channel);
-        let own: Vec<_> = self.nodes.iter().filter(|node| node.state != EXTERNAL).collect();
+        let own: Vec<_> = self
+            .nodes
+            .iter()
+            .filter(|node| node.state != NodeState::External)
+            .collect();
         if !own.is_empty() && own.into_iter().all(is_missing) {
             self.missing_channel = Some(channel.to_owned());
             self.verdict = self.verdict.max(Verdict::NotReady);
@@ -182,8 +170,8 @@ impl ClusterStatus {
 
     fn has_stalled(&self) -> bool {
         let channels = self.nodes.iter().flat_map(|node| &node.channels);
-        let mut reasons = channels.flat_map(|channel| &channel.said.reasons);
-        reasons.any(|reason| reason.code == BEHIND)
+        let mut reasons = channels.flat_map(|channel| &channel.report.reasons);
+        reasons.any(|reason| reason.code == ReasonCode::Behind)
     }
 
     /// Whether everything known is ready, but a member or a channel is missing, a channel is in maintenance mode,
@@ -205,25 +193,19 @@ pub async fn cluster_status(nodes: &[NodeAccess]) -> ClusterStatus {
     compare(found)
 }
 
-/// The former name of [`cluster_status`].
-#[deprecated(note = "renamed to cluster_status")]
-pub async fn look(nodes: &[NodeAccess]) -> ClusterStatus {
-    cluster_status(nodes).await
-}
-
 /// Builds the cluster status, including the height differences between nodes.
 fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
     let mut heights: BTreeMap<String, u64> = BTreeMap::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {
-        let info = &channel.said.info;
+        let info = &channel.report.info;
         let highest = heights.entry(info.name.clone()).or_default();
         *highest = info.height.max(*highest);
     }
     for channel in nodes.iter_mut().flat_map(|node| &mut node.channels) {
-        let info = &channel.said.info;
+        let info = &channel.report.info;
         let highest = heights.get(&info.name).copied().unwrap_or_default();
-        if info.consensus_relation != TRACKER {
-            channel.lag = highest.saturating_sub(info.height).max(channel.said.behind);
+        if info.consensus_relation != Relation::ConfigTracker {
+            channel.lag = highest.saturating_sub(info.height).max(channel.report.behind);
         }
     }
     nodes.iter_mut().for_each(add_stalled);
@@ -240,7 +222,7 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
 fn add_missing_channels(nodes: &mut [NodeStatus]) {
     let mut consenters = BTreeSet::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {
-        let info = &channel.said.info;
+        let info = &channel.report.info;
         let addresses = info.consensus.iter().flat_map(|consensus| &consensus.addresses);
         consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
     }
@@ -249,12 +231,10 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
             node.node == address && node.has_listed_channels() && !node.has(&channel)
         };
         if let Some(node) = nodes.iter_mut().find(is_missing_channel) {
-            node.reasons.push(Reason {
-                code: "channel_missing".to_owned(),
-                message: format!("the node is a consenter of {channel}, but has not joined that channel"),
-                blocking: true,
-            });
-            NOT_READY.clone_into(&mut node.state);
+            let message = format!("the node is a consenter of {channel}, but has not joined that channel");
+            node.reasons
+                .push(Reason::blocking(ReasonCode::ChannelMissing, message));
+            node.state = NodeState::NotReady;
         }
     }
 }
@@ -262,14 +242,10 @@ fn add_missing_channels(nodes: &mut [NodeStatus]) {
 /// Adds a problem for each channel whose lag is not shrinking, unless the node already reports a cause.
 fn add_stalled(node: &mut NodeStatus) {
     let of_channel = |channel: &ChannelStatus| {
-        let message = stalled(channel.lag, channel.said.since_block()?)?;
-        let reason = Reason {
-            code: BEHIND.to_owned(),
-            message,
-            blocking: true,
-        };
-        let has_cause = channel.said.reasons.iter().any(|reason| reason.blocking);
-        (!has_cause).then(|| (channel.said.info.name.clone(), reason))
+        let message = stalled(channel.lag, channel.report.since_block()?)?;
+        let reason = Reason::blocking(ReasonCode::Behind, message);
+        let has_cause = channel.report.reasons.iter().any(|reason| reason.blocking);
+        (!has_cause).then(|| (channel.report.info.name.clone(), reason))
     };
     let found: Vec<_> = node.channels.iter().filter_map(of_channel).collect();
     for (channel, reason) in found {
@@ -278,21 +254,23 @@ fn add_stalled(node: &mut NodeStatus) {
 }
 
 fn node_verdict(node: &NodeStatus) -> Verdict {
-    let of_channels = node.channels.iter().flat_map(|channel| &channel.said.reasons);
+    let of_channels = node.channels.iter().flat_map(|channel| &channel.report.reasons);
     let is_degraded = of_channels
         .chain(&node.reasons)
-        .any(|reason| [MEMBER_MISSING, MAINTENANCE].contains(&reason.code.as_str()));
+        .any(|reason| matches!(reason.code, ReasonCode::MemberMissing | ReasonCode::Maintenance));
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,
-        (true, true) if node.state != ALIVE && !is_degraded => Verdict::Well,
+        (true, true) if node.state != NodeState::Alive && !is_degraded => Verdict::Well,
         (true, _) => Verdict::NotReady,
     }
 }
 
 fn is_working(node: &NodeStatus) -> bool {
-    [READY, ALIVE, EXTERNAL].contains(&node.state.as_str())
-        && !node.reasons.iter().any(|reason| reason.blocking)
-        && node.channels.iter().all(|channel| channel.said.ready)
+    matches!(
+        node.state,
+        NodeState::Ready | NodeState::Alive | NodeState::External
+    ) && !node.reasons.iter().any(|reason| reason.blocking)
+        && node.channels.iter().all(|channel| channel.report.ready)
 }
 
 #[cfg(test)]

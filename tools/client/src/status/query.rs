@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use protos::ChannelId;
+use sdk::participation::{
+    AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED, Relation, Status,
+};
+use sdk::readiness::{ChannelReadiness, NodeState, Readiness, Reason, ReasonCode};
 
-use super::{ALIVE, ChannelStatus, MEMBER_MISSING, NOT_READY, NodeAccess, NodeStatus, READY};
-use crate::operations::{ChannelReadiness, FailedCheck, OperationsClient, Readiness, Reason};
-use crate::participation::{AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED};
+use super::{ChannelStatus, NodeAccess, NodeStatus};
+use crate::operations::{FailedCheck, OperationsClient};
 
 /// Time limit for all requests to a node.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -48,12 +51,19 @@ async fn query_admin(node: &NodeAccess, operations_error: Option<String>) -> Nod
     };
     match channels(admin).await {
         Ok(channels) => {
-            let is_ready = channels.iter().all(|channel| channel.said.ready);
+            let is_ready = channels.iter().all(|channel| channel.report.ready);
             NodeStatus {
                 error: operations_error,
                 version: version(node.operations.as_ref()).await,
                 channels,
-                ..NodeStatus::new(&node.name, if is_ready { READY } else { NOT_READY })
+                ..NodeStatus::new(
+                    &node.name,
+                    if is_ready {
+                        NodeState::Ready
+                    } else {
+                        NodeState::NotReady
+                    },
+                )
             }
         }
         Err(error) => {
@@ -73,11 +83,11 @@ async fn query_without_readyz(node: &NodeAccess, operations: &OperationsClient) 
     let responded = Timestamp::now();
     let mut status = match &node.admin {
         Some(_) => query_admin(node, None).await,
-        None => NodeStatus::new(&node.name, ALIVE),
+        None => NodeStatus::new(&node.name, NodeState::Alive),
     };
     if !status.answered() {
         // Only the admin listener is unresponsive, and the error already says so.
-        ALIVE.clone_into(&mut status.state);
+        status.state = NodeState::Alive;
     }
     if status.version.is_none() {
         status.version = version(Some(operations)).await;
@@ -85,18 +95,17 @@ async fn query_without_readyz(node: &NodeAccess, operations: &OperationsClient) 
     status.note = Some(NO_READYZ.to_owned());
     status.clock_ms = clock_ms(&health.time, asked, responded);
     status.reasons = health.failed_checks.iter().map(failed).collect();
-    if !status.reasons.is_empty() && status.state == READY {
-        NOT_READY.clone_into(&mut status.state);
+    if !status.reasons.is_empty() && status.state == NodeState::Ready {
+        status.state = NodeState::NotReady;
     }
     status
 }
 
 fn failed(check: &FailedCheck) -> Reason {
-    Reason {
-        code: "health_check".to_owned(),
-        message: format!("{}: {}", check.component, check.reason),
-        blocking: true,
-    }
+    Reason::blocking(
+        ReasonCode::HealthCheck,
+        format!("{}: {}", check.component, check.reason),
+    )
 }
 
 fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded: Timestamp) -> NodeStatus {
@@ -104,6 +113,7 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded:
     NodeStatus {
         node: node.to_owned(),
         state: readiness.status,
+        is_from_readyz: true,
         error: None,
         note: None,
         version: Some(readiness.version),
@@ -114,7 +124,7 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded:
         channels: channels
             .map(|channel| ChannelStatus {
                 lag: 0,
-                said: super::maintenance::with_warning(channel),
+                report: super::maintenance::with_warning(channel),
             })
             .collect(),
     }
@@ -141,7 +151,7 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
         match admin.info(&name).await {
             Ok(info) => channels.push(ChannelStatus {
                 lag: 0,
-                said: derive_readiness(info),
+                report: derive_readiness(info),
             }),
             // The channel was removed after it was listed.
             Err(AdminError::Refused { status: 404, .. }) => {}
@@ -157,7 +167,7 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
         .consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.clone());
-    let inactive = (info.status != "active" && info.consensus_relation != super::TRACKER)
+    let inactive = (info.status != Status::Active && info.consensus_relation != Relation::ConfigTracker)
         .then(|| format!("the channel is {}", info.status));
     let fault = info
         .reason
@@ -166,16 +176,15 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
         .map(consenter_fault);
     let reason = info.reason.clone().filter(|_| fault.is_none());
     let message = reason.or(problem).or(inactive);
-    let reason = message.map(|message| Reason {
-        code: "not_ordering".to_owned(),
-        message,
-        blocking: true,
-    });
+    let reason = message.map(|message| Reason::blocking(ReasonCode::NotOrdering, message));
     let missing = info.consensus.as_ref().and_then(missing_members);
     let reasons: Vec<_> = reason.into_iter().chain(fault).chain(missing).collect();
     ChannelReadiness {
         ready: !reasons.iter().any(|reason| reason.blocking),
         behind: 0,
+        seconds_since_block: None,
+        newest_hash: None,
+        maintenance: None,
         reasons,
         info,
     }
@@ -184,16 +193,10 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
 /// Classifies the fault that an active consenter reports. A consenter with a corrupt block still serves the other
 /// blocks, but a consenter whose identity is rejected is unusable.
 fn consenter_fault(message: String) -> Reason {
-    let blocking = message.starts_with(IDENTITY_REFUSED);
-    let code = if blocking {
-        "identity_refused"
+    if message.starts_with(IDENTITY_REFUSED) {
+        Reason::blocking(ReasonCode::IdentityRefused, message)
     } else {
-        "damaged_block"
-    };
-    Reason {
-        code: code.to_owned(),
-        message,
-        blocking,
+        Reason::warning(ReasonCode::DamagedBlock, message)
     }
 }
 
@@ -214,9 +217,6 @@ pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
     } else {
         ""
     };
-    (!names.is_empty()).then(|| Reason {
-        code: MEMBER_MISSING.to_owned(),
-        message: format!("{} {verb} not answer {whom}{consequence}", names.join(", ")),
-        blocking: false,
-    })
+    let message = format!("{} {verb} not answer {whom}{consequence}", names.join(", "));
+    (!names.is_empty()).then(|| Reason::warning(ReasonCode::MemberMissing, message))
 }

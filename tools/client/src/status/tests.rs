@@ -2,12 +2,12 @@ use std::net::SocketAddr;
 
 use jiff::Timestamp;
 use protos::{BlockNumber, SealedBlock, block};
+use sdk::participation::{Consensus, IDENTITY_REFUSED};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::query::{clock_ms, derive_readiness};
 use super::*;
-use crate::participation::{Consensus, IDENTITY_REFUSED};
 
 fn channel(name: &str, height: u64, status: &str) -> ChannelStatus {
     let info = serde_json::json!({
@@ -15,14 +15,14 @@ fn channel(name: &str, height: u64, status: &str) -> ChannelStatus {
     });
     ChannelStatus {
         lag: 0,
-        said: derive_readiness(serde_json::from_value(info).unwrap()),
+        report: derive_readiness(serde_json::from_value(info).unwrap()),
     }
 }
 
 fn node(name: &str, channels: Vec<ChannelStatus>) -> NodeStatus {
     NodeStatus {
         node: name.to_owned(),
-        state: "ready".to_owned(),
+        state: NodeState::Ready,
         channels,
         ..NodeStatus::default()
     }
@@ -48,8 +48,7 @@ fn lag_is_measured_against_highest_node() {
 fn persistent_lag_is_reported_with_duration() {
     let lagging = |seconds: u64| {
         let mut lagging = channel("x", 5, "active");
-        let more = &mut lagging.said.info.more;
-        more.insert("seconds_since_block".to_owned(), seconds.into());
+        lagging.report.seconds_since_block = Some(seconds);
         compare(vec![
             node("a", vec![channel("x", 7, "active")]),
             node("b", vec![lagging]),
@@ -58,9 +57,9 @@ fn persistent_lag_is_reported_with_duration() {
     assert_eq!(lagging(59).verdict, Verdict::Well);
     let status = lagging(300);
     assert_eq!(status.verdict, Verdict::NotReady);
-    assert_eq!(status.nodes[1].state, NOT_READY);
+    assert_eq!(status.nodes[1].state, NodeState::NotReady);
     assert_eq!(
-        status.nodes[1].channels[0].said.reasons[0].message,
+        status.nodes[1].channels[0].report.reasons[0].message,
         "2 blocks that other nodes have are missing on this node, and no block has arrived for 5 min"
     );
 }
@@ -77,7 +76,7 @@ fn slow_response_is_no_clock_offset() {
 #[test]
 fn corrupt_block_is_warning_on_active_channel() {
     for (status, blocking) in [("active", false), ("inactive", true)] {
-        let mut info = channel("x", 7, status).said.info;
+        let mut info = channel("x", 7, status).report.info;
         info.reason = Some("block 3 is damaged".to_owned());
         let readiness = derive_readiness(info);
         assert_eq!(
@@ -91,7 +90,7 @@ fn corrupt_block_is_warning_on_active_channel() {
 
 #[test]
 fn rejected_node_identity_makes_channel_not_ready() {
-    let mut info = channel("x", 7, "active").said.info;
+    let mut info = channel("x", 7, "active").report.info;
     info.reason = Some(format!("{IDENTITY_REFUSED}: it is of Typo"));
     let readiness = derive_readiness(info);
     assert_eq!(
@@ -102,7 +101,7 @@ fn rejected_node_identity_makes_channel_not_ready() {
 
 /// Creates a working channel with one unresponsive member.
 fn without_a_member() -> ChannelStatus {
-    let mut info = channel("x", 7, "active").said.info;
+    let mut info = channel("x", 7, "active").report.info;
     info.consensus = Some(Consensus {
         kind: "etcdraft".to_owned(),
         id: 1,
@@ -115,7 +114,7 @@ fn without_a_member() -> ChannelStatus {
     });
     ChannelStatus {
         lag: 0,
-        said: derive_readiness(info),
+        report: derive_readiness(info),
     }
 }
 
@@ -126,8 +125,8 @@ fn missing_channel_is_problem_only_for_consenters() {
         node("o3:7050", Vec::new()),
         node("o4:7050", Vec::new()),
     ]);
-    let found: Vec<_> = status.nodes.iter().map(|node| node.state.as_str()).collect();
-    assert_eq!(found, [READY, NOT_READY, READY]);
+    let found: Vec<_> = status.nodes.iter().map(|node| node.state.clone()).collect();
+    assert_eq!(found, [NodeState::Ready, NodeState::NotReady, NodeState::Ready]);
     assert_eq!(
         status.nodes[1].reasons[0].message,
         "the node is a consenter of x, but has not joined that channel"
@@ -136,7 +135,7 @@ fn missing_channel_is_problem_only_for_consenters() {
 
 #[test]
 fn unresponsive_member_is_named_by_address() {
-    let readiness = without_a_member().said;
+    let readiness = without_a_member().report;
     assert!(readiness.ready);
     assert_eq!(
         readiness.reasons[0].message,
@@ -150,7 +149,7 @@ fn outage_warning_uses_bft_quorum_or_raft_majority() {
         kind: kind.to_owned(),
         members: (1..=7).collect(),
         active: (1..=5).collect(),
-        ..without_a_member().said.info.consensus.unwrap()
+        ..without_a_member().report.info.consensus.unwrap()
     };
     for (kind, is_last) in [("BFT", true), ("etcdraft", false)] {
         let message = missing_members(&five_of_seven(kind)).unwrap().message;
@@ -165,7 +164,7 @@ fn outage_warning_uses_bft_quorum_or_raft_majority() {
 #[test]
 fn channel_on_no_node_is_reported_missing() {
     let well = || node("a", vec![channel("x", 7, "active")]);
-    let starting = || NodeStatus::new("b", "starting");
+    let starting = || NodeStatus::new("b", NodeState::Starting);
     let gone = || NodeStatus::unreachable("c", "refused".to_owned());
     for (nodes, wanted, is_missing) in [
         (vec![well(), node("b", vec![])], "x", false),
@@ -174,7 +173,7 @@ fn channel_on_no_node_is_reported_missing() {
         // These nodes may have the channel.
         (vec![well(), starting()], "y", false),
         (vec![well(), gone()], "y", false),
-        (vec![NodeStatus::new("fabric", ALIVE)], "y", false),
+        (vec![NodeStatus::new("fabric", NodeState::Alive)], "y", false),
     ] {
         let mut status = compare(nodes);
         let before = status.verdict;
@@ -194,7 +193,11 @@ fn worst_node_determines_verdict() {
     for (nodes, verdict, is_degraded) in [
         (vec![well(), well()], Verdict::Well, false),
         (vec![well(), incomplete()], Verdict::NotReady, true),
-        (vec![well(), NodeStatus::new("b", ALIVE)], Verdict::NotReady, true),
+        (
+            vec![well(), NodeStatus::new("b", NodeState::Alive)],
+            Verdict::NotReady,
+            true,
+        ),
         (vec![incomplete(), onboarding()], Verdict::NotReady, false),
         (vec![onboarding(), gone()], Verdict::Unreachable, false),
     ] {
@@ -278,7 +281,7 @@ async fn fork_is_reported_with_first_differing_block() {
         let verdict = if differs { Verdict::NotReady } else { Verdict::Well };
         assert_eq!(status.verdict, verdict, "{status:?}");
         for node in &status.nodes {
-            let reasons = &node.channels[0].said.reasons;
+            let reasons = &node.channels[0].report.reasons;
             assert_eq!(reasons.len(), usize::from(differs), "{reasons:?}");
             let expected = "block 11 is the first block that differs between n1 and n2";
             assert!(
@@ -321,8 +324,8 @@ async fn status_without_readyz_uses_health_and_channels() {
     let status = cluster_status(&[access(Some(operations), Some(admin))]).await;
     let node = &status.nodes[0];
     assert_eq!(
-        (status.verdict, node.state.as_str()),
-        (Verdict::Well, READY),
+        (status.verdict, node.state.clone()),
+        (Verdict::Well, NodeState::Ready),
         "{node:?}"
     );
     assert_eq!(
@@ -339,8 +342,8 @@ async fn health_alone_does_not_imply_ready() {
     let status = cluster_status(&[access(Some(operations), None)]).await;
     let node = &status.nodes[0];
     assert_eq!(
-        (status.verdict, node.state.as_str()),
-        (Verdict::NotReady, ALIVE),
+        (status.verdict, node.state.clone()),
+        (Verdict::NotReady, NodeState::Alive),
         "{node:?}"
     );
 }

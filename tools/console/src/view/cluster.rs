@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, SystemTime};
 
 use client::consenters::RunningNodes;
 use client::diagnostics::{Code, Finding, Severity, certificates, channel, config, nodes};
-use client::participation::{AdminError, ChannelInfo};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
-use client::tls::ClientTls;
-use client::tls::expiry::in_configs;
 use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
+use sdk::participation::{AdminError, ChannelInfo, Status};
+use sdk::tls::ClientTls;
+use sdk::tls::expiry::in_configs;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -197,7 +197,7 @@ async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
 fn channel_status<'a>(node: &'a NodeStatus, channel: &str) -> Option<&'a ChannelStatus> {
     node.channels
         .iter()
-        .find(|status| status.said.info.name == channel)
+        .find(|status| status.report.info.name == channel)
 }
 
 fn node_views(
@@ -232,7 +232,7 @@ fn node_views(
             version: node.and_then(|node| node.version.as_deref()).map(name),
             disks: disks.collect(),
             certificates: certificates.collect(),
-            role: reported.map(|status| role(&status.said.info)),
+            role: reported.map(|status| role(&status.report.info)),
             lag: height.map(|height| highest - height),
             text: match response {
                 Err(error) => Some(name(error)),
@@ -249,10 +249,10 @@ fn role(info: &ChannelInfo) -> String {
         .consensus
         .as_ref()
         .is_some_and(|consensus| consensus.leader == consensus.id);
-    if leads && info.status == "active" {
+    if leads && info.status == Status::Active {
         "leader".to_owned()
     } else {
-        name(&info.consensus_relation)
+        name(info.consensus_relation.as_str())
     }
 }
 
@@ -262,7 +262,7 @@ fn leader(status: &ClusterStatus, channel: &str) -> Option<String> {
         .nodes
         .iter()
         .filter_map(|node| channel_status(node, channel));
-    let reported = channels.filter_map(|status| status.said.info.consensus.as_ref());
+    let reported = channels.filter_map(|status| status.report.info.consensus.as_ref());
     let newest = reported
         .filter(|consensus| consensus.leader != 0)
         .max_by_key(|consensus| consensus.term)?;

@@ -1,6 +1,5 @@
 //! The payload of an envelope. Signed text is passed on unchanged: parsing would round numbers, sort keys and drop duplicates.
 
-use client::json;
 use protos::envelope::Opened;
 use protos::wire::common::HeaderType;
 use serde::Serialize;
@@ -46,7 +45,7 @@ impl Payload {
             HeaderType::EndorserTransaction if transaction::function(data).is_some() => "protos.Transaction",
             _ => return None,
         };
-        let text = json::decode(message, data, json::Options { lenient: true }).ok()?;
+        let text = protojson::decode(message, data, protojson::Options { lenient: true }).ok()?;
         Self::json(&text, Some(message))
     }
 

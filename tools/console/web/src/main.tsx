@@ -76,9 +76,4 @@ const NotFound = () => <Alert problem={new Problem('Page not found.', 'Choose a 
 // The browser would resolve the relative URL of index.html again after each navigation.
 document.querySelector('link[rel=icon]')?.setAttribute('href', ICON);
 
-// In version 0.2.0, the block list was the first page.
-if (location.pathname === viewUrl('/') && /[?&](before|organization|type|chaincode)=/.test(location.search)) {
-  history.replaceState(null, '', viewUrl(`/blocks${location.search}`));
-}
-
 render(<App />, document.body);

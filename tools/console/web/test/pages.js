@@ -101,12 +101,6 @@ test('the first page shows new messages until the user scrolls, and has older pa
     await page.getByText("Time on the last sender's clock").waitFor();
   }));
 
-test('a saved link to a filtered block list still works', () =>
-  withPage({}, async ({ page }) => {
-    await page.goto('/?type=config');
-    await page.getByText('4 blocks found in 4,712 indexed.').waitFor();
-  }));
-
 test('new blocks appear automatically unless the user has scrolled', () =>
   withPage({}, async ({ page }, mock) => {
     const blocks = page.getByRole('list', { name: 'Blocks' });

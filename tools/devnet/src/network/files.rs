@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, IdentityFiles, TlsFiles};
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, IdentityFiles, TlsFiles};
 
 use super::node_files::addresses;
 use super::{Network, NetworkError, Organisation, listed};

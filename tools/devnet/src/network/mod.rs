@@ -23,8 +23,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, ConnectionFileError};
 use client::crypto::{
     self, CryptoError, LOCAL_NAMES, Manifest, ManifestError, ManifestOrg, OrgPaths, OrgSpec,
 };
@@ -33,10 +31,12 @@ use configtx::genesis::{Consensus, genesis_block};
 use protos::ChannelId;
 use protos::wire::common::Block;
 use protos::wire::etcdraft;
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
 
 pub use crate::arguments::ChannelCapability;
 pub use agents::{AgentSpec, make_agents, with_agent};
-pub use client::genesis::ConsensusKind;
+use client::genesis::ConsensusKind;
 use files::CRYPTO;
 pub use files::{connection_file, genesis_file, is_local};
 pub use member::{Issuer, make_member};

@@ -7,11 +7,11 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use client::HostPort;
-use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::crypto::{self, KeyType, Manifest, ManifestOrg, OrgPaths, OrgSpec};
 use configtx::identity::Certificate;
 use protos::wire::common::Block;
+use sdk::HostPort;
+use sdk::connection_file::{ConnectionFile, OrdererAddresses};
 
 use super::files::{CRYPTO, KEYS, SETTINGS, connection_file, is_local};
 use super::{Issuer, NetworkError, NodeSpec, names_of, remove, write_error};
@@ -120,7 +120,8 @@ impl NodeMaker<'_> {
         let paths = self.paths();
         let uses_ed25519 = |name: &String| {
             let file = paths.enrolment_certificate(name);
-            let certificate = Certificate::from_pem(&input::file::read(file).unwrap_or_default());
+            let certificate =
+                Certificate::from_pem(&input::file::read_text_or_binary(file).unwrap_or_default());
             certificate.is_ok_and(|certificate| certificate.uses_ed25519())
         };
         if self.organisation.nodes.first().is_some_and(uses_ed25519) {

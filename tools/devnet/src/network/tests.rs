@@ -1,11 +1,11 @@
-use client::connection_file::ConnectionFile;
 use client::crypto::{KeyType, OrgKind};
-use client::tls::holds_for;
 use configtx::Severity;
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::identity::{Certificate, MspLevel};
 use configtx::join::check_join_block;
 use protos::SealedBlock;
+use sdk::connection_file::ConnectionFile;
+use sdk::tls::holds_for;
 
 use super::*;
 

@@ -4,16 +4,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Target;
-use client::connection::connect_first;
-use client::connection_file::{ConnectionFile, ConnectionFileError};
-use client::deliver::{DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
-use client::load::{LedgerCount, SentEnvelopes};
-use client::participation::{AdminClient, AdminError};
-use client::verify::ChainVerifier;
 use futures::future::{join_all, try_join_all};
+use load::{LedgerCount, SentEnvelopes};
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use sdk::Target;
+use sdk::connection::connect_first;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
+use sdk::deliver::{DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, AdminError};
+use sdk::verify::ChainVerifier;
 
 use super::error::QuickstartError;
 use super::layout::Layout;
@@ -150,5 +150,5 @@ fn read_block(file: &Path) -> Result<SealedBlock, QuickstartError> {
         file: file.to_owned(),
         source,
     })?;
-    Ok(SealedBlock::from_bytes(Bytes::from(bytes)).map_err(client::verify::VerifyError::from)?)
+    Ok(SealedBlock::from_bytes(Bytes::from(bytes)).map_err(sdk::verify::VerifyError::from)?)
 }

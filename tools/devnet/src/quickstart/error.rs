@@ -4,12 +4,12 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::connection::ConnectError;
-use client::connection_file::ConnectionFileError;
-use client::deliver::DeliverError;
-use client::load::{LoadError, LoadReport};
-use client::participation::AdminError;
-use client::verify::VerifyError;
+use load::{LoadError, LoadReport};
+use sdk::connection::ConnectError;
+use sdk::connection_file::ConnectionFileError;
+use sdk::deliver::DeliverError;
+use sdk::participation::AdminError;
+use sdk::verify::VerifyError;
 
 use super::failover::FailoverError;
 use super::layout::LayoutError;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::load::Progress;
+use load::Progress;
 use tokio::time::{Instant, sleep};
 
 use super::report;

@@ -1,14 +1,14 @@
 //! Checks that all nodes have identical ledgers that contain each acknowledged envelope exactly once.
 
-use client::Target;
-use client::connection::ConnectError;
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
-use client::load::{LedgerCount, LedgerCounter, SentEnvelopes};
-use client::verify::{ChainVerifier, VerifyError};
 use futures::future::try_join_all;
+use load::{LedgerCount, LedgerCounter, SentEnvelopes};
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
+use sdk::Target;
+use sdk::connection::ConnectError;
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
+use sdk::verify::{ChainVerifier, VerifyError};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LedgersError {

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::broadcast::Acknowledge;
-use client::load::{LedgerCount, Load, LoadReport, LoadSpec, Progress, SentEnvelopes};
-use client::verify::ChainVerifier;
+use load::{LedgerCount, Load, LoadReport, LoadSpec, Progress, SentEnvelopes};
 use protos::BlockNumber;
+use sdk::broadcast::Acknowledge;
+use sdk::verify::ChainVerifier;
 use tokio::time::sleep;
 
 use super::channel::{Channel, common_height};

@@ -54,7 +54,7 @@ pub(super) fn no_console(layout: &Layout, error: &io::Error) -> String {
 }
 
 pub(super) fn blocks(count: u64) -> String {
-    format!("{} block{}", HumanCount(count), if count == 1 { "" } else { "s" })
+    cli::output::counted(HumanCount(count), "block")
 }
 
 pub(super) fn progress(verb: &str, done: u64, all: u64) -> String {

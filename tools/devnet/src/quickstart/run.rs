@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::load::Progress;
-use client::verify::ChainVerifier;
 use futures::future::pending;
+use load::Progress;
+use sdk::verify::ChainVerifier;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::spawn_blocking;
 

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use client::participation::{AdminClient, ChannelInfo, Consensus};
 use protos::ChannelId;
+use sdk::participation::{AdminClient, ChannelInfo, Consensus};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use client::load::{Latency, LedgerCount, LoadReport};
 use indicatif::HumanCount;
+use load::{Latency, LedgerCount, LoadReport};
 use serde_json::{Value, json};
 
 use super::failover::FailoverReport;

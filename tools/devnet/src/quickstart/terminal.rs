@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cli::{Failure, output};
-use client::load::Progress;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+use load::Progress;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, timeout};

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::backup::{AppendError, BlockCopy};
-use client::connection_file::ConnectionFile;
-use client::deliver::{DeliverService, Position, Seek};
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, Timeouts};
+use sdk::connection_file::ConnectionFile;
+use sdk::deliver::{DeliverService, Position, Seek};
 use serde::Serialize;
 
 use crate::config_block::read_block;

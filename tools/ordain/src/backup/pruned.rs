@@ -1,9 +1,9 @@
 //! Copies from a node that has pruned the channel.
 
-use client::deliver::Position;
-use client::verify::ChainVerifier;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{ReadError, ReadErrors};
+use sdk::deliver::Position;
+use sdk::verify::ChainVerifier;
 
 use super::{Nodes, check_genesis};
 use crate::Failure;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::load::Progress;
 use indicatif::ProgressBar;
+use load::Progress;
 
 const REDRAW: Duration = Duration::from_millis(100);
 

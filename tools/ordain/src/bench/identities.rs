@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use client::connection_file::{ConnectionFile, ConnectionFileError, IdentityFiles};
-use client::envelope::EnvelopeSigner;
 use configtx::identity::{KeyAlgorithm, SigningIdentity};
 use protos::ChannelId;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError, IdentityFiles};
+use sdk::envelope::EnvelopeSigner;
 
 use super::Failure;
 

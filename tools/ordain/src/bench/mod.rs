@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
-use client::broadcast::Acknowledge;
-use client::connection::Target;
-use client::connection_file::ConnectionFile;
-use client::deliver::DeliverError;
-use client::envelope::EnvelopeSigner;
-use client::load::{self, Chain, LoadReport, LoadSpec, Progress, ReadError, ReadReport, ReadSpec};
+use load::{Chain, LoadReport, LoadSpec, Progress, ReadError, ReadReport, ReadSpec};
+use sdk::broadcast::Acknowledge;
+use sdk::connection::Target;
+use sdk::connection_file::ConnectionFile;
+use sdk::deliver::DeliverError;
+use sdk::envelope::EnvelopeSigner;
 use serde::Serialize;
 
 use crate::arguments::duration;

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use client::load::Progress;
+use load::Progress;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::Failure;

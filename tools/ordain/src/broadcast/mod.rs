@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
-use client::ConnectionFile;
-use client::broadcast::{Acknowledge, BroadcastOptions};
 use input::file::{BYTES_MAX, check_size};
+use sdk::ConnectionFile;
+use sdk::broadcast::{Acknowledge, BroadcastOptions};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Stdin};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -74,7 +74,7 @@ pub(super) struct Args {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum AcknowledgeArg {
-    /// As soon as the node has accepted the envelope for ordering.
+    /// When the node has saved the envelope to its disk.
     Accepted,
     /// When the envelope is in a durable block.
     Committed,

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::broadcast::BroadcastError;
-use client::connection::{ConnectError, Target};
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, Status};
+use sdk::ConnectionFile;
+use sdk::broadcast::BroadcastError;
+use sdk::connection::{ConnectError, Target};
 use tokio::sync::mpsc;
 
 use super::Input;

@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use client::ConnectionFile;
-use client::broadcast::{
-    self, Acknowledge, BroadcastAnswers, BroadcastError, BroadcastGroup, BroadcastOptions, BroadcastSender,
-};
-use client::connection::Target;
-use client::envelope::EnvelopeSigner;
 use protos::status::Condition;
 use protos::wire::common::HeaderType;
-use sdk::broadcast::BFT_CONSENTERS_MIN;
+use sdk::ConnectionFile;
+use sdk::broadcast::{
+    self, Acknowledge, BFT_CONSENTERS_MIN, BroadcastAnswers, BroadcastError, BroadcastGroup,
+    BroadcastOptions, BroadcastSender,
+};
+use sdk::connection::Target;
+use sdk::envelope::EnvelopeSigner;
 
 use crate::Failure;
 use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targets};

@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime};
 
-use client::broadcast::BroadcastError;
-use sdk::broadcast::{Watch, WatchGuard};
+use sdk::broadcast::{BroadcastError, Watch, WatchGuard};
 use tokio::sync::mpsc;
 
 use super::Input;

@@ -1,8 +1,8 @@
 //! `ordain channel accept-archive`
 
-use client::participation::AdminClient;
-use client::retention::{ArchiveAcceptance, PruneClient};
+use client::retention::PruneClient;
 use protos::ChannelId;
+use sdk::participation::{AdminClient, ArchiveAcceptance};
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::path::PathBuf;
 
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, TlsFiles};
-use client::participation::{AdminClient, AdminError, ChannelInfo};
-use client::tls::ClientTls;
 use protos::ChannelId;
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, TlsFiles};
+use sdk::participation::{AdminClient, AdminError, ChannelInfo};
+use sdk::tls::ClientTls;
 
 use crate::connect::{TlsArgs, Wait, connection_file, in_turn, unreachable};
 use crate::{Failure, admin_tls};

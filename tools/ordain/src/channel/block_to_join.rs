@@ -9,12 +9,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::connection_file::ConnectionFile;
-use client::participation::{AdminClient, BlockChoice};
 use configtx::Bundle;
 use configtx::block_verify::verify_content;
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use protos::{ChannelId, SealedBlock};
+use sdk::connection_file::ConnectionFile;
+use sdk::participation::{AdminClient, BlockChoice};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

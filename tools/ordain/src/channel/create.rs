@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::genesis::write_block;
-use client::participation::BlockChoice;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::{ChannelId, SealedBlock};
+use sdk::ConnectionFile;
+use sdk::participation::BlockChoice;
 use serde_json::json;
 
 use super::arguments::ChannelArgs;

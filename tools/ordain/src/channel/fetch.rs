@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use client::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
 use protos::{ChannelId, SealedBlock, block};
+use sdk::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
 use serde::Serialize;
 
 use super::super::connect::{Wait, in_turn, unreachable};

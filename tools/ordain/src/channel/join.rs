@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::ConnectionFile;
-use client::connection::Address;
-use client::participation::recent::TrustedBlock;
-use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::config_block::ConfigBlock;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::participation::recent::TrustedBlock;
+use sdk::participation::{AdminClient, AdminError, ChannelInfo};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::arguments::AdminArgs;
-use super::{Failure, as_osnadmin, print_info, read};
+use super::{Failure, InfoJson, as_osnadmin, print_info, read};
 use crate::arguments::duration;
 use crate::connect::Wait;
 use crate::joining::{checks, second_chain};
@@ -127,8 +127,12 @@ pub(crate) async fn join_listed(connection: PathBuf, timeout: Duration) -> Resul
 
 fn print_joined(mut info: ChannelInfo, node: &AdminClient, json: bool) -> Result<(), Failure> {
     if json {
-        info.more.insert("node".to_owned(), node.url().into());
-        return print_info(&info, json);
+        let node = Some(node.url());
+        return crate::output::json(&InfoJson {
+            info,
+            maintenance: None,
+            node,
+        });
     }
     // A node that has just joined has not contacted the other members yet; do not show them as failed.
     if let Some(consensus) = &mut info.consensus {
@@ -148,10 +152,10 @@ async fn join_recent(
     let response = Wait::default().until(what, client.join_recent(block, at)).await?;
     if matches!(response, Err(AdminError::Refused { status: 404, .. })) {
         let text = format!(
-            "{} cannot join at a recent block: the node runs Fabric's orderer or an older version of Ordain",
+            "{} cannot join at a recent block: the node runs Fabric's orderer",
             client.url()
         );
-        return Err(Failure::new(text).hint("upgrade the node, or join without --recent or --at"));
+        return Err(Failure::new(text).hint("join without --recent or --at"));
     }
     Ok(response)
 }
@@ -217,9 +221,7 @@ fn check(content: Bytes, path: &Path, channel: Option<&ChannelId>) -> Result<Byt
 fn what_else(content: &Bytes) -> String {
     let what = if content.is_empty() {
         "is empty, not a block"
-    } else if std::str::from_utf8(content)
-        .is_ok_and(|text| text.trim_start_matches('\u{feff}').trim_start().starts_with('{'))
-    {
+    } else if input::text::decode(content).is_ok_and(|text| text.trim_start().starts_with('{')) {
         "is JSON; the node needs the block file itself"
     } else if Opened::open(content.clone()).is_ok() {
         "is a transaction, such as a config update, not a block"

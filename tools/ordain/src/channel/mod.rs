@@ -14,19 +14,18 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Subcommand;
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
-use client::retention::Retention;
-use client::status::missing_members;
+use client::status::{maintenance_warning, missing_members};
 use configtx::consensus_metadata::ETCDRAFT;
 use configtx::maintenance::stops_clients;
 use protos::ChannelId;
+use sdk::ConnectionFile;
+use sdk::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
 use serde::Serialize;
 
 use crate::connect::await_response;
 use crate::copies::{Copies, serves_from};
-use crate::health::{IN_MAINTENANCE, MAINTENANCE, has_current_config};
+use crate::health::has_current_config;
 use crate::lookup::channels::{config_on_node, on_node};
 use crate::{Failure, output, prompt};
 use arguments::{AdminArgs, ChannelArgs};
@@ -193,15 +192,35 @@ impl Args {
 async fn info(channel: &ChannelId, admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let (client, _) = admin.any_with(channel, |_| true).await?;
-    let mut info = await_response(&client, client.info(channel)).await?;
-    if has_current_config(&info)
+    let info = await_response(&client, client.info(channel)).await?;
+    let maintenance = has_current_config(&info)
         && config_on_node(&client, channel)
             .await
-            .is_ok_and(|config| stops_clients(config.orderer()))
-    {
-        info.more.insert(MAINTENANCE.to_owned(), true.into());
+            .is_ok_and(|config| stops_clients(config.orderer()));
+    if json {
+        let maintenance = maintenance.then_some(true);
+        return output::json(&InfoJson {
+            info,
+            maintenance,
+            node: None,
+        });
     }
-    print_info(&info, json)
+    print_info(&info, false)?;
+    if maintenance {
+        output::line(format!("  {}", maintenance_warning().message))?;
+    }
+    Ok(())
+}
+
+/// A node's report, with the facts that a command adds.
+#[derive(serde::Serialize)]
+struct InfoJson<'a> {
+    #[serde(flatten)]
+    info: ChannelInfo,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    maintenance: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<&'a str>,
 }
 
 fn read(path: &Path) -> Result<Bytes, Failure> {
@@ -212,8 +231,9 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
     let json = admin.json;
     let client = admin.any().await?;
     if json {
-        let mut list = serde_json::to_value(await_response(&client, client.list()).await?)?;
-        if let Some(system) = await_response(&client, client.system_channel()).await? {
+        let found = await_response(&client, client.list()).await?;
+        let mut list = serde_json::json!({"channels": found.channels});
+        if let Some(system) = found.system_channel {
             list["systemChannel"] = serde_json::to_value(system)?;
         }
         return output::json(&list);
@@ -320,14 +340,9 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
-    let retention = Retention::of(info).map(prune::describe).unwrap_or_default();
-    let mode = info
-        .more
-        .contains_key(MAINTENANCE)
-        .then(|| IN_MAINTENANCE.to_owned());
+    let retention = info.retention.clone().map(prune::describe).unwrap_or_default();
     let details = cluster.iter().chain(missing).chain(problem).chain(reason);
     details
-        .chain(&mode)
         .chain(&retention)
         .try_for_each(|what| output::line(format!("  {what}")))
 }
@@ -353,7 +368,7 @@ fn describe(consensus: &Consensus) -> String {
         ),
     };
     let numbers = |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-    // Scripts based on the 0.1.0 manual search for `this is 4 of` and `active: 1 2 3`.
+    // The manual shows `this is 4 of` and `active: 1 2 3`.
     let mut text = format!(
         "{kind} member {id} (this is {id} of {}), {leads}",
         numbers(members)

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use client::ConnectionFile;
-use client::connection::Address;
-use client::participation::AdminClient;
-use client::retention::{PruneClient, PruneReport, PruneRequest, Retention, parse_age};
+use client::retention::{PruneClient, PruneRequest, parse_age};
 use jiff::Timestamp;
 use protos::ChannelId;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::participation::{AdminClient, PruneReport, Retention};
 
 use super::arguments::{AdminArgs, ChannelArgs};
 use crate::arguments::duration;
@@ -122,7 +122,10 @@ impl Args {
                 .as_slice(),
         );
         if json {
-            return output::json(&report);
+            // Only a single response can be unfinished.
+            let mut fields = serde_json::to_value(&report)?;
+            fields.as_object_mut().map(|fields| fields.remove("unfinished"));
+            return output::json(&fields);
         }
         output::line(format!("{channel} at {address}: {}", summary(&report, request)))?;
         let notes = [Some(cut_off), consequence(&report, request), report.held_back];

@@ -4,9 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
-use client::participation::{AdminClient, AdminError};
 use configtx::Bundle;
 use configtx::validator::consenters::entries;
 use prost::Message as _;
@@ -14,6 +12,8 @@ use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::status::Condition;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
+use sdk::ConnectionFile;
+use sdk::participation::{AdminClient, AdminError};
 
 use super::{Failure, print_info};
 use crate::config::Preflight;

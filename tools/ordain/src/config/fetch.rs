@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use client::json;
 use prost::Message as _;
 
 use super::file;
@@ -59,7 +58,7 @@ impl Args {
         let content = match self.format {
             Format::Protobuf => bytes.to_vec(),
             Format::Json => {
-                let text = json::decode(kind, &bytes, json::Options::default());
+                let text = protojson::decode(kind, &bytes, protojson::Options::default());
                 text.map_err(Failure::new)?.into_bytes()
             }
         };

@@ -5,7 +5,6 @@ use std::path::Path;
 use bytes::Bytes;
 use client::config_edit::organisation::Part;
 use client::config_update::UpdateEnvelope;
-use client::json;
 use configtx::config_block::ConfigBlock;
 use configtx::{Bundle, keys, tree};
 use prost::Message as _;
@@ -39,11 +38,13 @@ pub(super) fn parse_config(path: &Path, bytes: Bytes) -> Result<ConfigFile, Fail
     let failed = |what: &str, error: &dyn std::fmt::Display| {
         Failure::new(format!("{} is not a valid {what}: {error}", path.display()))
     };
-    // A block may begin like JSON, but it has hashes, which are not valid UTF-8.
-    let text = files::text(&bytes).ok();
-    let json = text.filter(|text| text.trim_start().starts_with('{'));
-    if let Some(text) = json {
-        let encoded = json::encode("common.Config", &text, json::Options::default());
+    // A block may begin like JSON, with a line feed, but it has hashes, which are not valid UTF-8.
+    if bytes.trim_ascii_start().starts_with(b"{")
+        && let text = input::text::decode(&bytes)
+        && (text.is_ok() || bytes.first() != Some(&BLOCK_BEGIN))
+    {
+        let text = text.map_err(|error| failed("JSON config", &error))?;
+        let encoded = protojson::encode("common.Config", &text, protojson::Options::default());
         let encoded = encoded.map_err(|error| failed("JSON config", &error))?;
         return decode(&encoded[..]).map_err(|error| failed("config", &error));
     }
@@ -64,7 +65,7 @@ pub(super) fn bundle(path: &Path, channel: &ChannelId) -> Result<Bundle, Failure
         .map_err(|error| Failure::new(format!("{} is not a valid config: {error}", path.display())))
 }
 
-fn decode(bytes: &[u8]) -> Result<ConfigFile, prost::DecodeError> {
+fn decode(bytes: &[u8]) -> Result<ConfigFile, protos::limits::BoundedDecodeError> {
     configtx::limits::check_config(bytes)?;
     Ok(ConfigFile {
         config: Config::decode(bytes)?,
@@ -82,7 +83,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
         ))
     };
     let group = files::read_text(path)?;
-    serde_json::from_str::<serde::de::IgnoredAny>(&group).map_err(|error| failed(&error))?;
+    input::json::parse::<serde::de::IgnoredAny>(&group).map_err(|error| failed(&error))?;
     let parent = match part {
         Part::Orderer => keys::ORDERER,
         Part::Application => keys::APPLICATION,
@@ -90,7 +91,7 @@ pub(super) fn organisation(path: &Path, part: Part) -> Result<ConfigGroup, Failu
     // How a value is decoded depends on the position of its group.
     let config =
         format!(r#"{{"channel_group":{{"groups":{{"{parent}":{{"groups":{{"{NAME}":{group}}}}}}}}}}}"#);
-    let encoded = json::encode("common.Config", &config, json::Options::default());
+    let encoded = protojson::encode("common.Config", &config, protojson::Options::default());
     let config =
         Config::decode(&encoded.map_err(|error| failed(&error))?[..]).map_err(|error| failed(&error))?;
     let root = config.channel_group.unwrap_or_default();
@@ -158,11 +159,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("org.json");
         for (part, kind) in [
-            (Part::Orderer, json::Organisation::Orderer),
-            (Part::Application, json::Organisation::Application),
+            (Part::Orderer, protojson::Organisation::Orderer),
+            (Part::Application, protojson::Organisation::Application),
         ] {
             let group = organisation_group(part, &org, &mut Vec::new()).unwrap();
-            let text = json::group(&group, kind).unwrap();
+            let text = protojson::group(&group, kind).unwrap();
             for saved in [format!("\u{feff}{text}"), text] {
                 fs::write(&path, saved).unwrap();
                 assert_eq!(organisation(&path, part).unwrap(), group);

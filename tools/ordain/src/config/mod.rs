@@ -120,7 +120,7 @@ enum Action {
     SetBatch(Task<edits::SetBatch>),
     /// Change Raft or BFT options, such as timeouts.
     ///
-    /// Run ordain config fetch to see all options, under `ConsensusType`. Members that run Fabric or Ordain 0.2.0 apply
+    /// Run ordain config fetch to see all options, under `ConsensusType`. Members that run Fabric apply
     /// new Raft options only after a restart.
     #[command(after_long_help = "Examples:
   ordain config set-options leader_heartbeat_timeout=3s request_pool_size=5000 -c connection.json --sign-as admin/msp

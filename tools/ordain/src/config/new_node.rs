@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use client::config_edit::bft_consenter;
 use client::config_edit::consenter::{TlsCertificates, add_node};
-use client::connection::Address;
 use client::crypto::{ManifestOrg, OrgPaths};
-use client::participation::AdminClient;
+use sdk::connection::Address;
+use sdk::participation::AdminClient;
 
 use super::file;
 use super::preflight::Preflight;
@@ -83,7 +83,7 @@ impl NewNode {
         let tls = TlsCertificates::of_der(&shown);
         let paths: OrgPaths = self.organisation.paths(&self.crypto);
         let is_shown = |name: &&String| {
-            let own = input::file::read(paths.node_tls(name).join("server.crt"));
+            let own = input::file::read_text_or_binary(paths.node_tls(name).join("server.crt"));
             own.is_ok_and(|own| own.trim_ascii() == tls.server.trim_ascii())
         };
         let Some(name) = self.organisation.nodes.iter().find(is_shown) else {

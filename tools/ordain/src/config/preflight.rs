@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
 use client::lockout::{Impact, ineffective_revocation};
@@ -13,6 +12,7 @@ use configtx::{Bundle, StructureError};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Config, ConfigUpdate};
+use sdk::ConnectionFile;
 
 use super::verdict::{self, Usage};
 use crate::connect::tls_for;
@@ -102,7 +102,7 @@ impl Preflight {
         let written = ConfigUpdate::decode(update.config_update().clone())?.write_set;
         impact
             .warnings
-            .extend(peers::capability_warnings(None, written.as_ref()));
+            .extend(peers::warnings_without_config(written.as_ref()));
         self.decide(update.channel(), &impact)
     }
 

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use client::config_update::UpdateEnvelope;
-use client::connection_file::ConnectionFile;
-use client::deliver::DeliverService;
 use configtx::{Bundle, forced_recovery, validator};
 use futures::future::join_all;
 use prost::Message as _;
 use protos::wire::common::BlockData;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::BlockSource;
+use sdk::connection_file::ConnectionFile;
+use sdk::deliver::DeliverService;
 
 use super::file;
 use super::review::Current;

@@ -1,6 +1,6 @@
 //! `ordain config fetch --refresh`
 
-use client::ConnectionFile;
+use sdk::ConnectionFile;
 use sdk::connection_profile::ConnectionProfile;
 use serde_json::json;
 

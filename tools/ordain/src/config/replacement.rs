@@ -1,9 +1,9 @@
 //! The checks before a single update replaces or moves a consenter.
 
-use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
+use sdk::connection::Address;
 
 use super::votes::{require_enough_consenters, require_quorum};
 use crate::Failure;

@@ -7,10 +7,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
-use client::connection_file::ConnectionFile;
 use client::{administrators, msp_folder};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
+use sdk::connection_file::ConnectionFile;
 
 use crate::Failure;
 use crate::lookup::administrators::associated;

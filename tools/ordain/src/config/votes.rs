@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::connection::{Address, Target};
-use client::tls::ClientTls;
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
+use sdk::connection::{Address, Target};
+use sdk::tls::ClientTls;
 
 use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};

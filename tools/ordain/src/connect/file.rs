@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, OrdererAddresses};
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, OrdererAddresses};
 
 use crate::Failure;
 

@@ -10,9 +10,9 @@ mod wait;
 use std::path::PathBuf;
 
 use clap::Args;
-use client::connection::Address;
-use client::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses, TlsFiles};
-use client::deliver::DeliverService;
+use sdk::connection::Address;
+use sdk::connection_file::{ConnectionFile, IdentityFiles, OrdererAddresses, TlsFiles};
+use sdk::deliver::DeliverService;
 
 use crate::Failure;
 

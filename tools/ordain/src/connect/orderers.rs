@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use client::connection::Target;
-use client::connection_file::ConnectionFile;
-use client::tls::ClientTls;
 use configtx::Bundle;
 use protos::ChannelId;
 use sdk::SharedHistory;
+use sdk::connection::Target;
+use sdk::connection_file::ConnectionFile;
+use sdk::tls::ClientTls;
 
 use super::Wait;
 use super::silence::is_silent;

@@ -1,6 +1,6 @@
 //! Completes Fabric's connection profiles, which often lack the channel, the orderers or the user.
 
-use client::connection_file::ConnectionFile;
+use sdk::connection_file::ConnectionFile;
 use sdk::connection_profile::ConnectionProfile;
 
 use super::NodeArgs;

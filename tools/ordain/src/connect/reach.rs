@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::fmt::Display;
 use std::time::Duration;
 
-use client::connection::{Address, ConnectError, Connection, Target};
-use client::deliver::DeliverService;
-use client::envelope::EnvelopeSigner;
 use sdk::blocks::{BlockSource, ReadError, Tip};
+use sdk::connection::{Address, ConnectError, Connection, Target};
+use sdk::deliver::DeliverService;
+use sdk::envelope::EnvelopeSigner;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::connection::Target;
-use client::participation::AdminClient;
 use futures::future::join_all;
+use sdk::connection::Target;
+use sdk::participation::AdminClient;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use client::participation::{AdminClient, AdminError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use sdk::participation::{AdminClient, AdminError};
 use tokio::time::{Instant, sleep};
 
 use super::unless_stalled;

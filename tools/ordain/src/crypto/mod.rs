@@ -227,8 +227,10 @@ fn summary(organisations: &[Value]) -> Result<(), Failure> {
 }
 
 fn members(org: &OrgSpec) -> String {
-    let counted = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
-    let (nodes, users) = (counted(org.nodes.len(), "node"), counted(org.users.len(), "user"));
+    let (nodes, users) = (
+        output::counted(org.nodes.len(), "node"),
+        output::counted(org.users.len(), "user"),
+    );
     format!("{nodes}, {users}, 1 administrator")
 }
 

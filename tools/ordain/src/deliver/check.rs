@@ -1,10 +1,10 @@
 //! Verifies delivered blocks, from the genesis block if the connection file names one. Otherwise the first config is
 //! trusted, and the summary reports that.
 
-use client::deliver::{DeliverError, Position};
-use client::verify::{ChainVerifier, VerifyError};
 use configtx::block_verify::verify_unlinked;
 use protos::{BlockNumber, SealedBlock};
+use sdk::deliver::{DeliverError, Position};
+use sdk::verify::{ChainVerifier, VerifyError};
 
 use super::{Failure, Node};
 

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::{BlockSource, Signers};
+use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 
 use crate::arguments::duration;
 use crate::config_block::read_block;

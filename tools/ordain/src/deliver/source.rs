@@ -1,11 +1,9 @@
 //! Reads blocks from any orderer that has them.
 
-use client::Address;
-use client::connection_file::ConnectionFile;
-use client::retention::Retention;
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::Signers;
-use sdk::{Blocks, Client, Error};
+use sdk::connection_file::ConnectionFile;
+use sdk::{Address, Blocks, Client, Error};
 use tokio::time::timeout;
 
 use crate::connect::{ConnectedOrderer, NOTICE_DELAY, Wait, lenient_client};
@@ -123,7 +121,7 @@ async fn first_stored(file: &ConnectionFile) -> Option<u64> {
     let mut firsts = Vec::new();
     for (_, node) in admin_tls::listeners(file).await.ok()? {
         if let Ok(info) = node.info(&channel).await {
-            firsts.extend(Retention::of(&info).map(|retention| retention.first_block));
+            firsts.extend(info.retention.map(|retention| retention.first_block));
         }
     }
     firsts.into_iter().min()

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::ConnectionFile;
 use client::config_change::printable;
-use client::connection_file::IdentityFiles;
 use client::diagnostics::{Code, Finding};
 use configtx::Bundle;
 use configtx::identity::Identity;
+use sdk::ConnectionFile;
+use sdk::connection_file::IdentityFiles;
 
 use crate::lookup::administrators::expected;
 use crate::lookup::channels::msp_groups;

@@ -1,13 +1,13 @@
 //! The findings of `ordain doctor` for published addresses at which peers get no blocks.
 
-use client::ConnectionFile;
 use client::config_change::printable;
-use client::connection::Target;
 use client::diagnostics::{Code, Finding, Severity};
-use client::tls::ClientTls;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use futures::future::join_all;
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::tls::ClientTls;
 use tokio::time::timeout;
 
 use crate::connect::{includes, is_own_node, tls_for};

@@ -1,9 +1,9 @@
 //! The finding of `ordain doctor` for a connection file that depends on a single node.
 
-use client::ConnectionFile;
 use client::diagnostics::{Code, Finding};
 use configtx::Bundle;
 use configtx::validator::consenters::{entries, quorum};
+use sdk::ConnectionFile;
 
 use crate::config_block::is_in_maintenance;
 use crate::connect::{lenient_client, lists};

@@ -1,10 +1,11 @@
 //! Reports a channel whose old blocks remain on only one node.
 
-use client::ConnectionFile;
 use client::diagnostics::{Code, Finding};
 use client::status::ClusterStatus;
 use configtx::Bundle;
 use configtx::validator::consenters::entries;
+use sdk::ConnectionFile;
+use sdk::participation::Relation;
 
 use crate::copies::{Copies, serves_from};
 
@@ -15,7 +16,7 @@ pub(super) async fn finding(
 ) -> Option<Finding> {
     let channel = config.channel_id();
     let reports = status.nodes.iter().filter_map(|node| {
-        let mut infos = node.channels.iter().map(|channel| &channel.said.info);
+        let mut infos = node.channels.iter().map(|channel| &channel.report.info);
         Some((&node.node, infos.find(|info| info.name == channel.as_str())?))
     });
     let pruned = 0..reports
@@ -26,7 +27,7 @@ pub(super) async fn finding(
     let (mut copies, mut consenters) = (Copies::default(), 0);
     for (node, info) in reports {
         copies.add_report(node, info, &pruned);
-        consenters += usize::from(info.consensus_relation == "consenter");
+        consenters += usize::from(info.consensus_relation == Relation::Consenter);
     }
     if let Some(file) = file.filter(|_| copies.holders.len() < 2 && consenters < entries(config).len()) {
         copies.ask_endpoints(file, channel, &pruned, &[]).await;

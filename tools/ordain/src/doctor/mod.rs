@@ -14,12 +14,13 @@ use std::time::SystemTime;
 use client::consenters::RunningNodes;
 use client::diagnostics::throughput::Activity;
 use client::diagnostics::{Code, Diagnosis, Finding, certificates, channel, config, nodes};
-use client::status::{ClusterStatus, EXTERNAL, NodeAccess};
-use client::tls::ClientTls;
-use client::tls::expiry::{ExpiringCertificate, Role, in_configs};
+use client::status::{ClusterStatus, NodeAccess};
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use futures::future::join_all;
+use sdk::readiness::NodeState;
+use sdk::tls::ClientTls;
+use sdk::tls::expiry::{ExpiringCertificate, Role, in_configs};
 
 use crate::connect::Wait;
 use crate::health::{self, by_channel, newest_config};
@@ -62,7 +63,7 @@ impl Args {
         } else {
             output::bytes(diagnosis.text(has_colors()).as_bytes())?;
         }
-        if diagnosis.is_well() {
+        if diagnosis.is_healthy() {
             Ok(())
         } else {
             Err(Failure::problems_found())
@@ -115,7 +116,7 @@ async fn check_channels(
     let mut relied_on = nodes.certificates();
     let signers = file.map(administrators::signers).unwrap_or_default();
     let mut channels = by_channel(&nodes.access, status);
-    if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == EXTERNAL)) {
+    if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == NodeState::External)) {
         channels.entry(file.channel.clone()).or_default();
     }
     for (name, nodes) in channels {
@@ -170,7 +171,11 @@ fn check_own_ca(all: &[ExpiringCertificate], now: SystemTime) -> Option<Finding>
 fn check_system_channel(config: &Bundle, status: &ClusterStatus) -> Option<Finding> {
     let name = config.channel_id().as_str();
     let lacking = status.nodes.iter().filter(|node| {
-        !node.channels.is_empty() && node.channels.iter().all(|channel| channel.said.info.name != name)
+        !node.channels.is_empty()
+            && node
+                .channels
+                .iter()
+                .all(|channel| channel.report.info.name != name)
     });
     let lacking: Vec<_> = lacking.map(|node| node.node.as_str()).collect();
     if !config.has_consortiums() || lacking.is_empty() {

@@ -1,9 +1,9 @@
 //! Warns of the nodes' certificates that no channel config lists. A node itself warns later than `doctor` promises.
 
 use client::diagnostics::{Code, Finding};
-use client::operations::Certificate;
 use client::status::NodeStatus;
-use client::tls::expiry::{Role, WARNING_TIME};
+use sdk::readiness::Certificate;
+use sdk::tls::expiry::{Role, WARNING_TIME};
 
 const DAY_SECONDS: u64 = 86_400;
 

@@ -2,10 +2,10 @@
 
 use std::time::SystemTime;
 
-use client::ConnectionFile;
 use client::diagnostics::{Code, Finding};
-use client::tls::expiry::{ExpiringCertificate, ExpiryWarnings, Role, WARNING_TIME};
 use configtx::Bundle;
+use sdk::ConnectionFile;
+use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, Role, WARNING_TIME};
 
 use crate::organisation::slots::{CaKind, Slot};
 use crate::{ca_chain, organisation};

@@ -8,21 +8,22 @@ use std::process::ExitCode;
 
 use cli::Failure;
 use client::backup::{AppendError, CopyError};
-use client::config_update::{FetchError, WaitError};
+use client::config_update::WaitError;
 use client::configtx_yaml::ConfigtxError;
-use client::connection::ConnectError;
-use client::connection_file::ConnectionFileError;
 use client::crypto::ManifestError;
-use client::deliver::DeliverError;
 use client::genesis::GenesisSpecError;
-use client::json::JsonError;
-use client::load::{LoadError, ReadError};
-use client::msp_folder::{MspFolderError, PKCS11_FILE};
-use client::tls::TlsError;
-use client::verify::VerifyError;
-use client::yaml::{YamlError, YamlFault};
 use devnet::network::NetworkError;
+use load::{LoadError, ReadError};
+use protojson::JsonError;
+use sdk::config_fetch::FetchError;
+use sdk::connection::ConnectError;
+use sdk::connection_file::ConnectionFileError;
+use sdk::deliver::DeliverError;
+use sdk::msp_folder::{MspFolderError, PKCS11_FILE};
+use sdk::tls::TlsError;
+use sdk::verify::VerifyError;
 use transaction_index::FillError;
+use yaml::{YamlError, YamlFault};
 
 use crate::connect::default_file;
 

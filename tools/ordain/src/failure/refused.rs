@@ -1,9 +1,9 @@
 //! Advice for refused envelopes, and for requests that an admin listener refuses.
 
 use cli::Failure;
-use client::broadcast::BroadcastError;
-use client::participation::AdminError;
 use protos::status::{BODY_TOO_LARGE, CHANNEL_EXISTS, ENVELOPE_TOO_LARGE, INVALID_METHOD, MESSAGE_TOO_LARGE};
+use sdk::broadcast::BroadcastError;
+use sdk::participation::AdminError;
 
 use super::unless_certificate_fault;
 

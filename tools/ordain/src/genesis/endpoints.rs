@@ -4,10 +4,10 @@
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use client::connection::Address;
 use client::genesis::{ConsensusSpec, ConsenterSpec, GenesisOrg};
 use client::msp_folder::MspFolder;
 use configtx::identity::{Msp, MspLevel, TlsAuthorities};
+use sdk::connection::Address;
 
 use crate::{Failure, files};
 

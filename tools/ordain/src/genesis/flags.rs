@@ -5,18 +5,18 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use client::ConnectionFile;
-use client::connection::Address;
 use client::crypto::{Manifest, ManifestOrg, OrgKind};
 use client::genesis::{
     BatchSpec, BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec, GenesisOrg, GenesisSpec,
     GenesisSpecError, ReadProfile,
 };
-use client::msp_folder::signing_identity;
 use devnet::arguments::ChannelCapability;
 use devnet::network::connection_file;
 use devnet::shell;
 use protos::ChannelId;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::msp_folder::signing_identity;
 
 use super::endpoints::{self, Endpoint};
 use crate::arguments::duration;

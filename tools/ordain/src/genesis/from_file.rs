@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use client::config_update::UpdateEnvelope;
 use client::configtx_yaml::{ConfigtxFile, Source, find};
 use client::genesis::ReadProfile;
-use client::json;
 use configtx::genesis::channel_group;
 use configtx::system::request;
 use protos::ChannelId;
@@ -88,7 +87,7 @@ impl FileArgs {
     pub(super) fn print(&self, organization: &str) -> Result<(), Failure> {
         let described = self.read()?.organization(organization)?;
         output::warn(&described.warnings);
-        let text = json::group(&described.group, described.kind);
+        let text = protojson::group(&described.group, described.kind);
         let text = text.map_err(|error| Failure::new(format!("organisation {organization}: {error}")))?;
         output::json_text(&text)
     }

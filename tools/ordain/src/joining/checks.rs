@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::ConnectionFile;
 use client::config_change::facts::plain;
-use client::config_update::newest_config;
-use client::connection::Target;
 use client::consenters::RunningNodes;
-use client::envelope::EnvelopeSigner;
-use client::participation::AdminClient;
 use configtx::consensus_metadata::SOLO;
 use configtx::validator::consenters::{address, count_valid, entries, identity_faults, quorum};
 use configtx::{Bundle, known_good};
 use protos::ChannelId;
 use protos::wire::common::Block;
+use sdk::ConnectionFile;
+use sdk::config_fetch::newest_config;
+use sdk::connection::Target;
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use crate::connect::{lists, tls_for};

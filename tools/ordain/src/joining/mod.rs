@@ -5,10 +5,10 @@ pub(crate) mod second_chain;
 
 use std::path::PathBuf;
 
-use client::ConnectionFile;
 use client::genesis::write_block;
-use client::participation::{AdminClient, AdminError, BlockChoice};
 use protos::{ChannelId, SealedBlock};
+use sdk::ConnectionFile;
+use sdk::participation::{AdminClient, AdminError, BlockChoice, Relation};
 
 use crate::config_block::read_block;
 use crate::connect::await_response;
@@ -111,7 +111,7 @@ pub(crate) async fn survey(
         };
         let (existing, new) = (info(source).await?, info(channel).await?);
         nodes.push(Node {
-            is_consenter: existing.is_some_and(|info| info.consensus_relation == "consenter"),
+            is_consenter: existing.is_some_and(|info| info.consensus_relation == Relation::Consenter),
             has_joined: new.is_some(),
             address,
             admin,

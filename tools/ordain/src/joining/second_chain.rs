@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::ConnectionFile;
-use client::connection::Target;
-use client::deliver::Position;
-use client::participation::AdminClient;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries, quorum};
 use futures::future::join_all;
 use protos::SealedBlock;
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::deliver::Position;
+use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};

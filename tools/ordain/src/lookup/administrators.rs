@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use client::ConnectionFile;
 use client::administrators::{self, manifest_entry, of_nodes};
-use client::connection::Address;
-use client::connection_file::IdentityFiles;
 use configtx::Bundle;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::connection_file::IdentityFiles;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

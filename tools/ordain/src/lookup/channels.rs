@@ -1,15 +1,15 @@
 //! Queries the operator's nodes for their channels, and finds an organisation's MSPs in a channel, including the
 //! consortiums of a system channel.
 
-use client::ConnectionFile;
-use client::connection::Target;
-use client::participation::{AdminClient, BlockChoice};
 use configtx::Bundle;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::participation::{AdminClient, BlockChoice};
 use tokio::time::timeout;
 
 use super::LOOKUP_TIMEOUT;

@@ -1,10 +1,10 @@
 //! Reads the earlier configs of a channel.
 
-use client::connection::Connection;
-use client::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
-use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
 use protos::{BlockNumber, SealedBlock};
+use sdk::connection::Connection;
+use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
+use sdk::envelope::EnvelopeSigner;
 
 use super::LOOKUP_TIMEOUT;
 use super::session::Session;

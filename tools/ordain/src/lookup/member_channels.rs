@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::connection::Target;
-use client::connection_file::IdentityFiles;
-use client::deliver::{DeliverError, DeliverService};
-use client::participation::AdminClient;
 use client::status::is_in_maintenance;
-use client::tls::ClientTls;
 use configtx::Bundle;
 use futures::future::join_all;
 use protos::ChannelId;
+use sdk::ConnectionFile;
 use sdk::blocks::{BlockSource, ReadError};
+use sdk::connection::Target;
+use sdk::connection_file::IdentityFiles;
+use sdk::deliver::{DeliverError, DeliverService};
+use sdk::participation::AdminClient;
+use sdk::tls::ClientTls;
 use tokio::time::{Instant, timeout_at};
 
 use super::administrators::associated;

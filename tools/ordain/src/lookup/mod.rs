@@ -19,7 +19,7 @@ pub(crate) mod verified_config;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::ConnectionFile;
+use sdk::ConnectionFile;
 
 /// How long to wait for the nodes. After that, a busy network looks like an unreachable one.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,15 +4,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::administrators;
-use client::config_update::{FetchedConfig, newest_config};
-use client::connection::{Address, Connection, Target};
-use client::connection_file::{ConnectionFile, OrdererAddresses};
-use client::envelope::EnvelopeSigner;
-use client::participation::{AdminClient, AdminError, ChannelInfo};
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use configtx::maintenance;
 use protos::{ChannelId, SealedBlock};
+use sdk::config_fetch::{FetchedConfig, newest_config};
+use sdk::connection::{Address, Connection, Target};
+use sdk::connection_file::{ConnectionFile, OrdererAddresses};
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, AdminError, ChannelInfo, Status};
 use tokio::time::timeout;
 
 use super::LOOKUP_TIMEOUT;
@@ -48,7 +48,7 @@ impl Progress {
 
     fn from_info(info: &ChannelInfo, newest: u64) -> Self {
         let is_near = info.height.saturating_add(LAG_TOLERANCE) > newest;
-        if is_near && info.status == "active" {
+        if is_near && info.status == Status::Active {
             return Self::Follows;
         }
         let reason = info.reason.as_ref().map(|reason| format!(" ({reason})"));

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Address;
-use client::connection_file::{ConnectionFile, OrdererAddresses};
 use client::diagnostics::channel::authorities;
 use client::diagnostics::dial::dial;
 use configtx::Bundle;
 use configtx::block_verify::verify_content;
 use configtx::validator::consenters::entries;
 use protos::SealedBlock;
+use sdk::Address;
+use sdk::connection_file::{ConnectionFile, OrdererAddresses};
 
 use super::genesis_path;
 use crate::config_block::config_in_block;
@@ -165,7 +165,7 @@ async fn ask_endpoints(config: &Bundle, mut file: ConnectionFile) -> Option<Seal
 
 /// Whether some of the nodes respond, but none with a certificate that `config` accepts.
 async fn are_untrusted(addresses: &[String], config: &Bundle, file: &ConnectionFile) -> bool {
-    let Some(Ok(tls)) = file.tls.as_ref().map(client::connection_file::TlsFiles::load) else {
+    let Some(Ok(tls)) = file.tls.as_ref().map(sdk::connection_file::TlsFiles::load) else {
         return false;
     };
     let checks = addresses.iter().map(|address| {

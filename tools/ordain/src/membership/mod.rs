@@ -4,12 +4,12 @@ mod watch;
 
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::participation::AdminClient;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use protos::{BlockNumber, ChannelId};
+use sdk::ConnectionFile;
+use sdk::participation::AdminClient;
 
 use crate::connect::{includes, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node};

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::ConnectionFile;
-use client::connection::{Address, Target};
-use client::envelope::EnvelopeSigner;
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries, quorum};
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
+use sdk::connection::{Address, Target};
+use sdk::envelope::EnvelopeSigner;
 use tokio::time::timeout;
 
 use crate::Failure;
@@ -265,14 +265,14 @@ impl Watch {
             .of_node(&self.address)
             .or_else(|| reports.of_member_at(former))
         {
-            Some(own) => self.refuse_older_node(own),
+            Some(own) => self.refuse_unconfirmable_node(own),
             None => Err(self.unconfirmable(&NoVote::NoReport, "list the node's admin listener")),
         }
     }
 
-    fn refuse_older_node(&self, own: &Report) -> Result<(), Failure> {
+    fn refuse_unconfirmable_node(&self, own: &Report) -> Result<(), Failure> {
         if never_reports_callers(own) {
-            return Err(self.unconfirmable(&NoVote::UnknownCallers, "upgrade the node"));
+            return Err(self.unconfirmable(&NoVote::UnknownCallers, "run Ordain on the node"));
         }
         Ok(())
     }
@@ -298,7 +298,7 @@ impl Watch {
         let address = &self.address;
         let callers = if entries(config).len() > 1 {
             if let Some(own) = self.survey.reports().await.of_node(address) {
-                self.refuse_older_node(own)?;
+                self.refuse_unconfirmable_node(own)?;
             }
             Callers::AllActive
         } else {

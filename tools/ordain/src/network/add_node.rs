@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use client::ConnectionFile;
-use client::connection::Address;
-use client::connection_file::{OrdererAddresses, TlsFiles};
 use client::crypto::{Manifest, ManifestOrg};
 use devnet::network::{self, Issuer, NodeSpec, connection_file, is_local};
 use devnet::shell;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::connection_file::{OrdererAddresses, TlsFiles};
 use tokio::net::TcpStream;
 
 use super::nodes::{Ports, another};

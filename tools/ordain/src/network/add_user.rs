@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::ConnectionFile;
-use client::connection::Address;
-use client::connection_file::{IdentityFiles, TlsFiles};
 use client::crypto::OrgKind;
 use client::crypto::profile::Request;
 use configtx::identity::Certificate;
 use devnet::network::{connection_file, is_local};
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::connection_file::{IdentityFiles, TlsFiles};
 use serde_json::json;
 
 use crate::lookup::administrators::await_admission;

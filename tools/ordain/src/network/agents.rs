@@ -4,10 +4,10 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
-use client::connection::Address;
 use client::crypto::{OrgKind, OrgPaths};
 use devnet::network::{self, AgentSpec, NetworkSpec, Organisation, connection_file, is_local};
 use devnet::program;
+use sdk::connection::Address;
 
 use super::Failure;
 use super::nodes::Ports;

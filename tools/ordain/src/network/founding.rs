@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use client::config_change::changes;
 use client::config_change::tree::Tree;
-use client::connection::Address;
 use client::genesis::{BatchSpec, Member, assemble};
-use client::participation::{AdminError, BlockChoice};
 use configtx::Bundle;
 use configtx::validator::consenters::{entries, quorum};
 use devnet::arguments::ClusterConsensus;
 use devnet::network::{BATCH_TIMEOUT, connection_file, genesis_file, is_local};
 use protos::block::Hash;
 use protos::{ChannelId, SealedBlock};
+use sdk::connection::Address;
+use sdk::participation::{AdminError, BlockChoice};
 use serde_json::json;
 
 use super::DEFAULT_CHANNEL;
@@ -191,7 +191,7 @@ impl Join {
     fn verify_founders(&self, given: &SealedBlock, directory: &Directory) -> Result<SealedBlock, Failure> {
         let members = founders(directory, &self.members)?;
         let expected = self.terms.block(&members)?;
-        if given.bytes() != expected.bytes() && !self.terms.is_from_0_4(given, &members) {
+        if given.bytes() != expected.bytes() && !self.terms.has_wide_writers(given, &members) {
             let difference = difference(&config_in_block(&expected)?, given);
             return Err(Failure::new(format!(
                 "{} does not match the member files, so no node was joined: {}",
@@ -231,12 +231,17 @@ fn batch() -> BatchSpec {
 
 impl Terms {
     /// Also warns about the wider policies of such a block.
-    fn is_from_0_4(&self, given: &SealedBlock, members: &[Member]) -> bool {
-        let old = client::genesis::assemble_as_in_0_4(&self.channel, self.consensus.into(), batch(), members);
+    fn has_wide_writers(&self, given: &SealedBlock, members: &[Member]) -> bool {
+        let old = client::genesis::assemble_with_wide_writers(
+            &self.channel,
+            self.consensus.into(),
+            batch(),
+            members,
+        );
         let is_same =
             old.is_ok_and(|old| SealedBlock::seal(&old).is_ok_and(|old| old.bytes() == given.bytes()));
         if is_same {
-            let warning = "the block has the wider Writers policies of ordain 0.4.0; once the channel runs, ordain \
+            let warning = "the block's Writers policies are wider than needed; once the channel runs, ordain \
                            doctor prints the commands that narrow them";
             warn(&[warning.to_owned()]);
         }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use client::connection::Address;
-use client::connection_file::OrdererAddresses;
-use client::tls::{holds_for, names};
 use devnet::network::{self, NodeSpec, connection_file};
 use devnet::shell;
 use protos::wire::common::Consenter;
+use sdk::connection::Address;
+use sdk::connection_file::OrdererAddresses;
+use sdk::tls::{holds_for, names};
 
 use super::nodes::{Ports, another, is_derived, is_on_host};
 use crate::config::check_move;

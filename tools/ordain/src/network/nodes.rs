@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 
-use client::connection::Address;
-use client::{ConnectionFile, HostPort};
 use devnet::network::{NodeSpec, connection_file, is_local};
 use devnet::ports::is_free;
+use sdk::connection::Address;
+use sdk::{ConnectionFile, HostPort};
 
 use crate::Failure;
 use crate::connect::is_same_address;

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use client::ConnectionFile;
-use client::connection_file::IdentityFiles;
 use client::crypto::OrgKind;
 use client::crypto::revocation::RevocationList;
 use configtx::identity::Certificate;
 use devnet::settings::ADMINISTRATORS;
+use sdk::ConnectionFile;
+use sdk::connection_file::IdentityFiles;
 
 use super::issued::Pool;
 use super::revoked::is_listed;

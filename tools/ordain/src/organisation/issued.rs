@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use client::connection::Address;
 use client::crypto::node_ous_yaml;
 use client::genesis::Member;
 use configtx::Bundle;
 use configtx::identity::{Certificate, TlsAuthorities};
 use jiff::Timestamp;
+use sdk::connection::Address;
 
 use super::revoked::is_listed;
 use super::slots::{CaKind, KEY_MODE, Slot, entries, public_key, remove, write};
@@ -198,7 +198,7 @@ impl Issued<'_> {
 
     /// A name may be dropped on purpose, so this only warns.
     fn warn_about_lost_hosts(&self) -> Result<(), Failure> {
-        let hosts = |one: &Certificate| client::tls::names::hosts(&one.der().to_vec().into());
+        let hosts = |one: &Certificate| sdk::tls::names::hosts(&one.der().to_vec().into());
         let kept = hosts(&self.certificate);
         let installed = self.slot.installed()?.filter(|_| self.slot.ca == CaKind::Tls);
         let mut lost = installed.map_or_else(Vec::new, |old| hosts(&old));

@@ -13,13 +13,13 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::ConnectionFile;
-use client::connection::Address;
-use client::connection_file::OrdererAddresses;
 use client::crypto::{Manifest, ManifestOrg, OrgKind, OrgPaths};
 use client::genesis::{Member, MemberNode};
 use configtx::identity::Certificate;
 use devnet::network::connection_file;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::connection_file::OrdererAddresses;
 
 use crate::config_block::fingerprint;
 use crate::connect::{is_same_address, own_nodes};
@@ -251,9 +251,7 @@ pub(crate) fn check_links(root: &Path) -> Result<(), Failure> {
 
 /// Reads and validates another organisation's member file.
 pub(crate) fn read_member(path: &Path) -> Result<Member, Failure> {
-    let content = files::read(path)?;
-    let member = files::text(&content).and_then(|text| Ok(Member::from_json(&text)?));
-    member.map_err(|error| {
+    Member::from_json(&files::read_text(path)?).map_err(|error| {
         Failure::new(format!("{} is not a valid member file: {error}", path.display()))
             .hint("ask the organisation for the file MSPID.json that ordain network export writes")
     })

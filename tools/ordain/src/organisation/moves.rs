@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
-use client::connection::Address;
 use devnet::network::is_local;
+use sdk::connection::Address;
 use serde::{Deserialize, Serialize};
 
 use super::Directory;
@@ -20,7 +20,7 @@ pub(crate) struct Move {
     /// The node's earlier addresses in the connection file. A corrected move has several.
     pub(crate) from: Vec<String>,
     pub(crate) to: String,
-    /// Version 0.5.0 has left only the old entry. `from` then has all entries without an admin listener.
+    /// The connection file has only the old entry, without a record of the move. `from` then has all entries without an admin listener.
     #[serde(skip)]
     pub(crate) is_inferred: bool,
 }
@@ -72,7 +72,7 @@ impl Directory {
         if !file.exists() {
             return Ok(None);
         }
-        serde_json::from_str(&files::read_text(&file)?).map_err(|error| {
+        input::json::parse(&files::read_text(&file)?).map_err(|error| {
             Failure::new(format!("cannot parse {}: {error}", file.display()))
                 .hint("delete the file; ordain config update-member --add completes a pending move")
         })

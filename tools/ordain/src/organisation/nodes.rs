@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use client::ConnectionFile;
-use client::connection::Address;
-use client::connection_file::OrdererAddresses;
-use client::tls::holds_for;
 use configtx::Bundle;
 use configtx::identity::Certificate;
+use sdk::ConnectionFile;
+use sdk::connection::Address;
+use sdk::connection_file::OrdererAddresses;
+use sdk::tls::holds_for;
 
 use super::{Directory, PUBLIC_MODE};
 use crate::connect::{includes, own_nodes};

@@ -139,7 +139,7 @@ impl Directory {
 
     fn grant(&self, name: &str, file: &Path) -> Result<Grant, Failure> {
         if file.exists() {
-            return serde_json::from_str(&files::read_text(file)?)
+            return input::json::parse(&files::read_text(file)?)
                 .map_err(|error| Failure::new(format!("cannot parse {}: {error}", file.display())));
         }
         let role = if name == self.paths.admin_name() {

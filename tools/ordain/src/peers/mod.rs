@@ -1,15 +1,19 @@
 //! The effect of a config update on Fabric's peers. A peer that reaches no consenter, or lacks a capability, cannot
-//! fetch the update that would correct that.
+//! fetch the update that would correct that, and no update restores private data that has expired.
+
+use std::time::Duration;
 
 use client::config_change::facts::plain;
 use client::lockout::Impact;
 use client::removal::tls_issuer;
+use configtx::duration::GoDuration;
 use configtx::identity::Certificate;
 use configtx::organization::OrdererOrg;
 use configtx::validator::consenters::{address, entries};
-use configtx::{Bundle, keys};
+use configtx::{Bundle, bft, keys};
 use prost::Message as _;
 use protos::wire::common::{Capabilities, ConfigGroup};
+use protos::wire::orderer::BatchTimeout;
 
 use crate::connect::is_same_address;
 
@@ -24,6 +28,11 @@ const APPLICATION_CAPABILITIES: [&str; 8] = [
     "V2_0",
     "V2_5",
 ];
+
+/// The cost of a shorter batch timeout.
+const MORE_BLOCKS: &str = "Fabric peers on this channel get more blocks. Private data with a blockToLive then expires sooner, \
+    which cannot be undone, and a slow peer falls behind. First ask every organisation what it counts in blocks, and keep at \
+    least twice the slowest peer's time for a block: docs/operating/migrate-tune.md#choose-the-batch-timeout";
 
 /// The addresses at which a config lets peers look for blocks, and its consenters' addresses.
 struct Addresses {
@@ -220,6 +229,41 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
     impact
         .warnings
         .extend(capability_warnings(before, new.config().channel_group.as_ref()));
+    impact.warnings.extend(batch_timeout_warning(current, new));
+}
+
+/// Returns the warnings that the write set of an update justifies without the current config.
+pub(crate) fn warnings_without_config(written: Option<&ConfigGroup>) -> Vec<String> {
+    let mut warnings = capability_warnings(None, written);
+    let value = written.and_then(|root| root.groups.get(keys::ORDERER)?.values.get(keys::BATCH_TIMEOUT));
+    // An unchanged value is empty in a write set, and therefore does not parse.
+    let timeout = value.and_then(|value| {
+        let text = BatchTimeout::decode(value.value.clone()).ok()?.timeout;
+        text.parse::<GoDuration>().ok()
+    });
+    warnings.extend(timeout.map(|timeout| {
+        format!("the update sets BatchTimeout to {timeout}. If that is lower than before, any {MORE_BLOCKS}")
+    }));
+    warnings
+}
+
+/// Returns the setting that limits the rate of blocks that are not full, and its value.
+fn batch_timeout(config: &Bundle) -> Option<(&'static str, Duration)> {
+    let orderer = config.orderer();
+    if !orderer.is_bft() {
+        return Some((keys::BATCH_TIMEOUT, orderer.batch_timeout));
+    }
+    let options = bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size).ok()?;
+    let interval: GoDuration = options.request_batch_max_interval.parse().ok()?;
+    Some(("RequestBatchMaxInterval", interval.to_std()?))
+}
+
+fn batch_timeout_warning(current: &Bundle, new: &Bundle) -> Option<String> {
+    let ((_, before), (name, after)) = (batch_timeout(current)?, batch_timeout(new)?);
+    (after < before).then(|| {
+        let [before, after] = [before, after].map(GoDuration::from_std);
+        format!("the batch timeout ({name}) falls from {before} to {after}, so any {MORE_BLOCKS}")
+    })
 }
 
 /// Warns if the steps of a plan together take all addresses from the peers, although each step leaves them one.
@@ -234,7 +278,7 @@ pub(crate) fn plan_warning(first: &Bundle, last: &Bundle) -> Option<String> {
 }
 
 /// Warns about the capabilities for peers that the root group `after` raises. It may be the write set of an update.
-pub(crate) fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>) -> Vec<String> {
+fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (level, child) in [("channel", None), ("application", Some(keys::APPLICATION))] {
         let (old, mut added) = (capabilities(before, child), capabilities(after, child));

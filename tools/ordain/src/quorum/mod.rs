@@ -14,7 +14,7 @@ pub(crate) mod stop;
 pub(crate) mod testing;
 pub(crate) mod vote;
 
-use reports::{Activity, Report, Reports, View};
+use reports::{Activity, ActivityIn, Report, Reports};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoQuorum {
@@ -38,13 +38,18 @@ impl NoQuorum {
 /// A BFT member lists only its own contacts, so a member that it misses may still vote with the others. One view with a
 /// quorum is therefore enough, if it does not rely on a member whose own view lacks one. The leader's view cannot be
 /// overruled, because only the members that it hears participate.
-fn remains(reports: &Reports, view: View, kept: &[Option<u64>], needed: usize) -> Result<(), NoQuorum> {
+fn remains(
+    reports: &Reports,
+    activity_in: ActivityIn,
+    kept: &[Option<u64>],
+    needed: usize,
+) -> Result<(), NoQuorum> {
     let has_quorum = |witness: &Report, isolated: &[u64]| {
         let activity = |id| {
             if reports.has_failed(id) || isolated.contains(&id) {
                 return Activity::Inactive;
             }
-            view(witness, id)
+            activity_in(witness, id)
         };
         count(reports, activity, kept, needed).is_ok()
     };
@@ -56,7 +61,7 @@ fn remains(reports: &Reports, view: View, kept: &[Option<u64>], needed: usize) -
     if !is_leader_isolated && bft().any(|(witness, _)| has_quorum(witness, &isolated)) {
         return Ok(());
     }
-    count(reports, |id| reports.activity(view, id), kept, needed)
+    count(reports, |id| reports.activity(activity_in, id), kept, needed)
 }
 
 fn count(

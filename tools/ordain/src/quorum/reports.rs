@@ -3,8 +3,7 @@
 //! One member's report is enough, because it lists the active members. That list can be an election timeout old, and
 //! can include members that respond but do not vote, so the reports of further nodes correct it.
 
-use client::participation::{ChannelInfo, Consensus};
-use serde::Deserialize as _;
+use sdk::participation::{ChannelInfo, Consensus, Relation};
 
 use crate::connect::is_same_address;
 
@@ -29,10 +28,10 @@ impl Role {
         let reason = cluster_error.or_else(|| info.reason.clone());
         let reason =
             reason.unwrap_or_else(|| format!("it is a {} ({})", info.consensus_relation, info.status));
-        match info.consensus_relation.as_str() {
+        match info.consensus_relation {
             _ if info.is_ordering() => Self::Voter,
-            "consenter" => Self::Stalled(reason),
-            "config-tracker" => Self::Tracker,
+            Relation::Consenter => Self::Stalled(reason),
+            Relation::ConfigTracker => Self::Tracker,
             _ => Self::Follower(reason),
         }
     }
@@ -78,9 +77,9 @@ impl Report {
         self.info.as_ref().map_or(0, |info| info.height)
     }
 
-    /// Returns the members that are connected to the node at its address in the config. Version 0.5.0 omits them.
+    /// Returns the members that are connected to the node at its address in the config. Fabric omits them.
     pub(super) fn reached_by(&self) -> Option<Vec<u64>> {
-        Vec::deserialize(self.info.as_ref()?.more.get("reachedBy")?).ok()
+        self.info.as_ref()?.reached_by.clone()
     }
 
     /// Whether the node's own config lists it at `address`.
@@ -109,7 +108,7 @@ pub(super) enum Activity {
 }
 
 /// Finds a member's activity in one node's report.
-pub(super) type View = fn(&Report, u64) -> Activity;
+pub(super) type ActivityIn = fn(&Report, u64) -> Activity;
 
 pub(super) fn listed(report: &Report, member: u64) -> Activity {
     let Some(cluster) = report.cluster() else {
@@ -211,7 +210,7 @@ impl Reports {
     }
 
     /// A member is active if all witnesses list it as active, and it does not report a failure itself.
-    pub(super) fn activity(&self, view: View, member: u64) -> Activity {
+    pub(super) fn activity(&self, activity_in: ActivityIn, member: u64) -> Activity {
         let knowing = self
             .witnesses()
             .filter(|(_, cluster)| cluster.members.contains(&member));
@@ -220,7 +219,7 @@ impl Reports {
         };
         // A node that lacks the member only because it lags has no say.
         let current = self.witnesses().filter(|(report, _)| report.height() >= height);
-        let listed: Vec<_> = current.map(|(report, _)| view(report, member)).collect();
+        let listed: Vec<_> = current.map(|(report, _)| activity_in(report, member)).collect();
         if self.has_failed(member) || listed.contains(&Activity::Inactive) {
             Activity::Inactive
         } else if listed.contains(&Activity::Unknown) {

@@ -1,14 +1,18 @@
 //! Reports for tests. In a string of members, each digit is an ID, and member N has the address `o:N`.
 
 use client::status::{ChannelStatus, NodeStatus};
+use sdk::readiness::NodeState;
 use serde_json::json;
 
 use super::reports::{Report, Role};
 
 pub(super) const RAFT: &str = "etcdraft";
 
-fn ids(digits: &str) -> Vec<u32> {
-    digits.chars().map(|digit| digit.to_digit(10).unwrap()).collect()
+fn ids(digits: &str) -> Vec<u64> {
+    digits
+        .chars()
+        .map(|digit| digit.to_digit(10).unwrap().into())
+        .collect()
 }
 
 pub(super) fn addresses(digits: &str) -> Vec<String> {
@@ -34,8 +38,7 @@ pub(super) fn member(id: u64, kind: &str, members: &str, leader: u64, active: &s
 
 impl Report {
     pub(super) fn with_callers(mut self, members: Option<&str>) -> Self {
-        let more = &mut self.info.as_mut().unwrap().more;
-        more.insert("reachedBy".to_owned(), json!(members.map(ids)));
+        self.info.as_mut().unwrap().reached_by = members.map(ids);
         self
     }
 
@@ -53,19 +56,20 @@ pub(crate) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
             "ready": true, "name": "ch", "url": "", "consensusRelation": "consenter", "status": "active", "height": 1,
             "consensus": {"type": kind, "id": id, "leader": 1, "term": 1, "members": members, "active": members},
         });
-        let said = serde_json::from_value(report).unwrap();
+        let report = serde_json::from_value(report).unwrap();
         NodeStatus {
-            channels: vec![ChannelStatus { lag: 0, said }],
-            ..without_channels(&format!("o-{}", id - 1), "ready")
+            channels: vec![ChannelStatus { lag: 0, report }],
+            is_from_readyz: true,
+            ..without_channels(&format!("o-{}", id - 1), NodeState::Ready)
         }
     };
     members.iter().map(node).collect()
 }
 
-pub(crate) fn without_channels(name: &str, state: &str) -> NodeStatus {
+pub(crate) fn without_channels(name: &str, state: NodeState) -> NodeStatus {
     NodeStatus {
         node: name.to_owned(),
-        state: state.to_owned(),
+        state,
         ..NodeStatus::default()
     }
 }

@@ -70,7 +70,7 @@ pub(crate) enum Callers {
     AllActive,
 }
 
-/// Whether waiting cannot confirm a move of this node, as with version 0.5.0 and Fabric's orderers.
+/// Whether waiting cannot confirm a move of this node, as with Fabric's orderers.
 pub(crate) fn never_reports_callers(own: &Report) -> bool {
     (own.cluster().is_some() || own.role == Role::Voter) && own.reached_by().is_none()
 }

@@ -5,8 +5,8 @@ pub(crate) mod offer;
 use std::time::{Duration, SystemTime};
 
 use client::config_update::{OrderedUpdate, UpdateEnvelope, WaitError, wait_until_ordered};
-use client::connection::{ConnectError, Target};
 use protos::{BlockNumber, ConfigSeq};
+use sdk::connection::{ConnectError, Target};
 use tokio::time::{Instant, timeout};
 
 use crate::Failure;

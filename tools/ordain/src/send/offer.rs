@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::broadcast::{self, BroadcastError, BroadcastOptions};
-use client::config_update::newest_config;
-use client::connection::Target;
-use client::connection_file::OrdererAddresses;
-use client::envelope::EnvelopeSigner;
-use client::participation::{AdminClient, AdminError};
 use configtx::{Bundle, bft};
 use protos::status::{Condition, MESSAGE_TOO_LARGE};
 use protos::{ChannelId, ConfigSeq};
+use sdk::broadcast::{self, BroadcastError, BroadcastOptions};
+use sdk::config_fetch::newest_config;
+use sdk::connection::Target;
+use sdk::connection_file::OrdererAddresses;
+use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, AdminError};
 use tokio::time::timeout;
 
 use crate::connect::{Wait, lenient_client};

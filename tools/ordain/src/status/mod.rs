@@ -7,8 +7,9 @@ use std::io::IsTerminal as _;
 use std::time::{Duration, SystemTime};
 
 use client::diagnostics::certificates;
-use client::participation::{ChannelInfo, Consensus};
-use client::status::{ChannelStatus, ClusterStatus, EXTERNAL, NodeStatus, Verdict};
+use client::status::{ChannelStatus, ClusterStatus, NodeStatus, Verdict};
+use sdk::participation::{ChannelInfo, Consensus, Status};
+use sdk::readiness::NodeState;
 
 use super::connect::Wait;
 use super::nodes::NodesArgs;
@@ -151,19 +152,19 @@ fn node_rows(nodes: &[NodeStatus]) -> Vec<Vec<Cell>> {
     std::iter::once(heading).chain(rows).collect()
 }
 
-fn state(state: &str) -> Cell {
+fn state(state: &NodeState) -> Cell {
     let color = match state {
-        "ready" => Color::Green,
-        "starting" | "stopping" | "alive" => Color::Yellow,
-        EXTERNAL => Color::None,
+        NodeState::Ready => Color::Green,
+        NodeState::Starting | NodeState::Stopping | NodeState::Alive => Color::Yellow,
+        NodeState::External => Color::None,
         _ => Color::Red,
     };
-    Cell::colored(state.replace('_', " "), color)
+    Cell::colored(state.as_str().replace('_', " "), color)
 }
 
 /// Formats the free space of the fullest file system.
 fn free(node: &NodeStatus) -> String {
-    let share = |disk: &&client::operations::Disk| {
+    let share = |disk: &&sdk::readiness::Disk| {
         u128::from(disk.free_bytes) * 1000 / u128::from(disk.total_bytes.max(1))
     };
     let Some(disk) = node.disks.iter().min_by_key(share) else {
@@ -208,10 +209,10 @@ fn channel_rows(nodes: &[NodeStatus]) -> Vec<Vec<Cell>> {
         .flat_map(|node| node.channels.iter().map(move |channel| (node, channel)))
         .collect();
     // Use a stable sort to preserve the node order.
-    all.sort_by(|(_, a), (_, b)| a.said.info.name.cmp(&b.said.info.name));
+    all.sort_by(|(_, a), (_, b)| a.report.info.name.cmp(&b.report.info.name));
     let mut clusters = all
         .iter()
-        .filter_map(|(_, channel)| channel.said.info.consensus.as_ref())
+        .filter_map(|(_, channel)| channel.report.info.consensus.as_ref())
         .peekable();
     let has_views = clusters.peek().is_some() && clusters.all(Consensus::is_bft);
     let term = if has_views { "VIEW" } else { "TERM" };
@@ -223,8 +224,12 @@ fn channel_rows(nodes: &[NodeStatus]) -> Vec<Vec<Cell>> {
 }
 
 fn channel_row(node: &NodeStatus, channel: &ChannelStatus) -> Vec<Cell> {
-    let info = &channel.said.info;
-    let ready = if channel.said.ready { "ready" } else { "not_ready" };
+    let info = &channel.report.info;
+    let ready = if channel.report.ready {
+        NodeState::Ready
+    } else {
+        NodeState::NotReady
+    };
     let consensus = info.consensus.as_ref();
     let lag = match channel.lag {
         0 => Cell::new("0"),
@@ -233,7 +238,7 @@ fn channel_row(node: &NodeStatus, channel: &ChannelStatus) -> Vec<Cell> {
     vec![
         Cell::new(&info.name),
         Cell::new(&node.node),
-        state(ready),
+        state(&ready),
         Cell::new(role(info)),
         Cell::new(info.height.to_string()),
         lag,
@@ -244,9 +249,9 @@ fn channel_row(node: &NodeStatus, channel: &ChannelStatus) -> Vec<Cell> {
 
 fn role(info: &ChannelInfo) -> String {
     let leads = |consensus: &Consensus| consensus.leader == consensus.id;
-    match info.status.as_str() {
-        "active" if info.consensus.as_ref().is_some_and(leads) => "leader".to_owned(),
-        "active" => info.consensus_relation.clone(),
+    match &info.status {
+        Status::Active if info.consensus.as_ref().is_some_and(leads) => "leader".to_owned(),
+        Status::Active => info.consensus_relation.to_string(),
         status => format!("{}, {status}", info.consensus_relation),
     }
 }
@@ -280,14 +285,22 @@ fn summary(status: &ClusterStatus, problems: &[Problem<'_>], colors: bool) -> St
         Verdict::NotReady => ("not all ready", Color::Red),
         Verdict::Unreachable => ("not all reachable", Color::Red),
     };
-    let external = status.nodes.iter().filter(|node| node.state == EXTERNAL).count();
+    let external = status
+        .nodes
+        .iter()
+        .filter(|node| node.state == NodeState::External)
+        .count();
     let nodes = status.nodes.len() - external;
-    let ready = status.nodes.iter().filter(|node| node.state == "ready").count();
+    let ready = status
+        .nodes
+        .iter()
+        .filter(|node| node.state == NodeState::Ready)
+        .count();
     let problems = usize::from(status.missing_channel.is_some());
     format!(
         "{}: {ready} of {} ready{}{}{}\n",
         color.paint(word, colors),
-        counted(nodes, "node"),
+        output::counted(nodes, "node"),
         listed(external, "external node"),
         listed(problems, "problem"),
         listed(warnings, "warning"),
@@ -298,12 +311,8 @@ fn summary(status: &ClusterStatus, problems: &[Problem<'_>], colors: bool) -> St
 fn listed(count: usize, what: &str) -> String {
     match count {
         0 => String::new(),
-        _ => format!(", {}", counted(count, what)),
+        _ => format!(", {}", output::counted(count, what)),
     }
-}
-
-fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Lists problems below the status tables, each with the nodes that report it and the next step.
 
 use client::diagnostics::{Severity, nodes};
-use client::operations::Reason;
 use client::status::{ClusterStatus, NodeStatus};
 use input::escape;
+use sdk::readiness::Reason;
 
 use super::super::table::Color;
 
@@ -116,8 +116,14 @@ fn node_problems(node: &NodeStatus) -> Vec<Problem<'_>> {
     );
     found.extend(node.reasons.iter().map(|reason| of_reason(None, reason)));
     for channel in &node.channels {
-        let name = Some(channel.said.info.name.as_str());
-        found.extend(channel.said.reasons.iter().map(|reason| of_reason(name, reason)));
+        let name = Some(channel.report.info.name.as_str());
+        found.extend(
+            channel
+                .report
+                .reasons
+                .iter()
+                .map(|reason| of_reason(name, reason)),
+        );
     }
     found.extend(
         node.note

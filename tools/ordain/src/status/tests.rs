@@ -1,4 +1,4 @@
-use client::operations::{Certificate, ChannelReadiness, Disk, Reason};
+use sdk::readiness::{Certificate, ChannelReadiness, Disk, Reason, ReasonCode};
 
 use super::*;
 
@@ -13,7 +13,11 @@ fn info(height: u64, id: u64, leader: u64, active: &[u64]) -> ChannelInfo {
 fn node(name: &str, channel: ChannelStatus) -> NodeStatus {
     NodeStatus {
         node: name.to_owned(),
-        state: if channel.said.ready { "ready" } else { "not_ready" }.to_owned(),
+        state: if channel.report.ready {
+            NodeState::Ready
+        } else {
+            NodeState::NotReady
+        },
         version: Some("0.1.0".to_owned()),
         disks: vec![Disk {
             purpose: "blocks".to_owned(),
@@ -33,17 +37,20 @@ fn node(name: &str, channel: ChannelStatus) -> NodeStatus {
     }
 }
 
-fn channel(info: ChannelInfo, lag: u64, reason: Option<(&str, &str)>) -> ChannelStatus {
+fn channel(info: ChannelInfo, lag: u64, reason: Option<(ReasonCode, &str)>) -> ChannelStatus {
     let reason = reason.map(|(code, message)| Reason {
-        code: code.to_owned(),
+        code,
         message: message.to_owned(),
         blocking: true,
     });
     ChannelStatus {
         lag,
-        said: ChannelReadiness {
+        report: ChannelReadiness {
             ready: reason.is_none(),
             behind: 0,
+            seconds_since_block: None,
+            newest_hash: None,
+            maintenance: None,
             reasons: reason.into_iter().collect(),
             info,
         },
@@ -54,7 +61,7 @@ fn channel(info: ChannelInfo, lag: u64, reason: Option<(&str, &str)>) -> Channel
 fn shows_nodes_then_channels_then_problems() {
     let gone = NodeStatus {
         node: "n3:7050".to_owned(),
-        state: "unreachable".to_owned(),
+        state: NodeState::Unreachable,
         error: Some("connection refused".to_owned()),
         ..NodeStatus::default()
     };
@@ -67,7 +74,7 @@ fn shows_nodes_then_channels_then_problems() {
                 channel(
                     info(10, 2, 0, &[]),
                     2,
-                    Some(("no_leader", "an election is under way")),
+                    Some((ReasonCode::NoLeader, "an election is under way")),
                 ),
             ),
             gone,
@@ -97,7 +104,7 @@ not all reachable: 1 of 3 nodes ready
 
 #[test]
 fn control_characters_from_a_node_are_escaped() {
-    let reason = Some(("no_leader", "CN=a\x1b[8m\nforged; next: b\x1b[8m"));
+    let reason = Some((ReasonCode::NoLeader, "CN=a\x1b[8m\nforged; next: b\x1b[8m"));
     let mut node = node("n1:7050", channel(info(10, 1, 0, &[]), 0, reason));
     node.version = Some("1\x1b[8m".to_owned());
     let status = ClusterStatus {
@@ -114,8 +121,8 @@ fn control_characters_from_a_node_are_escaped() {
 fn missing_member_is_one_warning_and_degrades_status() {
     let warned = |name, id| {
         let mut channel = channel(info(12, id, 1, &[1, 2]), 0, None);
-        channel.said.reasons.push(Reason {
-            code: "member_missing".to_owned(),
+        channel.report.reasons.push(Reason {
+            code: ReasonCode::MemberMissing,
             message: "n3:7050 (member 3) does not answer the leader".to_owned(),
             blocking: false,
         });

@@ -52,7 +52,7 @@ const PLAIN_SUCCESS: [u8; 3] = [0x08, 0xc8, 0x01];
 /// The meaning of SUCCESS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// The orderer has accepted the envelope.
+    /// The envelope is on the responding node's disk. Fabric's orderers respond from memory.
     Accepted,
     /// The envelope is in a block that is durable on the responding node. Other implementations ignore this level and
     /// respond as for [`Accepted`](Self::Accepted).

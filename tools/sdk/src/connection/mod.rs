@@ -305,14 +305,6 @@ impl Target {
         self.dial().await.map(TokioIo::into_inner)
     }
 
-    /// Like [`open`](Self::open), but also returns the server's DER certificate, or `None` without TLS.
-    pub async fn open_with_certificate(
-        &self,
-    ) -> Result<(Option<Bytes>, impl AsyncRead + AsyncWrite + Send + Unpin + use<>), ConnectError> {
-        let stream = self.dial().await?.into_inner();
-        Ok((stream.server_certificate(), stream))
-    }
-
     async fn dial(&self) -> Result<TokioIo<Transport>, ConnectError> {
         #[cfg(feature = "simulation")]
         if let Some(host) = simulation::host() {

@@ -192,10 +192,10 @@ impl ConnectionProfile {
             .or(pem.as_str());
         let embedded = embedded.map_or_else(|| names(pem).join("\n"), str::to_owned);
         if !embedded.trim().is_empty() {
-            return Ok(Some(embedded.into_bytes()));
+            return Ok(Some(input::text::decode_unless_binary(embedded.into_bytes())));
         }
         self.file(entry)
-            .map(|path| input::file::read(&path).map_err(io_error(&path)))
+            .map(|path| input::file::read_text_or_binary(&path).map_err(io_error(&path)))
             .transpose()
     }
 

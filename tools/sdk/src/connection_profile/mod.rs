@@ -87,9 +87,8 @@ impl ConnectionProfile {
     }
 
     /// Parses `text`, the content of the file at `path`. Returns `None` if the text is not a profile.
-    pub(crate) fn parse(path: &Path, text: &[u8]) -> Result<Option<Self>, ConnectionFileError> {
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let root = serde_json::from_slice(text);
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Option<Self>, ConnectionFileError> {
+        let root = serde_json::from_str(text);
         #[cfg(feature = "admin")]
         let root = root
             .or_else(|_| from_yaml(path, text))
@@ -272,7 +271,7 @@ fn expand(text: &str, variable: impl Fn(&str) -> Option<String>) -> String {
 
 /// Parses YAML. If the text is invalid, returns an error for a file with a YAML extension, and null for any other file.
 #[cfg(feature = "admin")]
-fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
+fn from_yaml(path: &Path, text: &str) -> Result<Value, ProfileError> {
     fn convert(node: &yaml::Node) -> Value {
         match &node.value {
             yaml::Value::Scalar(scalar) if scalar.is_null() => Value::Null,
@@ -285,7 +284,7 @@ fn from_yaml(path: &Path, text: &[u8]) -> Result<Value, ProfileError> {
                 .collect(),
         }
     }
-    match yaml::parse(path, &String::from_utf8_lossy(text)) {
+    match yaml::parse(path, text) {
         Ok(document) => Ok(document.root().map_or(Value::Null, |root| convert(root.node()))),
         Err(error) if path.extension().is_some_and(|end| end == "yaml" || end == "yml") => Err(error.into()),
         Err(_) => Ok(Value::Null),

@@ -100,8 +100,11 @@ fn identity_loads_from_each_form_of_user() {
     let certificate = "msp/signcerts/User1@org1.vec.test-cert.pem";
     let embedded =
         json!({"cert": {"pem": user_pem(certificate)}, "key": {"pem": user_pem("msp/keystore/priv_sk")}});
+    let marked = |file| json!({"pem": format!("\u{feff}{}", user_pem(file))});
+    let marked = json!({"cert": marked(certificate), "key": marked("msp/keystore/priv_sk")});
     for (mut organisation, user) in [
         (json!({"users": {"someone": embedded}}), "User1"),
+        (json!({"users": {"someone": marked}}), "User1"),
         (
             json!({"signedCert": {"path": user_path(certificate)}, "adminPrivateKey": {"path": user_path("msp/keystore")}}),
             "User1",

@@ -3,26 +3,28 @@
 pub mod keys;
 mod lag;
 pub mod recent;
+mod report;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::ToSocketAddrs as _;
 use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use configtx::bft;
-use configtx::consensus_metadata::BFT;
 use protos::{ChannelId, SealedBlock};
 use reqwest::multipart::{Form, Part};
 use reqwest::{Method, RequestBuilder, StatusCode};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::connection::{Address, innermost};
 use crate::tls::{self, ClientTls, TlsError};
 
 pub use lag::stalled;
+pub use report::{
+    ArchiveAcceptance, BlockRange, ChannelEntry, ChannelInfo, ChannelList, Consensus, PruneReport, Relation,
+    Retention, Status,
+};
 
 /// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.
 pub const IDENTITY_REFUSED: &str = protos::status::IDENTITY_REFUSED;
@@ -30,132 +32,6 @@ pub const IDENTITY_REFUSED: &str = protos::status::IDENTITY_REFUSED;
 const CHANNELS: &str = "/participation/v1/channels";
 /// Orderers may take up to two minutes to write a response.
 const TIMEOUT: Duration = Duration::from_mins(2);
-
-/// A channel in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChannelEntry {
-    /// Name of the channel.
-    pub name: String,
-    /// Path of the channel's resource.
-    pub url: String,
-}
-
-/// All channels of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChannelList {
-    /// The channels. Servers may send null or omit the field for an empty list.
-    #[serde(default, deserialize_with = "null_is_empty")]
-    pub channels: Vec<ChannelEntry>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct FullList {
-    system_channel: Option<ChannelEntry>,
-    #[serde(flatten)]
-    others: ChannelList,
-}
-
-/// The state of a channel on a node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ChannelInfo {
-    /// Name of the channel.
-    pub name: String,
-    /// Path of the channel's resource.
-    pub url: String,
-    /// `consenter`, `follower`, `config-tracker` or `other`.
-    pub consensus_relation: String,
-    /// `active`, `onboarding`, `inactive` or `failed`.
-    pub status: String,
-    /// Number of blocks on the node.
-    pub height: u64,
-    /// The channel's cluster, if the node is a member. Sent only by Ordain nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub consensus: Option<Consensus>,
-    /// The reason why the channel is not active. Sent only by Ordain nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// Additional fields of the response.
-    #[serde(flatten)]
-    pub more: BTreeMap<String, serde_json::Value>,
-}
-
-impl ChannelInfo {
-    /// Whether the node is currently ordering the channel. If not, it may lack the newest blocks.
-    pub fn is_ordering(&self) -> bool {
-        let has_problem = |consensus: &Consensus| consensus.trouble.is_some();
-        self.consensus_relation == "consenter"
-            && self.status == "active"
-            && !self.consensus.as_ref().is_some_and(has_problem)
-    }
-}
-
-/// A channel's cluster as one of its members reports it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Consensus {
-    /// The consensus type.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// The id of the reporting member.
-    pub id: u64,
-    /// The leader; 0 if none is known.
-    pub leader: u64,
-    /// The Raft term or BFT view of the reporting member.
-    pub term: u64,
-    /// All members, in the order in which the config lists them.
-    #[serde(default)]
-    pub members: Vec<u64>,
-    /// Members that the leader hears and that can acknowledge the next entry; empty if that is unknown.
-    #[serde(default)]
-    pub active: Vec<u64>,
-    /// Addresses of the members, in the order of `members`; empty if they are unknown.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub addresses: Vec<String>,
-    /// The reason why the channel currently cannot order.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trouble: Option<String>,
-}
-
-impl Consensus {
-    /// Whether the cluster tolerates Byzantine faults in up to a third of its members.
-    pub fn is_bft(&self) -> bool {
-        self.kind == BFT
-    }
-
-    /// Returns the name of [`term`](Self::term) for this consensus type: `view` or `term`.
-    pub fn term_name(&self) -> &'static str {
-        if self.is_bft() { "view" } else { "term" }
-    }
-
-    /// Returns the number of members required for a quorum.
-    pub fn quorum(&self) -> usize {
-        let members = self.members.len();
-        if self.is_bft() {
-            bft::quorum(members)
-        } else {
-            members / 2 + 1
-        }
-    }
-
-    /// Returns a display name for member `id`, with its address if known.
-    pub fn name(&self, id: u64) -> String {
-        let index = self.members.iter().position(|member| *member == id);
-        match index.and_then(|index| self.addresses.get(index)) {
-            Some(address) => format!("{address} (member {id})"),
-            None => format!("member {id}"),
-        }
-    }
-
-    /// Members that do not respond to the leader. Empty if there is no leader, or if this is unknown.
-    pub fn missing(&self) -> Vec<u64> {
-        if self.leader == 0 || self.active.is_empty() {
-            return Vec::new();
-        }
-        let members = self.members.iter().copied();
-        members.filter(|id| !self.active.contains(id)).collect()
-    }
-}
 
 /// Selects a block in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,10 +81,6 @@ impl fmt::Display for BlockChoice {
 #[derive(Deserialize)]
 struct Refusal {
     error: String,
-}
-
-fn null_is_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<ChannelEntry>, D::Error> {
-    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// An error from an admin request.
@@ -268,21 +140,16 @@ impl AdminClient {
 
     /// Returns the node's system channel, if it has one.
     pub async fn system_channel(&self) -> Result<Option<ChannelEntry>, AdminError> {
-        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
-        Ok(list.system_channel)
+        Ok(self.list().await?.system_channel)
     }
 
     /// Lists the node's system channel and its application channels.
     pub async fn all_channels(&self) -> Result<Vec<ChannelEntry>, AdminError> {
-        let list: FullList = self.json(self.request(Method::GET, CHANNELS)).await?;
-        Ok(list
-            .system_channel
-            .into_iter()
-            .chain(list.others.channels)
-            .collect())
+        let list = self.list().await?;
+        Ok(list.system_channel.into_iter().chain(list.channels).collect())
     }
 
-    /// Lists all application channels on the node.
+    /// Lists the node's channels.
     pub async fn list(&self) -> Result<ChannelList, AdminError> {
         self.json(self.request(Method::GET, CHANNELS)).await
     }

@@ -97,7 +97,7 @@ fn key_ids(assembly: &mut Assembly<'_>, path: &str) -> BTreeMap<String, String> 
 pub(crate) fn read_file(path: &Path) -> io::Result<Pkcs11Config> {
     parse(
         path,
-        &settings::pasted::read_to_string(path)?,
+        &input::file::read_to_string(path)?,
         &settings::environment(),
     )
     .map_err(io::Error::other)

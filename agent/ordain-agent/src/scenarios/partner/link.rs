@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 use sdk::connection::simulation::{Peer, Socket};
 use services::ChannelTag;
-use services::payments::link::{Incoming, Outgoing, PeerConnection, meet};
+use services::payments::link::{Incoming, Introduction, Outgoing, PeerConnection, Session, handshake};
 use services::wire::payments::{Frame, PairMessage};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -28,19 +28,33 @@ pub(super) enum Link {
 impl Link {
     /// Accepts a connection that the member has dialled.
     pub(super) fn accept(peer: Peer, tag: ChannelTag) -> Self {
-        skip_session(peer).map_or(Self::Closed, |stream| Self::handshake(stream, tag))
+        read_session(peer).map_or(Self::Closed, |(stream, session)| {
+            Self::handshake(stream, session, tag)
+        })
     }
 
-    fn handshake(stream: Stream, tag: ChannelTag) -> Self {
-        Self::Handshake(async move { meet(stream, &key(PARTNER), &tag, false).await }.boxed())
+    fn handshake(stream: Stream, session: Session, tag: ChannelTag) -> Self {
+        Self::Handshake(
+            async move {
+                handshake(
+                    stream,
+                    Some(session),
+                    &key(PARTNER),
+                    &tag,
+                    Introduction::default(),
+                )
+                .await
+            }
+            .boxed(),
+        )
     }
 
     /// Returns true when a new connection is ready.
     pub(super) fn connect(&mut self, switch: &Switch, tag: ChannelTag) -> bool {
         if matches!(self, Self::Closed)
-            && let Ok(stream) = dial(switch, MEMBER)
+            && let Ok((stream, session)) = dial(switch, MEMBER)
         {
-            *self = Self::handshake(stream, tag);
+            *self = Self::handshake(stream, session, tag);
         }
         let Self::Handshake(handshake) = self else {
             return false;
@@ -68,7 +82,7 @@ impl Link {
 
     pub(super) fn send(&mut self, message: PairMessage) {
         if let Self::Open(outgoing, _) = self
-            && !matches!(outgoing.say(vec![message]).now_or_never(), Some(Ok(())))
+            && !matches!(outgoing.send(vec![message]).now_or_never(), Some(Ok(())))
         {
             *self = Self::Closed;
         }
@@ -81,8 +95,8 @@ pub(super) struct Wiretap([(Stream, Vec<u8>); 2]);
 impl Wiretap {
     pub(super) fn open(switch: &Switch, guard: &str) -> io::Result<Self> {
         Ok(Self([
-            (dial(switch, MEMBER)?, Vec::new()),
-            (dial(switch, guard)?, Vec::new()),
+            (dial(switch, MEMBER)?.0, Vec::new()),
+            (dial(switch, guard)?.0, Vec::new()),
         ]))
     }
 
@@ -118,15 +132,12 @@ impl Wiretap {
     }
 }
 
-fn dial(switch: &Switch, to: &str) -> io::Result<Stream> {
-    skip_session(switch.dial(PARTNER, to)?)
+fn dial(switch: &Switch, to: &str) -> io::Result<(Stream, Session)> {
+    read_session(switch.dial(PARTNER, to)?)
 }
 
-fn skip_session(peer: Peer) -> io::Result<Stream> {
-    let mut stream = peer.socket;
-    stream
-        .read_exact(&mut [0; SESSION_BYTES])
-        .now_or_never()
-        .unwrap()?;
-    Ok(stream)
+fn read_session(peer: Peer) -> io::Result<(Stream, Session)> {
+    let (mut stream, mut session) = (peer.socket, [0; SESSION_BYTES]);
+    stream.read_exact(&mut session).now_or_never().unwrap()?;
+    Ok((stream, session))
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use services::modules::settlement::channels_of;
 use services::modules::settlement::states::{Id, channel_id};
+use services::state::operations::Pending;
 use tracing::info;
 
 use super::{Checked, IDLE_STEP, SETTLING_TIME, World};
@@ -136,7 +137,7 @@ impl World {
             world
                 .agents
                 .iter()
-                .all(|agent| agent.member().submitter().open().is_empty())
+                .all(|agent| agent.member().submitter().open(Pending::All).is_empty())
         })
     }
 

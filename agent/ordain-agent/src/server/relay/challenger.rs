@@ -47,7 +47,7 @@ fn due(state: &StateTx<'_>, own: Account, applications: &BTreeSet<Account>) -> V
             }
             due.extend(session.suppliers.iter().filter_map(|supplier| {
                 let numbers =
-                    relay::random_challenge_by(state, &session, Account::from_bytes(supplier).ok()?, own)?;
+                    relay::random_challenge(state, &session, Account::from_bytes(supplier).ok()?, own)?;
                 Some(SampledChallenge {
                     path: relay::random_path(&relay::terms(state, &session.id)),
                     session: session.id.clone(),

@@ -211,7 +211,7 @@ impl Gateways {
             calls_loopback: self.config.calls_loopback || self.is_on_one_machine(),
             ..settings
         };
-        Relays::start_with_assets(parts, settings, assets).map_err(|error| error.to_string())
+        Relays::start(parts, settings, assets).map_err(|error| error.to_string())
     }
 
     /// Returns whether this is a local test channel: its orderers are reachable only on loopback, so all members run on
@@ -329,7 +329,7 @@ impl Buyer {
         }
         let amount = self.free(asset)?.saturating_sub(bonds);
         if amount == 0 {
-            return Ok(Code::Poor);
+            return Ok(Code::InsufficientFunds);
         }
         // Rules before version 3 would reject an order with a maximum difficulty.
         let can_sample = self.channel.rules() >= RulesVersion::V3;

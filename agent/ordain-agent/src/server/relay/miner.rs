@@ -16,8 +16,8 @@ use relayer::sessions::{
 };
 use relayer::{RelayMeter, RelayMiner, StartStop as _};
 use services::member::Member;
-use services::watch::Ct;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::RelayConfig;
 
@@ -50,7 +50,7 @@ impl Miner {
         counts: &Counts,
     ) -> Result<Self, String> {
         let miner = Self::new(member, folder, config, counts)?;
-        let started = miner.relays.start(Ct::new()).await;
+        let started = miner.relays.start(CancellationToken::new()).await;
         started.map_err(|error| error.to_string())?;
         Ok(miner)
     }
@@ -66,7 +66,7 @@ impl Miner {
         let meter = RelayMeter::new(Arc::clone(&channel), key.account());
         let settings = proxy_settings(config, counts)?;
         let assets = price_assets(member, config).map_err(|error| error.to_string())?;
-        let proxy = HttpProxy::with_assets(
+        let proxy = HttpProxy::new(
             Arc::clone(&channel),
             key.clone(),
             meter.clone(),
@@ -121,7 +121,7 @@ impl Miner {
 
     /// Stops the miner, with a timeout.
     pub(crate) async fn stop(&self) {
-        match timeout(STOP_TIMEOUT, self.relays.stop(Ct::new())).await {
+        match timeout(STOP_TIMEOUT, self.relays.stop(CancellationToken::new())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!("the relay miner did not stop cleanly: {error}"),
             Err(_) => {

@@ -19,9 +19,9 @@ use services::member::Member;
 use services::modules::resolution::release::{self, HandOver};
 use services::modules::{RulesVersion, asset, resolution, setup};
 use services::store::StoreError;
-use services::watch::Ct;
 use supervisor::Task;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 pub(super) use self::metrics::Gauges;
 
@@ -126,7 +126,7 @@ async fn sign_lists(member: Member, settings: Settings) {
     let mut position = member.replica().position();
     loop {
         let service = member.listeners().service(ethereum::NAME, settings.clone());
-        match ethereum::sign_lists(Ct::new(), service).await {
+        match ethereum::sign_lists(CancellationToken::new(), service).await {
             Ok(()) | Err(ListenError::Cancelled) => return,
             // The listener logs the same error as a warning.
             Err(error) => tracing::debug!("cannot sign voter lists: {error}"),

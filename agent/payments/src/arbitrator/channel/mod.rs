@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 use super::clock::Alarm;
 use super::contract::HashFacts;
@@ -26,7 +27,6 @@ use super::watcher::{ChainWatcher, CloseEvent, Findings};
 use super::{ArbError, ArbitratorState, Shared, StateReader};
 use crate::Family;
 use crate::preimages::Hash;
-use crate::watch::Ct;
 use crate::watch::submissions::Submissions;
 use state::modules::settlement::revealed_at;
 use state::modules::settlement::states::Id;
@@ -71,7 +71,7 @@ pub(super) struct ChannelArbitrator {
     request: Option<String>,
     resolvers: JoinSet<()>,
     /// Cancelled to stop the resolvers.
-    over: Ct,
+    over: CancellationToken,
     deadlines: Deadlines,
     /// Locks for which a warning was already logged.
     warned: BTreeSet<Hash>,
@@ -133,7 +133,7 @@ impl ChannelArbitrator {
             is_resolved: false,
             request: None,
             resolvers: JoinSet::new(),
-            over: Ct::new(),
+            over: CancellationToken::new(),
             deadlines: Deadlines::default(),
             warned: BTreeSet::new(),
             replies: Vec::new(),

@@ -5,7 +5,7 @@ use crate::arbitrator::contract::{Action, HashFacts, View, contracts};
 use crate::preimages::{Preimage, hash};
 use crate::wire::arbitrator::{Contract, ContractKind};
 use state::modules::settlement::revealed_at;
-use state::modules::settlement::testing::{W, carol, reveal, say};
+use state::modules::settlement::testing::{W, carol, reveal, submit};
 use state::testing::key;
 use state::wire::settlement::Lock;
 
@@ -70,7 +70,7 @@ impl Case {
         loop {
             let known = self.known(chain, &contract);
             match contract.next(&view(chain, &contract.id), &known) {
-                Action::Submit(kind) => assert_eq!(say(chain, kind), Code::Ok),
+                Action::Submit(kind) => assert_eq!(submit(chain, kind), Code::Ok),
                 Action::Become(kind) => contract.kind = kind.into(),
                 Action::Credited => contract.is_credited = true,
                 Action::Wait(_) => return Some(contract),

@@ -208,7 +208,7 @@ async fn new_resolver_runs_after_contract_swap_fails_temporarily() {
         encoded,
         kit,
         Extensions::default(),
-        Ct::new(),
+        CancellationToken::new(),
     ));
     until(|| clock.waiting().0 == 1 && *log.failures.lock() == 0).await;
     assert_eq!(
@@ -340,7 +340,11 @@ async fn lock_is_claimed_after_a_failed_lookup_of_its_preimage() {
         lock: ledger.locks.pop(),
         ..Contract::default()
     };
-    let next = timeout(TIMEOUT, Resolver::new(contract, kit).resolve(Ct::new())).await;
+    let next = timeout(
+        TIMEOUT,
+        Resolver::new(contract, kit).resolve(CancellationToken::new()),
+    )
+    .await;
     let next = next
         .expect("the resolver should find the preimage")
         .unwrap()

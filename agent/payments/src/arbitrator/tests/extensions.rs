@@ -8,7 +8,7 @@ use state::modules::settlement::testing::W;
 #[derive(Clone, Default)]
 struct Steps {
     started: Arc<Mutex<Vec<u8>>>,
-    may_end: Ct,
+    may_end: CancellationToken,
 }
 
 struct Step(u8, Steps, ResolverKit);
@@ -42,7 +42,10 @@ impl ContractResolver for Step {
         vec![self.0]
     }
 
-    async fn resolve(&mut self, _: Ct) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
+    async fn resolve(
+        &mut self,
+        _: CancellationToken,
+    ) -> Result<Option<Box<dyn ContractResolver>>, ResolverError> {
         self.1.started.lock().push(self.0);
         match self.0 {
             0 => {

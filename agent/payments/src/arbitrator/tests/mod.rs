@@ -34,6 +34,7 @@ use state::fold::Code;
 use state::modules::settlement::states::LEDGER_STATE;
 use state::modules::settlement::testing::{Pair, alice, bob, lock, opened};
 use state::modules::{Rules, asset, settlement};
+use state::operations::Pending;
 use state::testing::{Chain, EURO, MATERIAL, client, envelope, tick, until};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
@@ -205,10 +206,10 @@ impl Agent {
     async fn start_with(address: SocketAddr, disk: Disk, books: &Books, extensions: Extensions) -> Self {
         let (tasks, client, store) = (TaskGroup::default(), client(&[address]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
+        let replica = Replica::start(None, client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
         let submitter = Submitter::start(client, replica.clone(), store.clone(), tasks.clone()).unwrap();
         let parts = Parts {
-            life: tasks,
+            tasks,
             key: bob(),
             replica,
             submitter,
@@ -217,7 +218,7 @@ impl Agent {
             payments: Arc::new(books.clone()),
         };
         let arbitrator = ChainArbitrator::with_extensions(parts.clone(), extensions.clone());
-        arbitrator.start(Ct::new()).await.unwrap();
+        arbitrator.start(CancellationToken::new()).await.unwrap();
         Self {
             address,
             disk,
@@ -248,7 +249,7 @@ impl Agent {
     }
 
     async fn restart(&mut self) {
-        self.parts.life.end().await;
+        self.parts.tasks.end().await;
         let disk = self.disk.survivor(self.disk.steps());
         *self = Self::start_with(self.address, disk, &self.books.clone(), self.extensions.clone()).await;
     }
@@ -264,7 +265,7 @@ impl Agent {
     fn is_at_rest(&self, world: &World) -> bool {
         let height = self.parts.replica.position().borrow().height;
         height == world.orderer.blocks().len() as u64
-            && self.parts.submitter.open().is_empty()
+            && self.parts.submitter.open(Pending::All).is_empty()
             && self.has_logged(&world.pair)
             && self
                 .arbitrator

@@ -49,7 +49,7 @@ async fn play(cut: Option<u64>) -> u64 {
     );
     let totals = agent.arbitrator.history().totals().unwrap();
     assert_eq!(totals.contracts.values().sum::<u64>(), 3, "each is counted once");
-    agent.parts.life.end().await;
+    agent.parts.tasks.end().await;
     steps
 }
 

@@ -103,12 +103,20 @@ async fn idle_contracts_are_checked_only_at_startup() {
     let (tasks, client) = (TaskGroup::default(), client(&[world.address]));
     let (state, store) = (crash::open(&Disk::default()), crash::open(&Disk::default()));
     let rules = Rules::default();
-    let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state.clone(), &tasks).unwrap();
+    let replica = Replica::start(
+        None,
+        client.clone(),
+        &MATERIAL.genesis,
+        rules,
+        state.clone(),
+        &tasks,
+    )
+    .unwrap();
     let submitter = Submitter::start(client, replica.clone(), store.clone(), tasks.clone()).unwrap();
     let height = world.orderer.blocks().len() as u64;
     until(|| replica.position().borrow().height == height).await;
     let parts = Parts {
-        life: tasks,
+        tasks,
         key: bob(),
         replica: replica.clone(),
         submitter,
@@ -120,7 +128,7 @@ async fn idle_contracts_are_checked_only_at_startup() {
     write(&parts, &state, &channels).await;
 
     let arbitrator = ChainArbitrator::new(parts.clone());
-    arbitrator.start(Ct::new()).await.unwrap();
+    arbitrator.start(CancellationToken::new()).await.unwrap();
     let clock = &arbitrator.0.clock;
     let all = CHANNELS * LOCKS + CHANNELS;
     until(|| clock.waiting().0 == all).await;
@@ -135,5 +143,5 @@ async fn idle_contracts_are_checked_only_at_startup() {
     world.orderer.append(vec![tick("orderers", EARLY)]);
     until(|| clock.waiting().0 == all - 1).await;
     assert_eq!(clock.woken(), 1, "the one that has run out");
-    parts.life.end().await;
+    parts.tasks.end().await;
 }

@@ -166,11 +166,3 @@ impl Series {
 fn check(holds: bool, otherwise: Verdict) -> Result<(), Verdict> {
     if holds { Ok(()) } else { Err(otherwise) }
 }
-
-/// Former name of [`HashFacts`].
-#[deprecated(note = "renamed to `HashFacts`")]
-pub type About = HashFacts;
-
-/// Former name of [`PairContext`].
-#[deprecated(note = "renamed to `PairContext`")]
-pub type Outside = PairContext;

@@ -25,8 +25,7 @@ use state::account::{AccountKey, ChannelTag, Claim, Purpose};
 use state::modules::settlement::states::{LEDGER_STATE, LOCKS_MAX, SUB_STATE, channel_id, other, sub_id};
 use state::wire::settlement::{LedgerState, Part, Signed, Sub, SubState};
 
-#[allow(deprecated, reason = "re-exports deprecated names for compatibility")]
-pub use agree::{About, HashFacts, Incoming, Outside, PairContext};
+pub use agree::{HashFacts, Incoming, PairContext};
 
 /// Maximum number of requests in a state, and of follower requests in the leader's queue.
 pub(super) const MAX_BATCH_SIZE: usize = 10_000;
@@ -349,8 +348,8 @@ fn read(record: &Record, body: &Bytes) -> Option<LedgerState> {
     })
 }
 
-/// Decodes the half-signed state from its bytes. The state cannot be recomputed, because in the records of 0.2.0 a
-/// refusal has altered the verdicts of the state's changes.
+/// Decodes the half-signed state from its bytes. The state cannot be recomputed, because in a stored record a
+/// refusal may have altered the verdicts of the state's changes.
 fn half_signed(record: &Record, complete: &LedgerState) -> Option<LedgerState> {
     let half = record.half.as_ref()?;
     let mut state = read(record, &half.state.as_ref()?.body)?;

@@ -374,7 +374,7 @@ fn overdraft_is_refused_and_next_payment_succeeds() {
     line.want(1, pay(50), 1);
     line.settle();
     let reported: Vec<_> = line.reported[1].values().map(Request::verdict).collect();
-    assert_eq!(reported, [Verdict::Poor, Verdict::Good]);
+    assert_eq!(reported, [Verdict::InsufficientFunds, Verdict::Good]);
     assert_eq!(
         line.members[1].request(None, pay(0)),
         Err(RequestError::Malformed)
@@ -405,7 +405,7 @@ fn legacy_request_record_still_decodes() {
         0x28, 1, // refused
     ];
     let read = Request::decode(old).unwrap();
-    assert_eq!((read.number, read.verdict()), (3, Verdict::Poor));
+    assert_eq!((read.number, read.verdict()), (3, Verdict::InsufficientFunds));
     assert!(matches!(read.change, Some(Change::Pay(pay)) if pay.amount == 9));
 }
 

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use tokio_util::sync::CancellationToken;
 
 use super::MultiLedgerWatcher;
 use crate::watch::channel::swap_submission_key;
-use crate::watch::{Ct, PaymentChannelId, WatchError};
+use crate::watch::{PaymentChannelId, WatchError};
 use state::fold::Code;
 use state::modules::swap_channel::{self, Agreement, CLOSE, OPEN};
 use state::wire::settlement::{Closer, Part, Signed};
@@ -17,7 +18,7 @@ impl MultiLedgerWatcher {
     /// any. In that case, [`close`](Self::close) refunds the deposits on the other ledger.
     pub async fn open(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: &PaymentChannelId,
         leader: Bytes,
         follower: Bytes,
@@ -38,7 +39,7 @@ impl MultiLedgerWatcher {
     /// Closes a watched channel on both ledgers with the newest published state. A final state needs no `closer`.
     pub async fn close(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: &PaymentChannelId,
         closer: Option<Closer>,
     ) -> Result<Code, WatchError> {
@@ -64,7 +65,12 @@ impl MultiLedgerWatcher {
     }
 
     /// Callers verify signatures first, which bounds the number of pending messages.
-    async fn submit(&self, ct: Ct, agreement: &Agreement, kind: Kind) -> Result<Vec<Code>, WatchError> {
+    async fn submit(
+        &self,
+        ct: CancellationToken,
+        agreement: &Agreement,
+        kind: Kind,
+    ) -> Result<Vec<Code>, WatchError> {
         let [Some(first), Some(second)] = self.0.ledgers_of(agreement) else {
             return Err(WatchError::MultiLedger);
         };

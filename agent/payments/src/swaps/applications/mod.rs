@@ -9,12 +9,13 @@ use std::cmp::Ordering;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use hoist_futures::hoist_futures;
+use tokio_util::sync::CancellationToken;
 
 use super::Swaps;
 use super::guard::is_complete;
 use crate::watch::relay::{self, Relay};
 use crate::watch::{
-    AdjudicatorEvent, AdjudicatorSub, Ct, MultiLedgerState, PaymentChannelId, PublishError, Publisher,
+    AdjudicatorEvent, AdjudicatorSub, MultiLedgerState, PaymentChannelId, PublishError, Publisher,
     SignedState, StatesPub, Transaction, WatchError, Watcher, local,
 };
 use crate::wire::swaps::Watched;
@@ -68,7 +69,7 @@ impl MultiLedgerWatcher {
     /// can be stored despite an error.
     pub async fn publish(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: PaymentChannelId,
         state: Transaction,
     ) -> Result<(), PublishError> {
@@ -131,7 +132,7 @@ impl MultiLedgerWatcher {
     /// caller has cancelled.
     async fn complete<T: Send + 'static>(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let done = ct.run_until_cancelled(self.0.detached(async { Ok(work.await) }));
@@ -197,7 +198,7 @@ impl MultiLedgerWatcher {
 
     /// Creates new handles for the client, replacing its earlier ones.
     fn handles(&self, id: &PaymentChannelId) -> Result<Handles, WatchError> {
-        let (record, over) = (key(&[CURSORS, id]), Ct::new());
+        let (record, over) = (key(&[CURSORS, id]), CancellationToken::new());
         let cursor = relay::cursor(self.cursors(), &record)?;
         if let Some(earlier) = self.0.0.handles.lock().insert(id.clone(), over.clone()) {
             earlier.cancel();
@@ -237,7 +238,7 @@ impl MultiLedgerWatcher {
     async fn watcher_of(&self, id: &PaymentChannelId) -> Result<local::Watcher, WatchError> {
         for ledger in &self.0.0.ledgers {
             let watcher = ledger.payments.watcher_for_applications();
-            if watcher.kept(id).await.is_some() {
+            if watcher.record(id).await.is_some() {
                 return Ok(watcher);
             }
         }
@@ -256,7 +257,11 @@ fn check(first: &MultiLedgerState) -> Option<Agreement> {
 #[async_trait]
 #[hoist_futures]
 impl Watcher for MultiLedgerWatcher {
-    async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
+    async fn start_watching_ledger_channel(
+        &self,
+        ct: CancellationToken,
+        state: SignedState,
+    ) -> Result<Handles, WatchError> {
         self.watcher_for(&state)?
             .start_watching_ledger_channel(ct, state)
             .await
@@ -264,7 +269,7 @@ impl Watcher for MultiLedgerWatcher {
 
     async fn start_watching_multi_ledger_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         state: MultiLedgerState,
     ) -> Result<Handles, WatchError> {
         let started = self.complete(ct, self.clone().start(state));
@@ -273,7 +278,7 @@ impl Watcher for MultiLedgerWatcher {
 
     async fn start_watching_sub_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         state: SignedState,
     ) -> Result<Handles, WatchError> {
@@ -282,7 +287,7 @@ impl Watcher for MultiLedgerWatcher {
             .await
     }
 
-    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
+    async fn stop_watching(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<(), WatchError> {
         if !self.is_watching(&id) {
             return self.watcher_of(&id).await?.stop_watching(ct, id).await;
         }
@@ -290,7 +295,7 @@ impl Watcher for MultiLedgerWatcher {
         stopped.await.unwrap_or(Err(WatchError::Cancelled))
     }
 
-    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
+    async fn resume(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<Handles, WatchError> {
         if !self.is_watching(&id) {
             return self.watcher_of(&id).await?.resume(ct, id).await;
         }
@@ -302,13 +307,13 @@ struct PublishHandle {
     watcher: MultiLedgerWatcher,
     id: PaymentChannelId,
     /// Cancelled when this handle is closed.
-    over: Ct,
+    over: CancellationToken,
 }
 
 #[async_trait]
 #[hoist_futures]
 impl Publisher for PublishHandle {
-    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+    async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError> {
         if self.over.is_cancelled() {
             return Err(PublishError::Closed);
         }
@@ -316,7 +321,7 @@ impl Publisher for PublishHandle {
     }
 
     /// Multi-ledger channels have no hash locks.
-    async fn preimage(&self, _ct: Ct, _preimage: [u8; 32]) -> Result<(), PublishError> {
+    async fn preimage(&self, _ct: CancellationToken, _preimage: [u8; 32]) -> Result<(), PublishError> {
         Err(PublishError::NotComplete)
     }
 }

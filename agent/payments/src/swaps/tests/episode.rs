@@ -11,7 +11,7 @@ use crate::swaps::duties::{self, Duties};
 use crate::swaps::view::{View, Views};
 use crate::wire::swaps::{Offer, Record, Watched};
 use state::modules::settlement::states::other;
-use state::modules::swap_channel::testing::{agreement, key_of, say, signed_params, skip_to};
+use state::modules::swap_channel::testing::{agreement, key_of, signed_params, skip_to, submit};
 use state::modules::swap_channel::{self, WAIVE};
 use state::testing::Chain;
 use state::wire::settlement::{Balances, Part};
@@ -262,7 +262,7 @@ impl Episode {
             if !ledger.stalled.contains(&step)
                 && let Some(kind) = self.adversary.act(step, ledger_index, view, &mut self.random)
             {
-                say(&mut ledger.chain, kind);
+                submit(&mut ledger.chain, kind);
             }
         }
     }
@@ -313,7 +313,7 @@ impl Ledger {
     fn order(&mut self, step: u64) {
         if !self.stalled.contains(&step) {
             for (_, kind) in self.in_flight.extract_if(.., |(at, _)| *at <= step) {
-                say(&mut self.chain, kind);
+                submit(&mut self.chain, kind);
             }
         }
     }

@@ -71,7 +71,7 @@ async fn close_succeeds_while_other_channels_guard_is_offline() {
     bob.receive(&carol(), message).await;
     let waits = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
-        while !bob.guard.kept(&from_alice.id()).await.is_some_and(has_preimage) {
+        while !bob.guard.record(&from_alice.id()).await.is_some_and(has_preimage) {
             sleep(POLL_INTERVAL).await;
         }
     };
@@ -181,7 +181,7 @@ async fn stuck_close_does_not_block_other_channels() {
     let bob = Bob::start(address, chain.sealed(), &known).await;
     let (payments, parts) = (&bob.payments, &bob.payments.0);
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
-        life: bob.tasks.clone(),
+        tasks: bob.tasks.clone(),
         key: parts.key.clone(),
         replica: parts.replica.clone(),
         submitter: parts.submitter.clone(),
@@ -189,7 +189,7 @@ async fn stuck_close_does_not_block_other_channels() {
         preimages: parts.preimages.clone(),
         payments: Arc::new(Stuck(payments.clone(), stuck.id())),
     });
-    arbitrator.start(Ct::new()).await.unwrap();
+    arbitrator.start(CancellationToken::new()).await.unwrap();
     bob.tasks.spawn(payments.clone().serve_closes(arbitrator));
     let (first, second) = (stuck.id(), other.id());
     tokio::select! {
@@ -214,20 +214,23 @@ async fn shared_guard_record_is_deleted_only_after_the_payout() {
     };
     drop(
         shared
-            .start_watching_ledger_channel(Ct::new(), first)
+            .start_watching_ledger_channel(CancellationToken::new(), first)
             .await
             .unwrap(),
     );
     let guard = bob.guard.confirming(&bob.payments.0.replica, bob.payments.gate());
     let connect = move || {
         let ((near, far), guard) = (tokio::io::duplex(1 << 16), guard.clone());
-        tokio::spawn(async move { remote::serve_account(far, "north", alice().account(), &guard).await });
+        tokio::spawn(async move { remote::serve(far, "north", alice().account(), &guard).await });
         async move { Ok::<_, std::io::Error>(near) }
     };
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
     let client = remote::Watcher::new("guard", store, events, connect);
-    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
-    assert!(shared.kept(&pair.id()).await.is_some());
+    client
+        .stop_watching(CancellationToken::new(), pair.id())
+        .await
+        .unwrap();
+    assert!(shared.record(&pair.id()).await.is_some());
 
     let known = chain.blocks.len();
     assert_eq!(
@@ -240,7 +243,10 @@ async fn shared_guard_record_is_deleted_only_after_the_payout() {
         orderer.append(block.clone());
     }
     until(|| bob.payments.0.replica.position().borrow().height >= chain.height).await;
-    client.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    client
+        .stop_watching(CancellationToken::new(), pair.id())
+        .await
+        .unwrap();
     assert_eq!(shared.count(), 0);
     bob.tasks.end().await;
 }

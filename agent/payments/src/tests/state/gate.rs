@@ -1,6 +1,6 @@
 //! Tests in which Bob's view of the ordering channel, or his own records, may be out of date.
 
-use super::restored::{connect_to, guard_with, new_guard, state};
+use super::restored::{connect_to, for_bob, guard_with, new_guard, state};
 use super::*;
 use crate::guards::GuardedMember;
 use crate::task::Command;
@@ -157,7 +157,10 @@ async fn stale_or_conflicting_state_is_not_reported_as_received() {
         bob.payments.ready().await;
         until(|| guard.count() == 1).await;
         let lost = state(&pair, version, 11);
-        guard.publish(Ct::new(), id.clone(), lost).await.unwrap();
+        guard
+            .publish(CancellationToken::new(), id.clone(), lost)
+            .await
+            .unwrap();
         pay(&bob, &pair, 5).await;
         let family = bob.payments.family(&id).unwrap();
         until(|| family.borrow().is_over).await;
@@ -180,7 +183,7 @@ async fn payment_is_reported_after_the_guard_has_confirmed_it() {
         .await
         .expect("the payment should be reported")
         .unwrap();
-    assert!(guard.kept(&pair.id()).await.unwrap().ledger.is_some());
+    assert!(guard.record(&pair.id()).await.unwrap().ledger.is_some());
     bob.tasks.end().await;
 }
 
@@ -195,7 +198,7 @@ async fn watching(agent: &Bob, pair: &Pair) -> local::Watcher {
     };
     drop(
         watcher
-            .start_watching_ledger_channel(Ct::new(), first)
+            .start_watching_ledger_channel(CancellationToken::new(), first)
             .await
             .unwrap(),
     );
@@ -214,7 +217,7 @@ async fn stuck_guard_stores_a_state_but_refuses_to_confirm_it() {
     let agent = Bob::start(address, chain.sealed(), &[]).await;
     let (id, watcher) = (pair.id(), watching(&agent, &pair).await);
     watcher
-        .publish(Ct::new(), id.clone(), state(&pair, 1, 11))
+        .publish(CancellationToken::new(), id.clone(), state(&pair, 1, 11))
         .await
         .unwrap();
     let mut setup = chain.setup();
@@ -225,9 +228,11 @@ async fn stuck_guard_stores_a_state_but_refuses_to_confirm_it() {
     orderer.append(Vec::new());
     until(|| agent.payments.gate_closed() == Some(Closed::Stuck)).await;
     let newer = state(&pair, 2, 12);
-    let published = watcher.publish(Ct::new(), id.clone(), newer.clone()).await;
+    let published = watcher
+        .publish(CancellationToken::new(), id.clone(), newer.clone())
+        .await;
     assert_refused(&published, "cannot read the next block");
-    assert_eq!(watcher.kept(&id).await.unwrap().ledger, Some(newer));
+    assert_eq!(watcher.record(&id).await.unwrap().ledger, Some(newer));
     agent.tasks.end().await;
 }
 
@@ -246,7 +251,9 @@ async fn publishing_fails_once_the_dispute_window_has_ended() {
         let (_orderer, address) = orderer(&chain).await;
         let agent = Bob::start(address, chain.sealed(), &[]).await;
         let watcher = watching(&agent, &pair).await;
-        let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
+        let published = watcher
+            .publish(CancellationToken::new(), pair.id(), state(&pair, 1, 11))
+            .await;
         assert_refused(&published, "dispute window has ended");
         agent.tasks.end().await;
     }
@@ -263,7 +270,9 @@ async fn publishing_fails_in_the_last_beat_of_the_window() {
     let (_orderer, address) = orderer(&chain).await;
     let agent = Bob::start(address, chain.sealed(), &[]).await;
     let watcher = watching(&agent, &pair).await;
-    let published = watcher.publish(Ct::new(), pair.id(), state(&pair, 1, 11)).await;
+    let published = watcher
+        .publish(CancellationToken::new(), pair.id(), state(&pair, 1, 11))
+        .await;
     assert_refused(&published, "dispute window has ended");
     agent.tasks.end().await;
 }
@@ -306,14 +315,14 @@ async fn lock_can_be_forwarded_once_a_guard_has_confirmed_it() {
     let bob = Bob::start_with(address, chain.sealed(), &[(&pair, with_lock(&pair))], guards).await;
     until(|| can_forward(&bob)).await;
     assert_eq!(
-        guard.kept(&pair.id()).await.unwrap().ledger,
+        guard.record(&pair.id()).await.unwrap().ledger,
         with_lock(&pair).complete
     );
     bob.tasks.end().await;
 }
 
 pub(super) async fn until_kept(guard: &local::Watcher, id: &Id, has_it: impl Fn(Watched) -> bool) {
-    until(|| guard.kept(id).now_or_never().flatten().is_some_and(&has_it)).await;
+    until(|| guard.record(id).now_or_never().flatten().is_some_and(&has_it)).await;
 }
 
 /// The payment is reported as soon as the write succeeds, which may be after the dispute window.
@@ -339,7 +348,7 @@ async fn sub_channel_state_is_defended_while_the_disk_is_full() {
         own: local::Watcher::open(file.open(), tag, "bank", events, registerer).unwrap(),
         ..guards(&pair, Vec::new())
     };
-    let guarded = guards.for_channel(&record(&pair), Vec::new(), Ct::new(), &NoMember);
+    let guarded = guards.for_channel(&record(&pair), Vec::new(), CancellationToken::new(), &NoMember);
     guarded.begin(None, &[]).await.unwrap();
     let sub = Sub {
         nonce: vec![1].into(),
@@ -350,29 +359,29 @@ async fn sub_channel_state_is_defended_while_the_disk_is_full() {
     let (ledger, id) = (pair.sign(LEDGER_STATE, &ledger), pair.id());
     file.fill();
     // This write holds the record's lock, and stores a copy without the new states.
-    let preimage = guards.own.preimage(Ct::new(), id.clone(), SECRET);
+    let preimage = guards.own.preimage(CancellationToken::new(), id.clone(), SECRET);
     let payments = async {
         tokio::task::yield_now().await;
         for version in [1, 2] {
             let subs = [pair.sub_state(&sub, version, 4, 6)];
             guarded.publish_locally(Some(&ledger), &subs).await.unwrap();
-            assert_eq!(guards.own.kept(&id).await.unwrap().subs, subs);
+            assert_eq!(guards.own.record(&id).await.unwrap().subs, subs);
         }
         file.free();
     };
     let both = timeout(TIMEOUT, async { tokio::join!(preimage, payments) }).await;
     both.expect("publishing should not wait for the disk").0.unwrap();
-    let kept = guards.own.kept(&id).await.unwrap();
+    let kept = guards.own.record(&id).await.unwrap();
     assert_eq!(kept.ledger, Some(ledger));
     assert_eq!(kept.subs, [pair.sub_state(&sub, 2, 4, 6)]);
     assert_eq!(kept.preimages.len(), 1);
 }
 
-fn guards(pair: &Pair, elsewhere: Vec<remote::Watcher>) -> Guards {
+fn guards(pair: &Pair, remote: Vec<remote::Watcher>) -> Guards {
     Guards {
-        life: TaskGroup::default(),
-        own: new_guard(pair),
-        elsewhere,
+        tasks: TaskGroup::default(),
+        own: new_guard(pair).of("bank"),
+        remote,
         without: WithoutGuard::Wait,
     }
 }
@@ -387,9 +396,9 @@ async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
     chain.wait_until(W + 1);
     let (_orderer, address) = orderer(&chain).await;
     let agent = Bob::start(address, chain.sealed(), &[]).await;
-    let guard = agent.payments.watcher_for_applications().of("bank");
+    let guard = for_bob(&agent.payments.watcher_for_applications());
     let (guards, record) = (guards(&pair, vec![connect_to(guard.clone())]), with_lock(&pair));
-    let closing = Ct::new();
+    let closing = CancellationToken::new();
     closing.cancel();
     let guarded = guards.for_channel(&record, Vec::new(), closing, &NoMember);
     guarded.begin(record.complete.as_ref(), &[]).await.unwrap();
@@ -399,7 +408,7 @@ async fn guard_that_refuses_to_confirm_still_gets_the_preimage() {
     })
     .await;
     assert!(!guarded.is_confirmed());
-    guards.life.end().await;
+    guards.tasks.end().await;
     agent.tasks.end().await;
 }
 
@@ -424,15 +433,15 @@ async fn partner_counts_only_as_the_sole_guard() {
     let (_, pair) = opened();
     let (partner, record) = (new_guard(&pair), with_lock(&pair));
     let two = guards(&pair, vec![connect_to(partner.clone()), closing::away()]);
-    let with_another = two.for_channel(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    let with_another = two.for_channel(&record, Vec::new(), CancellationToken::new(), &GuardedByAlice);
     until_kept(&partner, &pair.id(), |kept| kept.ledger.is_some()).await;
     let one = guards(&pair, vec![connect_to(partner)]);
-    let alone = one.for_channel(&record, Vec::new(), Ct::new(), &GuardedByAlice);
+    let alone = one.for_channel(&record, Vec::new(), CancellationToken::new(), &GuardedByAlice);
     until(|| alone.is_confirmed()).await;
     assert!(alone.has_only_partner());
     assert!(!with_another.is_confirmed() && !with_another.is_compared());
-    one.life.end().await;
-    two.life.end().await;
+    one.tasks.end().await;
+    two.tasks.end().await;
 }
 
 /// A stub member that requires two confirmations, and reports this account for every guard.
@@ -466,10 +475,10 @@ async fn two_confirmations_need_two_different_guards() {
     ] {
         let first = new_guard(&pair);
         let guards = guards(&pair, vec![connect_to(first.clone()), second]);
-        let guarded = guards.for_channel(&record, Vec::new(), Ct::new(), &NeedsTwo(account));
+        let guarded = guards.for_channel(&record, Vec::new(), CancellationToken::new(), &NeedsTwo(account));
         until_kept(&first, &pair.id(), |kept| kept.ledger.is_some()).await;
-        until(|| guarded.is_confirmed() || guarded.holds_up().is_some()).await;
+        until(|| guarded.is_confirmed() || guarded.blocking_reason().is_some()).await;
         assert_eq!(guarded.is_confirmed(), is_confirmed);
-        guards.life.end().await;
+        guards.tasks.end().await;
     }
 }

@@ -1,6 +1,6 @@
 //! Tests in which Bob's agent guards Alice's payment channels, or has a guard of its own.
 
-use super::restored::{connect_to, new_guard, state};
+use super::restored::{connect_to, for_bob, new_guard, state};
 use super::*;
 use crate::watch::channel::Events;
 use crate::watch::local::quota::QUOTA_BYTES;
@@ -24,14 +24,17 @@ async fn run_guard(bob: &Bob, pair: &Pair) -> [local::Watcher; 3] {
     let guarded = own.of("north").of_account(alice().account());
     let owners = [guarded, own.clone(), own.of(local::APPLICATIONS)];
     for owner in &owners {
-        let started = owner.start_watching_ledger_channel(Ct::new(), first(pair));
+        let started = owner.start_watching_ledger_channel(CancellationToken::new(), first(pair));
         let (publish, _) = started.await.unwrap();
-        publish.publish(Ct::new(), state(pair, 2, 15)).await.unwrap();
+        publish
+            .publish(CancellationToken::new(), state(pair, 2, 15))
+            .await
+            .unwrap();
         let sub = SignedState {
             sub: Some(Sub::default()),
             ..first(pair)
         };
-        let started = owner.start_watching_sub_channel(Ct::new(), pair.id(), sub);
+        let started = owner.start_watching_sub_channel(CancellationToken::new(), pair.id(), sub);
         drop(started.await.unwrap());
     }
     let replica = member.replica.clone();
@@ -93,14 +96,16 @@ async fn only_an_open_channel_grows_beyond_the_quota() {
     for (is_open, (chain, pair)) in [(true, opened()), (false, signed())] {
         let (_orderer, address) = orderer(&chain).await;
         let bob = Bob::start(address, chain.sealed(), &[]).await;
-        let guard = bob.payments.watcher_for_applications().of("bank");
+        let guard = for_bob(&bob.payments.watcher_for_applications());
         let client = connect_to(guard.clone());
-        let started = client.start_watching_ledger_channel(Ct::new(), first(&pair));
+        let started = client.start_watching_ledger_channel(CancellationToken::new(), first(&pair));
         let (publish, _) = started.await.unwrap();
         guard.usage().set("bank", b"other records", QUOTA_BYTES);
-        let published = publish.publish(Ct::new(), state(&pair, 2, 15)).await;
+        let published = publish
+            .publish(CancellationToken::new(), state(&pair, 2, 15))
+            .await;
         assert_eq!(matches!(published, Err(PublishError::Failed(_))), !is_open);
-        assert_eq!(guard.kept(&pair.id()).await.unwrap().ledger.is_some(), is_open);
+        assert_eq!(guard.record(&pair.id()).await.unwrap().ledger.is_some(), is_open);
         bob.tasks.end().await;
     }
 }
@@ -120,7 +125,7 @@ async fn withdrawn_offer_leaves_no_record_at_the_guard() {
         until(|| !waits_for_guard || guard.count() == 1).await;
         bob.receive(&alice(), withdrawal(&pair)).await;
         until(|| bob.payments.ids().is_empty()).await;
-        client.kept(Ct::new(), pair.id()).await.unwrap(); // the guard has handled all earlier requests
+        client.record(CancellationToken::new(), pair.id()).await.unwrap(); // the guard has handled all earlier requests
         until(|| guard.count() == 0).await;
         bob.tasks.end().await;
     }

@@ -101,7 +101,7 @@ impl Bob {
         orderer: SocketAddr,
         seen: Vec<SealedBlock>,
         known: &[(&Pair, Record)],
-        elsewhere: Vec<remote::Watcher>,
+        remote: Vec<remote::Watcher>,
     ) -> Self {
         let own_file = File::default();
         let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), own_file.open());
@@ -118,29 +118,32 @@ impl Bob {
         let state = file.open();
         let mut applier = BlockApplier::open(state.clone(), genesis, rules.clone(), Bytes::new()).unwrap();
         applier.take(seen).await.unwrap();
-        let replica = Replica::start(client.clone(), genesis, rules, state.clone(), &tasks).unwrap();
+        let replica = Replica::start(None, client.clone(), genesis, rules, state.clone(), &tasks).unwrap();
         let submitter = Submitter::start(client, replica.clone(), own.clone(), tasks.clone()).unwrap();
         let tag = *replica.channel();
         let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
         let guard = local::Watcher::open(own.clone(), tag, "bank", events, registerer).unwrap();
         let (_config, current_config) = watch::channel(Chain::bare(Rules::default()).config);
-        let (links, mut ignored) = Links::new(tasks.clone(), bob(), tag, None, current_config);
+        let (links, mut ignored) = Links::new("", tasks.clone(), bob(), tag, None, current_config);
         tasks.spawn(async move { while ignored.recv().await.is_some() {} });
         let (peer_events, inbox) = mpsc::channel(8);
         let payments = Payments::start(Parts {
-            life: tasks.clone(),
+            tasks: tasks.clone(),
             key: bob(),
             replica,
             submitter,
             store: own,
             links,
             guards: Guards {
-                life: tasks.clone(),
+                tasks: tasks.clone(),
                 own: guard.clone(),
-                elsewhere,
+                remote,
                 without: WithoutGuard::Wait,
             },
-            heard: inbox,
+            peer_events: inbox,
+            addresses: BTreeMap::new(),
+            unknown_channels: crate::UnknownChannels::default(),
+            confirmations: std::num::NonZeroUsize::MIN,
             partners: BTreeMap::from([("alice".to_owned(), watch::channel(Some(alice().account())).1)]),
             terms: Terms {
                 accept: BTreeMap::from([(EURO.to_owned(), ACCEPTED)]),

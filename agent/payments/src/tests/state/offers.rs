@@ -177,7 +177,7 @@ async fn watch_for_application(member: &Bob, pair: &Pair) -> Result<(), WatchErr
     };
     let watcher = member.payments.watcher_for_applications();
     watcher
-        .start_watching_ledger_channel(Ct::new(), first)
+        .start_watching_ledger_channel(CancellationToken::new(), first)
         .await
         .map(drop)
 }
@@ -216,7 +216,10 @@ async fn offer_of_an_open_channel_is_declined() {
     watch_for_application(&member, &pair).await.unwrap();
     member.payments.ready().await;
     let watcher = member.payments.watcher_for_applications();
-    watcher.stop_watching(Ct::new(), pair.id()).await.unwrap();
+    watcher
+        .stop_watching(CancellationToken::new(), pair.id())
+        .await
+        .unwrap();
     let mut sent = member.payments.0.links.stand_in(alice().account());
     offer(&member, &pair).await;
     let reason = crate::opening::ID_IN_USE.to_owned();
@@ -227,7 +230,7 @@ async fn offer_of_an_open_channel_is_declined() {
     member.tasks.end().await;
 }
 
-/// Version 0.2.0 could store both records.
+/// Stored data can contain both records.
 #[tokio::test]
 async fn channel_with_records_of_both_protocols_is_not_signed() {
     let (chain, pair) = opened();

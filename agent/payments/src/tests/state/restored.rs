@@ -33,24 +33,30 @@ pub(super) async fn guard_with(pair: &Pair, newest: Signed) -> remote::Watcher {
         sub: None,
         state: Some(newest),
     };
-    let started = guard.start_watching_ledger_channel(Ct::new(), first).await;
+    let started = guard
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     drop(started.unwrap());
     connect_to(guard)
 }
 
-/// Creates a remote guard for Bob's organisation.
+/// Creates a remote guard for Bob.
 pub(super) fn new_guard(pair: &Pair) -> local::Watcher {
     let (events, registerer) = (mocks::EventSubscriber::default(), mocks::Registerer::default());
     let store = open(&Disk::default());
     let guard = local::Watcher::open(store, pair.tag, "guard", events, registerer).unwrap();
-    guard.of("bank")
+    for_bob(&guard)
+}
+
+pub(super) fn for_bob(guard: &local::Watcher) -> local::Watcher {
+    guard.of("bank").of_account(bob().account())
 }
 
 pub(super) fn connect_to(guard: local::Watcher) -> remote::Watcher {
     let connect = move || {
         let (near, far) = tokio::io::duplex(64 << 10);
         let guard = guard.clone();
-        tokio::spawn(async move { remote::serve(far, "bank", &guard).await });
+        tokio::spawn(async move { remote::serve(far, "bank", bob().account(), &guard).await });
         async move { Ok(near) }
     };
     let (store, events) = (open(&Disk::default()), mocks::EventSubscriber::default());
@@ -66,7 +72,7 @@ async fn restored_member_recovers_latest_state_from_guard() {
     let bob = Bob::start_with(address, chain.sealed(), &[(&pair, backup(&pair))], guards).await;
     until(|| !is_unchecked(&bob, &id)).await;
     assert_eq!(bob.payments.newest(&id).unwrap(), Some(newest.clone()));
-    let kept = bob.guard.kept(&id).await.unwrap();
+    let kept = bob.guard.record(&id).await.unwrap();
     assert_eq!(
         kept.ledger,
         Some(newest),
@@ -123,7 +129,7 @@ async fn with_lock(chain: &Chain, pair: &Pair, orderer: SocketAddr) -> Bob {
 async fn can_claim(bob: &Bob, id: &Id) {
     let guarded = async {
         let has_preimage = |kept: Watched| !kept.preimages.is_empty();
-        while !bob.guard.kept(id).await.is_some_and(has_preimage) {
+        while !bob.guard.record(id).await.is_some_and(has_preimage) {
             sleep(POLL_INTERVAL).await;
         }
     };

@@ -237,7 +237,7 @@ async fn payment_after_a_paid_old_sub_channel_state_has_failed() {
     assert_eq!(outcome, Outcome::failed(RequestError::Over));
 }
 
-/// A record of 0.4.0 does not show that version 2 has voided a version 1 with the payment.
+/// Without the voided state, nothing shows that version 2 has voided a version 1 with the payment.
 #[tokio::test]
 async fn payment_that_an_unrecorded_voided_state_may_contain_is_unknown() {
     let channel = Channel::open(true, Some(2)).await;

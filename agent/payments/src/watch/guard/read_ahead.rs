@@ -157,18 +157,19 @@ mod tests {
 
     use super::*;
     use crate::watch::channel::Events;
-    use crate::watch::{AdjudicatorSub, Ct, SignedState, StatesPub, Watcher as _, guard};
+    use crate::watch::{AdjudicatorSub, SignedState, StatesPub, Watcher as _, guard};
     use state::crash::disk::{Disk, Trouble};
     use state::fold::{BlockCtx, Code, Module, StateTx};
-    use state::life::TaskGroup;
     use state::modules::Rules;
     use state::modules::settlement::payment_channel;
     use state::modules::settlement::states::LEDGER_STATE;
     use state::modules::settlement::testing::{Pair, alice, bob, opened};
     use state::store::Store;
     use state::submit::Submitter;
+    use state::tasks::TaskGroup;
     use state::testing::{Chain, MATERIAL, client, signer, until};
     use state::wire::settlement::{LedgerState, Part, Signed};
+    use tokio_util::sync::CancellationToken;
 
     const SLOW: &str = "slow";
     /// Time that the slow module takes to process one message. The total far exceeds the time for which the fold may be
@@ -234,7 +235,7 @@ mod tests {
         async fn start(orderer: SocketAddr, rules: Rules, [state, own]: [Store; 2], pair: &Pair) -> Self {
             let (task_group, client) = (TaskGroup::default(), client(&[orderer]));
             let replica =
-                Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
+                Replica::start(None, client.clone(), &MATERIAL.genesis, rules, state, &task_group).unwrap();
             let submitter =
                 Submitter::start(client, replica.clone(), own.clone(), task_group.clone()).unwrap();
             let (events, tag) = (Events::new(replica.clone()), *replica.channel());
@@ -246,7 +247,7 @@ mod tests {
                 state: Some(newest.clone()),
             };
             let (states, events) = watcher
-                .start_watching_ledger_channel(Ct::new(), first)
+                .start_watching_ledger_channel(CancellationToken::new(), first)
                 .await
                 .unwrap();
             task_group.spawn(guard::run(watcher, replica.clone(), submitter, "bank"));
@@ -343,7 +344,7 @@ mod tests {
         let states = agent.states.clone();
         agent
             .task_group
-            .spawn(async move { drop(states.preimage(Ct::new(), [7; 32]).await) });
+            .spawn(async move { drop(states.preimage(CancellationToken::new(), [7; 32]).await) });
         let old = pair.state(3, 12, 8);
         let shown = pair.register(&mut chain, Some(Part::Leader), Some(&old), vec![]);
         assert_eq!(shown, Code::Ok);

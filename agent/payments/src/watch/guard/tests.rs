@@ -8,16 +8,17 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use redb::backends::InMemoryBackend;
+use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::watch::channel::submission_key;
-use crate::watch::{Ct, SignedState, Watcher as _, mocks};
+use crate::watch::{SignedState, Watcher as _, mocks};
 use state::account::ChannelTag;
 use state::fold::{Writes, record_key};
 use state::modules::Rules;
 use state::modules::settlement;
 use state::modules::settlement::states::{LEDGER_STATE, channel_id};
-use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, opened, say, signed};
+use state::modules::settlement::testing::{Pair, W, alice, bob, each, lock, opened, signed, submit};
 use state::store::Store;
 use state::testing::Chain;
 use state::wire::settlement::SettlementMessage;
@@ -27,7 +28,7 @@ use state::wire::settlement::{LedgerState, Params, Part, PaymentChannel, ShownSu
 /// The inclusion delay, in beats.
 const D: u64 = 2;
 
-fn kept(pair: &Pair, ledger: &LedgerState) -> Watched {
+fn record(pair: &Pair, ledger: &LedgerState) -> Watched {
     Watched {
         params: Some(pair.params.clone()),
         ledger: Some(pair.sign(LEDGER_STATE, ledger)),
@@ -42,7 +43,7 @@ fn check(chain: &Chain, watched: &Watched) -> Duties {
 /// Submits the due messages and returns their result codes.
 fn defend(chain: &mut Chain, watched: &Watched) -> Vec<Code> {
     let due = check(chain, watched).due;
-    due.into_iter().map(|kind| say(chain, kind)).collect()
+    due.into_iter().map(|kind| submit(chain, kind)).collect()
 }
 
 fn balances(chain: &Chain) -> [u64; 2] {
@@ -52,7 +53,7 @@ fn balances(chain: &Chain) -> [u64; 2] {
 #[test]
 fn guard_refutes_once_and_concludes_for_offline_member() {
     let (mut chain, pair) = opened();
-    let watched = kept(&pair, &pair.state(10, 5, 15));
+    let watched = record(&pair, &pair.state(10, 5, 15));
     assert_eq!(check(&chain, &watched), Duties::default(), "nothing happens");
     chain.wait_until(20);
     let old = pair.state(3, 12, 8);
@@ -91,7 +92,7 @@ fn old_or_missing_sub_state_is_refuted() {
         };
         let watched = Watched {
             subs: vec![unsigned, pair.sub_state(&sub, 20, 1, 9)],
-            ..kept(&pair, &ledger)
+            ..record(&pair, &ledger)
         };
         let mut shown = vec![pair.sub_state(&sub, 3, 8, 2)];
         shown.truncate(usize::from(is_shown));
@@ -112,7 +113,7 @@ fn preimage_is_revealed_only_at_last_beat() {
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
     let watched = Watched {
         preimages: vec![Bytes::copy_from_slice(&[7; 32]), Bytes::copy_from_slice(&[8; 32])],
-        ..kept(&pair, &ledger)
+        ..record(&pair, &ledger)
     };
     let last = 40 - 1 - D;
     let before = Duties {
@@ -140,7 +141,7 @@ fn lock_in_partners_registered_state_is_defended() {
     let (mut chain, pair) = opened();
     let watched = Watched {
         preimages: vec![Bytes::copy_from_slice(&[7; 32])],
-        ..kept(&pair, &pair.state(1, 10, 10))
+        ..record(&pair, &pair.state(1, 10, 10))
     };
     let mut newer = pair.state(2, 6, 10);
     newer.locks.push(lock(Part::Leader, 4, [7; 32], 5));
@@ -162,7 +163,7 @@ fn remaining_lock_is_concluded_once_decided() {
     let (mut chain, pair) = opened();
     let mut ledger = pair.state(2, 6, 10);
     ledger.locks.push(lock(Part::Leader, 4, [7; 32], 40));
-    let watched = kept(&pair, &ledger);
+    let watched = record(&pair, &ledger);
     let closed = pair.register(&mut chain, Some(Part::Leader), Some(&ledger), vec![]);
     assert_eq!(closed, Code::Ok);
     chain.wait_until(W + 1);
@@ -210,7 +211,7 @@ fn clock_runs_until_last_lock_with_few_messages() {
     let message = ClockMessage {
         kind: Some(clock_message::Kind::Wake(Wake { until_beat: horizon })),
     };
-    assert_eq!(chain.say(clock::NAME, &message), Code::Ok);
+    assert_eq!(chain.submit(clock::NAME, &message), Code::Ok);
     assert_eq!(wanted(&chain, 2 * horizon), None);
     chain.wait_until(1);
     assert_eq!(wanted(&chain, 2 * horizon), None, "not at each beat");
@@ -221,7 +222,7 @@ fn guard_never_initiates_a_close() {
     let (chain, pair) = opened();
     let mut last = pair.state(5, 12, 8);
     last.r#final = true;
-    assert_eq!(check(&chain, &kept(&pair, &last)).due, []);
+    assert_eq!(check(&chain, &record(&pair, &last)).due, []);
 }
 
 /// Uses the real store, states and agenda, but no ordering channel.
@@ -246,7 +247,7 @@ async fn idle_channels_are_checked_once_not_per_block() {
             sub: None,
             state: None,
         };
-        watcher.start_watching_ledger_channel(Ct::new(), first)
+        watcher.start_watching_ledger_channel(CancellationToken::new(), first)
     });
     assert!(join_all(starts).await.iter().all(Result::is_ok));
     drop(watcher);
@@ -285,7 +286,7 @@ async fn idle_channels_are_checked_once_not_per_block() {
 #[test]
 fn submission_key_names_the_message_kind() {
     let (_, pair) = opened();
-    let register = crate::watch::duties::register(&kept(&pair, &pair.state(3, 10, 10)), pair.id());
+    let register = crate::watch::duties::register(&record(&pair, &pair.state(3, 10, 10)), pair.id());
     let message = SettlementMessage {
         kind: Some(Kind::Register(register)),
     };

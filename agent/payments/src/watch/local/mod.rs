@@ -30,12 +30,13 @@ use futures::{FutureExt as _, future};
 use hoist_futures::hoist_futures;
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
+use tokio_util::sync::CancellationToken;
 use tokio_util::sync::DropGuard;
 
 use super::late::{LateCheck, LateRefutation};
 use super::relay::{self, Relay};
 use super::{
-    AdjudicatorEvent, AdjudicatorSub, Ct, EventSubscriber, PaymentChannelId, PublishError, Publisher as _,
+    AdjudicatorEvent, AdjudicatorSub, EventSubscriber, PaymentChannelId, PublishError, Publisher as _,
     Registerer, SignedState, StatesPub, Transaction, WatchError,
 };
 use crate::wire::guard::{Cursor, Watched};
@@ -83,7 +84,7 @@ impl Watcher {
         events: impl EventSubscriber + 'static,
         registerer: impl Registerer + 'static,
     ) -> Result<Self, StoreError> {
-        let over = Ct::new();
+        let over = CancellationToken::new();
         let usage: Arc<Usage> = Arc::default();
         let watcher = Self {
             shared: Arc::new(Shared {
@@ -187,14 +188,14 @@ impl Watcher {
 
     /// Returns the record of the payment channel `id`, or the parent's record if `id` is a sub-channel.
     #[allow(clippy::unused_async, reason = "async is part of the public API")]
-    pub async fn kept(&self, id: &PaymentChannelId) -> Option<Watched> {
+    pub async fn record(&self, id: &PaymentChannelId) -> Option<Watched> {
         let at = self.shared.slots.family_of(id, &self.owner);
         self.watched(&at)
     }
 
     /// Returns the record of the next payment channel after `id`. To list all records, start with an empty ID.
     #[allow(clippy::unused_async, reason = "async is part of the public API")]
-    pub async fn kept_after(&self, id: &PaymentChannelId) -> Option<Watched> {
+    pub async fn record_after(&self, id: &PaymentChannelId) -> Option<Watched> {
         let mut last = id.clone();
         while let Some(at) = self.shared.slots.after(&last, &self.owner) {
             if let Some(watched) = self.watched(&at) {
@@ -208,14 +209,14 @@ impl Watcher {
     /// Stores a complete state of `id`.
     pub async fn publish(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: PaymentChannelId,
         state: Transaction,
     ) -> Result<(), PublishError> {
         let publisher = PublishHandle {
             watcher: self.clone(),
             id,
-            ends: Ct::new(),
+            ends: CancellationToken::new(),
         };
         publisher.publish(ct, state).await
     }
@@ -223,14 +224,14 @@ impl Watcher {
     /// Stores the preimage of an incoming lock.
     pub async fn preimage(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         id: PaymentChannelId,
         preimage: [u8; 32],
     ) -> Result<(), PublishError> {
         let publisher = PublishHandle {
             watcher: self.clone(),
             id,
-            ends: Ct::new(),
+            ends: CancellationToken::new(),
         };
         publisher.preimage(ct, preimage).await
     }
@@ -249,7 +250,7 @@ impl Watcher {
             events: Arc::clone(&shared.events),
             id: id.clone(),
             family: at.channel.clone(),
-            kept: Box::new(move || {
+            record: Box::new(move || {
                 let kept = shared
                     .slots
                     .family(&at)
@@ -315,7 +316,7 @@ impl Watcher {
         Some(record)
     }
 
-    async fn start(self, ct: Ct, first: SignedState) -> Result<Handles, WatchError> {
+    async fn start(self, ct: CancellationToken, first: SignedState) -> Result<Handles, WatchError> {
         let id = first.id();
         let at = FamilyId {
             channel: id.clone(),
@@ -336,7 +337,7 @@ impl Watcher {
 
     async fn start_sub(
         self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         first: SignedState,
     ) -> Result<Handles, WatchError> {
@@ -365,7 +366,7 @@ impl Watcher {
     /// Starts watching `id`, which was added to `family`. Has no effect on error.
     async fn begin(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         entered: &mut LockedEntry<'_>,
         at: &FamilyId,
         family: Family,
@@ -422,7 +423,7 @@ impl Watcher {
         Ok(())
     }
 
-    async fn give_ends(self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
+    async fn give_ends(self, ct: CancellationToken, id: PaymentChannelId) -> Result<Handles, WatchError> {
         let shared = &self.shared;
         let at = shared.slots.family_of(&id, &self.owner);
         let mut entered = shared.slots.enter(&at).await;
@@ -438,7 +439,7 @@ impl Watcher {
     fn ends(
         &self,
         id: &PaymentChannelId,
-        over: &Ct,
+        over: &CancellationToken,
         cursor: Cursor,
         events: BoxStream<'static, AdjudicatorEvent>,
     ) -> Handles {
@@ -458,14 +459,18 @@ impl Watcher {
 #[async_trait]
 #[hoist_futures]
 impl super::Watcher for Watcher {
-    async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
+    async fn start_watching_ledger_channel(
+        &self,
+        ct: CancellationToken,
+        state: SignedState,
+    ) -> Result<Handles, WatchError> {
         let work = self.clone().start(ct.clone(), state);
         complete(ct, work, Err(WatchError::Cancelled)).await
     }
 
     async fn start_watching_sub_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         state: SignedState,
     ) -> Result<Handles, WatchError> {
@@ -473,11 +478,11 @@ impl super::Watcher for Watcher {
         complete(ct, work, Err(WatchError::Cancelled)).await
     }
 
-    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
+    async fn stop_watching(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<(), WatchError> {
         complete(ct, self.clone().stop(id), Err(WatchError::Cancelled)).await
     }
 
-    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
+    async fn resume(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<Handles, WatchError> {
         let work = self.clone().give_ends(ct.clone(), id);
         complete(ct, work, Err(WatchError::Cancelled)).await
     }

@@ -2,16 +2,17 @@
 
 use async_trait::async_trait;
 use hoist_futures::hoist_futures;
+use tokio_util::sync::CancellationToken;
 
 use super::confirm::Undefended;
 use super::family::Family;
 use super::{APPLICATIONS, Watcher};
-use crate::watch::{Ct, PaymentChannelId, PublishError, Publisher, Transaction};
+use crate::watch::{PaymentChannelId, PublishError, Publisher, Transaction};
 use state::wire::settlement::{Params, ShownSub};
 
 /// Runs `work` to completion, and waits for it until the caller cancels.
 pub(super) async fn complete<T: Send + 'static>(
-    ct: Ct,
+    ct: CancellationToken,
     work: impl Future<Output = T> + Send + 'static,
     cancelled: T,
 ) -> T {
@@ -58,7 +59,7 @@ impl Watcher {
     async fn change(
         &self,
         id: &PaymentChannelId,
-        ends: &Ct,
+        ends: &CancellationToken,
         change: impl FnOnce(&mut Family) -> Result<bool, PublishError>,
     ) -> Result<Params, PublishError> {
         let shared = &self.shared;
@@ -84,14 +85,14 @@ pub(super) struct PublishHandle {
     pub(super) watcher: Watcher,
     pub(super) id: PaymentChannelId,
     /// Cancelled when this handle is closed.
-    pub(super) ends: Ct,
+    pub(super) ends: CancellationToken,
 }
 
 impl PublishHandle {
     /// Completes a change even if the caller cancels.
     async fn change(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         change: impl FnOnce(&mut Family) -> Result<bool, PublishError> + Send + 'static,
     ) -> Result<Params, PublishError> {
         let (watcher, id, ends) = (self.watcher.clone(), self.id.clone(), self.ends.clone());
@@ -103,7 +104,7 @@ impl PublishHandle {
 #[async_trait]
 #[hoist_futures]
 impl Publisher for PublishHandle {
-    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+    async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError> {
         let id = self.id.clone();
         let params = self
             .change(ct.clone(), move |family| family.publish(&id, state))
@@ -118,7 +119,7 @@ impl Publisher for PublishHandle {
         }
     }
 
-    async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
+    async fn preimage(&self, ct: CancellationToken, preimage: [u8; 32]) -> Result<(), PublishError> {
         let params = self
             .change(ct.clone(), move |family| Ok(family.add_preimage(preimage)))
             .await?;
@@ -130,7 +131,7 @@ impl Publisher for PublishHandle {
 }
 
 async fn confirmed(
-    ct: &Ct,
+    ct: &CancellationToken,
     confirming: impl Future<Output = Result<(), Undefended>>,
 ) -> Result<(), PublishError> {
     let confirmed = ct

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
+use tokio_util::sync::CancellationToken;
 
 use super::family::Family;
 use super::follow::follow;
 use super::quota::{Usage, counted_bytes};
 use super::slots::{Entry, FamilyId, Slots, TaskTokens, organisation};
 use super::swaps::SwapStore;
-use crate::watch::{AdjudicatorEvent, Ct, EventSubscriber, PaymentChannelId, Registerer, WatchError};
+use crate::watch::{AdjudicatorEvent, EventSubscriber, PaymentChannelId, Registerer, WatchError};
 use crate::wire::guard::Watched;
 use state::account::ChannelTag;
 use state::fold::{Writes, key};
@@ -32,7 +33,7 @@ pub(super) struct Shared {
     pub(super) swaps: SwapStore,
     pub(super) usage: Arc<Usage>,
     /// Cancelled when the last handle is dropped.
-    pub(super) over: Ct,
+    pub(super) over: CancellationToken,
 }
 
 impl Shared {
@@ -96,7 +97,7 @@ impl Shared {
     /// Subscribes to the events of `id`, starting at number `first` or else at the latest past event.
     pub(super) async fn subscribe(
         &self,
-        ct: &Ct,
+        ct: &CancellationToken,
         id: &PaymentChannelId,
         first: Option<u64>,
     ) -> Result<BoxStream<'static, AdjudicatorEvent>, WatchError> {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio_util::sync::CancellationToken;
 
 use super::family::Family;
-use crate::watch::{Ct, PaymentChannelId};
+use crate::watch::PaymentChannelId;
 
 /// Separates the organisation from the account in an owner string.
 pub(super) const SEPARATOR: char = '\0';
@@ -41,9 +42,9 @@ pub(super) struct Entry {
 #[derive(Clone)]
 pub(super) struct TaskTokens {
     /// Cancelled when watching stops.
-    pub(super) stopped: Ct,
+    pub(super) stopped: CancellationToken,
     /// Cancelled when watching stops or the client gets new handles.
-    pub(super) ends: Ct,
+    pub(super) ends: CancellationToken,
 }
 
 /// Holds `None` if the payment channel is not watched.

@@ -20,12 +20,11 @@ use sdk::Backoff;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::{FRAME_BYTES_MAX, framed};
-use crate::watch::Ct;
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Answer, Problem, Refusal, Request};
-use crate::wire::swaps::GuardExtension;
 
 /// Maximum number of pending requests. Further callers wait.
 const OPEN_MAX: usize = 1024;
@@ -52,7 +51,6 @@ type LastError = Arc<Mutex<Option<String>>>;
 #[derive(Default)]
 pub(super) struct GuardReply {
     pub(super) response: Answer,
-    pub(super) extension: GuardExtension,
     /// The request was sent more than once.
     pub(super) is_repeated: bool,
 }
@@ -125,8 +123,10 @@ impl GuardClient {
     }
 
     /// Sends a request and waits for the response. Returns `None` if the caller cancels.
-    pub(super) async fn request(&self, ct: &Ct, request: Vec<u8>) -> Option<GuardReply> {
-        let responded = ct.run_until_cancelled(self.call(request.into())).await?;
+    pub(super) async fn request(&self, ct: &CancellationToken, request: &Request) -> Option<GuardReply> {
+        let responded = ct
+            .run_until_cancelled(self.call(request.encode_to_vec().into()))
+            .await?;
         Some(responded.unwrap_or_else(|| refused("the agent is stopping")))
     }
 
@@ -267,7 +267,6 @@ async fn listen(
         }
         let reply = GuardReply {
             response,
-            extension: GuardExtension::decode(frame).unwrap_or_default(),
             is_repeated: call.tries > 1,
         };
         let _ = call.reply.send(reply); // the caller may have cancelled

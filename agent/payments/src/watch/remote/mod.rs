@@ -28,23 +28,24 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
+use tokio_util::sync::CancellationToken;
 
 use super::late::LateCheck;
 use super::relay::{self, Relay};
 use super::{
-    AdjudicatorEvent, AdjudicatorSub, Ct, EventSubscriber, PaymentChannelId, PublishError, Publisher,
+    AdjudicatorEvent, AdjudicatorSub, EventSubscriber, PaymentChannelId, PublishError, Publisher,
     SignedState, StatesPub, Transaction, WatchError,
 };
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Cursor, Request, Watched};
-use crate::wire::swaps::{GuardExtension, SwapMessage};
+use crate::wire::swaps::SwapMessage;
 use client::{GuardClient, GuardReply};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{channel_id, sub_id};
 use state::store::Store;
 use state::wire::settlement::ShownSub;
 
-pub use server::{refuse, serve, serve_account};
+pub use server::{refuse, serve};
 
 /// Maximum size of a request or response.
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -68,7 +69,7 @@ struct Shared {
     store: Store,
     events: Arc<dyn EventSubscriber>,
     /// Tokens that are cancelled to close a client's handles.
-    open: Mutex<BTreeMap<PaymentChannelId, Ct>>,
+    open: Mutex<BTreeMap<PaymentChannelId, CancellationToken>>,
 }
 
 fn framed<S: AsyncRead + AsyncWrite>(stream: S) -> Framed<S, LengthDelimitedCodec> {
@@ -106,29 +107,42 @@ impl Watcher {
     }
 
     /// Returns the guard's record of the payment channel `id`, or the parent's record if `id` is a sub-channel.
-    pub(crate) async fn kept(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
+    pub(crate) async fn record(
+        &self,
+        ct: CancellationToken,
+        id: PaymentChannelId,
+    ) -> Result<Option<Watched>, WatchError> {
         refusal::watched(self.request(&ct, Kind::Read(id), None).await?.response)
     }
 
     /// Returns the guard's record of the next payment channel after `id`. To list all records, start with an empty ID.
     /// A member that has lost its own records can recover its latest states this way.
-    pub async fn kept_after(&self, ct: Ct, id: PaymentChannelId) -> Result<Option<Watched>, WatchError> {
+    pub async fn record_after(
+        &self,
+        ct: CancellationToken,
+        id: PaymentChannelId,
+    ) -> Result<Option<Watched>, WatchError> {
         let responded = self.request(&ct, Kind::ReadAfter(id), None).await?;
         refusal::watched(responded.response)
     }
 
-    /// Sends a swap channel's state. The response has no kind if the guard does not support the request.
+    /// Sends a swap channel's state. The response has no kind if the guard watches no swap channels.
     pub(crate) async fn watch_swap(&self, message: &SwapMessage) -> Result<SwapMessage, WatchError> {
-        // A guard of 0.2.0 sees only this read, which finds nothing.
-        let read = Request {
+        // The guard ignores the read, which keeps an empty response from counting as a confirmation.
+        let request = Request {
             kind: Some(Kind::Read(message.id.clone())),
+            swap: message.encode_to_vec().into(),
             ..Request::default()
         };
-        let swap = message.encode_to_vec().into();
-        let request = [read.encode_to_vec(), GuardExtension { swap }.encode_to_vec()].concat();
-        let reply = self.0.line.request(&Ct::new(), request).await.unwrap_or_default();
+        let reply = self
+            .0
+            .line
+            .request(&CancellationToken::new(), &request)
+            .await
+            .unwrap_or_default();
+        let swap = reply.response.swap.clone();
         refusal::watched(reply.response)?;
-        Ok(SwapMessage::decode(reply.extension.swap).unwrap_or_default())
+        Ok(SwapMessage::decode(swap).unwrap_or_default())
     }
 
     /// Returns a receiver that changes whenever a connection to the guard ends from now on. The change precedes all
@@ -141,21 +155,22 @@ impl Watcher {
 
     async fn request(
         &self,
-        ct: &Ct,
+        ct: &CancellationToken,
         kind: Kind,
         parent: Option<PaymentChannelId>,
     ) -> Result<GuardReply, WatchError> {
         let request = Request {
             kind: Some(kind),
             parent: parent.unwrap_or_default(),
+            ..Request::default()
         };
-        let responded = self.0.line.request(ct, request.encode_to_vec()).await;
+        let responded = self.0.line.request(ct, &request).await;
         responded.ok_or(WatchError::Cancelled)
     }
 
     async fn start(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: Option<PaymentChannelId>,
         first: SignedState,
     ) -> Result<Handles, WatchError> {
@@ -168,13 +183,13 @@ impl Watcher {
             Err(WatchError::AlreadyWatching) if reply.is_repeated => {} // an earlier attempt of this request succeeded
             Err(error) => return Err(error),
         }
-        let forget = Writes::from([(self.record(&id), None)]);
+        let forget = Writes::from([(self.record_key(&id), None)]);
         self.0.store.write(forget).await?;
         let of = SignedState { state: None, ..first };
         Ok(self.ends(of, Cursor::default(), events))
     }
 
-    fn record(&self, id: &PaymentChannelId) -> Vec<u8> {
+    fn record_key(&self, id: &PaymentChannelId) -> Vec<u8> {
         key(&[CURSORS, self.0.name.as_bytes(), &[0], id])
     }
 
@@ -185,10 +200,10 @@ impl Watcher {
             events: Arc::clone(&self.0.events),
             id: of.id(),
             family: family.clone(),
-            kept: Box::new(move || {
+            record: Box::new(move || {
                 let (guard, id) = (guard.clone(), family.clone());
                 async move {
-                    timeout(RECORD_TIMEOUT, guard.kept(Ct::new(), id))
+                    timeout(RECORD_TIMEOUT, guard.record(CancellationToken::new(), id))
                         .await
                         .ok()?
                         .ok()?
@@ -206,14 +221,14 @@ impl Watcher {
         events: BoxStream<'static, AdjudicatorEvent>,
     ) -> Handles {
         let id = target.id();
-        let over = Ct::new();
+        let over = CancellationToken::new();
         let old = self.0.open.lock().insert(id.clone(), over.clone());
         if let Some(old) = old {
             old.cancel();
         }
         let relay = Relay::new(
             self.0.store.clone(),
-            self.record(&id),
+            self.record_key(&id),
             cursor,
             self.late_check(&target).reports(events),
             over.clone(),
@@ -230,20 +245,24 @@ impl Watcher {
 #[async_trait]
 #[hoist_futures]
 impl super::Watcher for Watcher {
-    async fn start_watching_ledger_channel(&self, ct: Ct, state: SignedState) -> Result<Handles, WatchError> {
+    async fn start_watching_ledger_channel(
+        &self,
+        ct: CancellationToken,
+        state: SignedState,
+    ) -> Result<Handles, WatchError> {
         self.start(ct, None, state).await
     }
 
     async fn start_watching_sub_channel(
         &self,
-        ct: Ct,
+        ct: CancellationToken,
         parent: PaymentChannelId,
         state: SignedState,
     ) -> Result<Handles, WatchError> {
         self.start(ct, Some(parent), state).await
     }
 
-    async fn stop_watching(&self, ct: Ct, id: PaymentChannelId) -> Result<(), WatchError> {
+    async fn stop_watching(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<(), WatchError> {
         let reply = self.request(&ct, Kind::Stop(id.clone()), None).await?;
         match refusal::watched(reply.response) {
             Ok(_) => {}
@@ -255,15 +274,15 @@ impl super::Watcher for Watcher {
         if let Some(over) = over {
             over.cancel();
         }
-        let forget = Writes::from([(self.record(&id), None)]);
+        let forget = Writes::from([(self.record_key(&id), None)]);
         Ok(self.0.store.write(forget).await?)
     }
 
-    async fn resume(&self, ct: Ct, id: PaymentChannelId) -> Result<Handles, WatchError> {
-        let kept = self.kept(ct.clone(), id.clone()).await?;
+    async fn resume(&self, ct: CancellationToken, id: PaymentChannelId) -> Result<Handles, WatchError> {
+        let kept = self.record(ct.clone(), id.clone()).await?;
         let kept = kept.ok_or(WatchError::Unknown)?;
         let of = find(kept, &id).ok_or(WatchError::Unknown)?;
-        let cursor = relay::cursor(&self.0.store, &self.record(&id))?;
+        let cursor = relay::cursor(&self.0.store, &self.record_key(&id))?;
         let events = self.0.events.subscribe_from(ct, id, cursor.next).await?;
         Ok(self.ends(of, cursor, events))
     }
@@ -307,11 +326,11 @@ struct PublishHandle {
     /// The payment channel or sub-channel; its state is not used.
     target: SignedState,
     /// Cancelled when this handle is closed.
-    over: Ct,
+    over: CancellationToken,
 }
 
 impl PublishHandle {
-    async fn add(&self, ct: Ct, watched: Watched) -> Result<(), PublishError> {
+    async fn add(&self, ct: CancellationToken, watched: Watched) -> Result<(), PublishError> {
         if self.over.is_cancelled() {
             return Err(PublishError::Closed);
         }
@@ -323,11 +342,11 @@ impl PublishHandle {
 #[async_trait]
 #[hoist_futures]
 impl Publisher for PublishHandle {
-    async fn publish(&self, ct: Ct, state: Transaction) -> Result<(), PublishError> {
+    async fn publish(&self, ct: CancellationToken, state: Transaction) -> Result<(), PublishError> {
         self.add(ct, to_watched(&self.target, Some(state))).await
     }
 
-    async fn preimage(&self, ct: Ct, preimage: [u8; 32]) -> Result<(), PublishError> {
+    async fn preimage(&self, ct: CancellationToken, preimage: [u8; 32]) -> Result<(), PublishError> {
         let watched = Watched {
             params: Some(self.target.params.clone()),
             preimages: vec![bytes::Bytes::copy_from_slice(&preimage)],

@@ -94,7 +94,7 @@ mod tests {
     fn refusal_response(refusal: impl Into<Refusal>) -> Answer {
         Answer {
             refusal: Some(refusal.into()),
-            watched: None,
+            ..Answer::default()
         }
     }
 

@@ -10,14 +10,14 @@ use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{RwLock, oneshot};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::{FRAME_BYTES_MAX, framed};
 use crate::migration::SharedRecords;
 use crate::watch::local::Watcher;
-use crate::watch::{Ct, PaymentChannelId, PublishError, SignedState, WatchError, Watcher as _};
+use crate::watch::{PaymentChannelId, PublishError, SignedState, WatchError, Watcher as _};
 use crate::wire::guard::request::Kind;
 use crate::wire::guard::{Answer, Refusal, Request, Watched};
-use crate::wire::swaps::GuardExtension;
 use state::account::Account;
 use state::modules::settlement::states::{channel_id, sub_id};
 
@@ -32,73 +32,62 @@ const REFUSAL_TIME: Duration = Duration::from_mins(1);
 #[derive(Clone)]
 struct Client {
     guard: Watcher,
-    /// `None` if the client acts for its whole organisation.
-    account: Option<ClientAccount>,
+    organisation: String,
+    account: Account,
+    shared: SharedRecords,
     guarded_max: usize,
     /// Shared by the start requests in flight. A stop request waits for them, or it could overtake its own start.
     starting: Arc<RwLock<()>>,
 }
 
-#[derive(Clone)]
-struct ClientAccount {
-    organisation: String,
-    account: Account,
-    shared: SharedRecords,
-}
-
 impl Client {
     fn is_party_to(&self, watched: &Watched) -> bool {
-        let part = |client: &ClientAccount| watched.params.as_ref()?.part_of(client.account);
-        self.account.as_ref().is_none_or(|client| part(client).is_some())
+        watched
+            .params
+            .as_ref()
+            .is_some_and(|params| params.part_of(self.account).is_some())
     }
 
     async fn stop(&self, id: PaymentChannelId) -> Result<(), WatchError> {
         drop(self.starting.write().await);
-        if let Some(client) = &self.account {
-            client.shared.convert(&id).await?;
-        }
-        self.guard.stop_watching(Ct::new(), id).await
+        self.shared.convert(&id).await?;
+        self.guard.stop_watching(CancellationToken::new(), id).await
     }
 
     /// Returns `None` unless this agent watches swap channels.
     async fn watch_swap(&self, message: Bytes) -> Option<Bytes> {
-        let client = self.account.as_ref()?;
         let (respond, response) = oneshot::channel();
-        let request = (client.organisation.clone(), client.account, message, respond);
+        let request = (self.organisation.clone(), self.account, message, respond);
         self.guard.swaps().requests.get()?.send(request).await.ok()?;
         let swap = response.await.ok()?;
-        Some(GuardExtension { swap }.encode_to_vec().into())
+        Some(
+            Answer {
+                swap,
+                ..Answer::default()
+            }
+            .encode_to_vec()
+            .into(),
+        )
     }
 }
 
-/// Watches payment channels on behalf of `owner`, the MSP ID of the client's organisation, until the connection closes.
-/// The caller must authenticate the client and check that it may use this guard.
-pub async fn serve<S>(stream: S, owner: &str, guard: &Watcher) -> io::Result<()>
+/// Watches the payment channels of `account` until the connection closes. `owner` is the MSP ID of its organisation, whose
+/// other accounts cannot read, change or delete the records. The caller must authenticate the client and check that it
+/// may use this guard.
+pub async fn serve<S>(stream: S, owner: &str, account: Account, guard: &Watcher) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    serve_with_limit(stream, guard.of(owner), GUARDED_MAX).await
+    serve_with_limit(stream, owner, account, guard, GUARDED_MAX).await
 }
 
-pub(super) async fn serve_with_limit<S>(stream: S, guard: Watcher, guarded_max: usize) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite,
-{
-    serve_client(
-        stream,
-        Client {
-            guard: guard.with_quota(),
-            account: None,
-            guarded_max,
-            starting: Arc::default(),
-        },
-    )
-    .await
-}
-
-/// Like `serve`, for one account of the organisation. The organisation's other accounts cannot read, change or delete
-/// its records.
-pub async fn serve_account<S>(stream: S, owner: &str, account: Account, guard: &Watcher) -> io::Result<()>
+pub(super) async fn serve_with_limit<S>(
+    stream: S,
+    owner: &str,
+    account: Account,
+    guard: &Watcher,
+    guarded_max: usize,
+) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
@@ -106,21 +95,12 @@ where
     shared.convert_all().await.map_err(io::Error::other)?;
     let client = Client {
         guard: guard.of(owner).of_account(account).with_quota(),
-        account: Some(ClientAccount {
-            organisation: owner.to_owned(),
-            account,
-            shared,
-        }),
-        guarded_max: GUARDED_MAX,
+        organisation: owner.to_owned(),
+        account,
+        shared,
+        guarded_max,
         starting: Arc::default(),
     };
-    serve_client(stream, client).await
-}
-
-async fn serve_client<S>(stream: S, client: Client) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite,
-{
     let (responses, requests) = framed(stream).split::<Bytes>();
     let responded = requests.map(|frame| {
         let client = client.clone();
@@ -144,15 +124,15 @@ where
 }
 
 async fn respond(client: &Client, request: Bytes) -> Bytes {
-    let GuardExtension { swap } = GuardExtension::decode(request.clone()).unwrap_or_default();
-    if !swap.is_empty() {
-        return client.watch_swap(swap).await.unwrap_or_default();
-    }
     // Decoding a slice copies the fields, so that a small record does not keep a large frame in memory.
     let done = match Request::decode(&request[..]) {
+        Ok(Request { swap, .. }) if !swap.is_empty() => {
+            return client.watch_swap(swap).await.unwrap_or_default();
+        }
         Ok(Request {
             kind: Some(kind),
             parent,
+            ..
         }) => take(client, kind, parent).await,
         _ => Err(Refusal::failed(
             "the guard does not support this request; upgrade the guard's agent",
@@ -160,8 +140,8 @@ async fn respond(client: &Client, request: Bytes) -> Bytes {
     };
     let response = match done {
         Ok(watched) => Answer {
-            refusal: None,
             watched,
+            ..Answer::default()
         },
         Err(refusal) => refused(refusal),
     };
@@ -176,7 +156,7 @@ async fn respond(client: &Client, request: Bytes) -> Bytes {
 fn refused(refusal: Refusal) -> Answer {
     Answer {
         refusal: Some(refusal),
-        watched: None,
+        ..Answer::default()
     }
 }
 
@@ -191,8 +171,8 @@ async fn take(client: &Client, kind: Kind, parent: Bytes) -> Result<Option<Watch
         Kind::Start(watched) => start(client, watched, parent).await?,
         Kind::Add(watched) => add(guard, watched).await?,
         Kind::Stop(id) => client.stop(id).await?,
-        Kind::Read(id) => return Ok(guard.kept(&id).await),
-        Kind::ReadAfter(id) => return Ok(guard.kept_after(&id).await),
+        Kind::Read(id) => return Ok(guard.record(&id).await),
+        Kind::ReadAfter(id) => return Ok(guard.record_after(&id).await),
     }
     Ok(None)
 }
@@ -212,7 +192,7 @@ async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(
     };
     // An agent starts watching all its payment channels again after each restart, so existing channels are exempt from
     // the limit.
-    let is_here = guard.kept(&channel_id(&first.params)).await.is_some();
+    let is_here = guard.record(&channel_id(&first.params)).await.is_some();
     if !is_here && guard.count() >= max {
         let text = format!(
             "the guard has reached its limit of {max} payment channels for this organisation; configure another guard"
@@ -221,9 +201,13 @@ async fn start(client: &Client, mut watched: Watched, parent: Bytes) -> Result<(
     }
     // The handles are dropped, because the client creates its own.
     if parent.is_empty() {
-        guard.start_watching_ledger_channel(Ct::new(), first).await?;
+        guard
+            .start_watching_ledger_channel(CancellationToken::new(), first)
+            .await?;
     } else {
-        guard.start_watching_sub_channel(Ct::new(), parent, first).await?;
+        guard
+            .start_watching_sub_channel(CancellationToken::new(), parent, first)
+            .await?;
     }
     Ok(())
 }
@@ -233,15 +217,17 @@ async fn add(guard: &Watcher, watched: Watched) -> Result<(), PublishError> {
     for preimage in watched.preimages {
         let preimage: Result<[u8; 32], _> = preimage.as_ref().try_into();
         let preimage = preimage.map_err(|_| PublishError::NotComplete)?;
-        guard.preimage(Ct::new(), id.clone(), preimage).await?;
+        guard
+            .preimage(CancellationToken::new(), id.clone(), preimage)
+            .await?;
     }
     if let Some(state) = watched.ledger {
-        guard.publish(Ct::new(), id.clone(), state).await?;
+        guard.publish(CancellationToken::new(), id.clone(), state).await?;
     }
     for shown in watched.subs {
         let sub = sub_id(&id, &shown.sub.unwrap_or_default());
         let state = shown.state.ok_or(PublishError::NotComplete)?;
-        guard.publish(Ct::new(), sub, state).await?;
+        guard.publish(CancellationToken::new(), sub, state).await?;
     }
     Ok(())
 }

@@ -43,7 +43,11 @@ async fn unresponsive_supplier_is_avoided() {
     let market = Market::new(2).await;
     let relays = market.relays(|_| {});
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
-    market.suppliers[0].proxy.stop(Ct::new()).await.unwrap();
+    market.suppliers[0]
+        .proxy
+        .stop(CancellationToken::new())
+        .await
+        .unwrap();
     assert_eq!(get(&relays, "/echo").await, Ok(StatusCode::OK));
     for _ in 0..50 {
         assert_eq!(post(&relays).await, Ok(StatusCode::OK));
@@ -118,7 +122,7 @@ async fn requests_fail_fast_until_a_supplier_recovers() {
 async fn insufficient_stake_for_failover_is_reported_with_advice() {
     let market = Market::new(1).await;
     let _lost = lose_one(&market).await;
-    market.channel.refuse(Some(Code::Poor));
+    market.channel.refuse(Some(Code::InsufficientFunds));
     let relays = market.relays(|_| {});
     let refused = get(&relays, "/echo").await.unwrap_err();
     let has_advice = matches!(&refused, GatewayError::Lost(why) if why.contains("next: stake more"));

@@ -65,9 +65,9 @@ async fn shop_with(channel: &Arc<TestChannel>, number: u8, back_end: TestServer,
         counts: counts.clone(),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(Arc::clone(channel) as _, key, meter, settings).unwrap();
+    let proxy = HttpProxy::new(Arc::clone(channel) as _, key, meter, settings, BTreeMap::new()).unwrap();
     let served = proxy.served_relays();
-    proxy.start(Ct::new()).await.unwrap();
+    proxy.start(CancellationToken::new()).await.unwrap();
     channel.set_stake(account, 100 * BOND, 0);
     channel.offer(account, &format!("http://{}", proxy.addresses()[0]));
     Shop {
@@ -104,7 +104,7 @@ impl Market {
         let mut settings = GatewaySettings::new(SERVICE);
         settings.calls_loopback = true;
         change(&mut settings);
-        Relays::start_with_assets(parts, settings, assets).unwrap()
+        Relays::start(parts, settings, assets).unwrap()
     }
 
     fn served(&self) -> Vec<u64> {
@@ -324,7 +324,7 @@ async fn idle_gateway_opens_no_session() {
 #[tokio::test]
 async fn failure_to_open_a_session_is_reported_to_the_client() {
     let market = Market::new(1).await;
-    market.channel.refuse(Some(Code::Poor));
+    market.channel.refuse(Some(Code::InsufficientFunds));
     let relays = market.relays(|_| {});
     let url = format!("http://{}/echo", relays.serve(&listener()).await.unwrap());
     let refused = send_request((GET, &url), "", None).await.unwrap();
@@ -341,7 +341,7 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
 #[tokio::test(start_paused = true)]
 async fn rejected_session_is_retried_with_backoff() {
     let market = Market::new(1).await;
-    market.channel.refuse(Some(Code::Poor));
+    market.channel.refuse(Some(Code::InsufficientFunds));
     // Bind first, since the paused clock does not wait for disk I/O.
     let asset = ServiceAsset::open(&market.records, Role::Buyer, SERVICE, None).unwrap();
     asset.bind(&*market.channel).await;

@@ -20,12 +20,12 @@ struct Recorder {
 
 #[async_trait]
 impl StartStop for Recorder {
-    async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         self.calls.lock().push("start");
         Ok(())
     }
 
-    async fn stop(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         self.calls.lock().push("stop");
         Ok(())
     }
@@ -89,7 +89,7 @@ async fn custom_server_runs_with_the_proxy_and_serves_only_its_service() {
     assert_eq!(setup.counts.refused["Service"].get(), 1);
     assert_eq!(setup.get(&session, 0, "/echo").await, StatusCode::NOT_FOUND);
     context.admit(request(&session, 0, [0; 32])).unwrap();
-    setup.proxy.stop(Ct::new()).await.unwrap();
+    setup.proxy.stop(CancellationToken::new()).await.unwrap();
     assert_eq!(*recorder.calls.lock(), ["start", "start", "stop", "stop"]);
     let again = register_relay_server("lifecycle", |_| Err("unused".into()));
     assert_eq!(again, Err(RegisterError::Taken("lifecycle".to_owned())));
@@ -99,9 +99,15 @@ async fn custom_server_runs_with_the_proxy_and_serves_only_its_service() {
 async fn unregistered_server_is_reported_by_name() {
     let channel = TestChannel::new();
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-    let error = HttpProxy::new(channel, supplier(), meter, serving("custom:missing"))
-        .err()
-        .unwrap();
+    let error = HttpProxy::new(
+        channel,
+        supplier(),
+        meter,
+        serving("custom:missing"),
+        BTreeMap::new(),
+    )
+    .err()
+    .unwrap();
     assert!(
         error.reason.contains("\"missing\" for the service weather"),
         "{error}"

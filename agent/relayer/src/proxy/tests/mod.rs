@@ -57,10 +57,16 @@ impl TestProxy {
         let mut settings = serving(&url);
         settings.counts = counts.clone();
         change(&mut settings);
-        let proxy = HttpProxy::new(Arc::clone(&channel) as _, supplier(), meter.clone(), settings);
+        let proxy = HttpProxy::new(
+            Arc::clone(&channel) as _,
+            supplier(),
+            meter.clone(),
+            settings,
+            BTreeMap::new(),
+        );
         let proxy = proxy.unwrap();
         let relays = proxy.served_relays();
-        proxy.start(Ct::new()).await.unwrap();
+        proxy.start(CancellationToken::new()).await.unwrap();
         Self {
             url: format!("http://{}", proxy.addresses()[0]),
             channel,
@@ -172,8 +178,7 @@ async fn session_in_a_different_asset_is_refused() {
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
     let settings = serving(&TestServer::start().await.url());
     let assets = BTreeMap::from([(SERVICE.to_owned(), asset.clone())]);
-    let proxy =
-        HttpProxy::with_assets(Arc::clone(&channel) as _, supplier(), meter, settings, assets).unwrap();
+    let proxy = HttpProxy::new(Arc::clone(&channel) as _, supplier(), meter, settings, assets).unwrap();
     let refusal = || {
         let checked = proxy
             .admission
@@ -181,7 +186,7 @@ async fn session_in_a_different_asset_is_refused() {
         checked.err().map(|error| error.refusal().unwrap().0)
     };
     assert_eq!(refusal(), Some("Busy"));
-    proxy.start(Ct::new()).await.unwrap();
+    proxy.start(CancellationToken::new()).await.unwrap();
     wait_until("the asset is bound", async || asset.chosen().is_some()).await;
     assert_eq!(refusal(), None);
     channel.set_asset("gold");
@@ -339,11 +344,11 @@ struct Faulty;
 
 #[async_trait]
 impl StartStop for Faulty {
-    async fn start(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn start(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         Err(RelayError::File("does not start".to_owned()))
     }
 
-    async fn stop(&self, _ct: Ct) -> Result<(), RelayError> {
+    async fn stop(&self, _ct: CancellationToken) -> Result<(), RelayError> {
         Err(RelayError::File("does not stop".to_owned()))
     }
 }
@@ -354,16 +359,27 @@ impl RelayServer for Faulty {}
 async fn failed_server_start_stops_the_other_servers() {
     let (channel, server) = (TestChannel::new(), TestServer::start().await);
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-    let proxy = HttpProxy::new(channel, supplier(), meter, serving(&server.url())).unwrap();
+    let proxy = HttpProxy::new(
+        channel,
+        supplier(),
+        meter,
+        serving(&server.url()),
+        BTreeMap::new(),
+    )
+    .unwrap();
     let proxy = proxy.with_server(Arc::new(Faulty)).with_server(Arc::new(Faulty));
-    let failed = proxy.start(Ct::new()).await.unwrap_err();
+    let failed = proxy.start(CancellationToken::new()).await.unwrap_err();
     assert_eq!(failed, RelayError::File("does not start".to_owned()));
     let url = format!("http://{}/", proxy.addresses()[0]);
     assert!(
         send_request((GET, &url), "", None).await.is_err(),
         "nobody listens any more"
     );
-    let errors = proxy.stop(Ct::new()).await.unwrap_err().to_string();
+    let errors = proxy
+        .stop(CancellationToken::new())
+        .await
+        .unwrap_err()
+        .to_string();
     assert_eq!(errors, "does not stop; and does not stop");
 }
 

@@ -195,7 +195,7 @@ fn accept_sum(state: &mut StateTx<'_>, signed: &Signed, block: &BlockCtx<'_>) ->
     Root::from_bytes(&root).filter(|root| root.count() > 0)?;
     let mut staked = staked(state, supplier, &header.asset);
     if staked.free() < header.bond {
-        return Some(Code::Poor);
+        return Some(Code::InsufficientFunds);
     }
     staked.reserved += header.bond;
     state.write(&stake_key(supplier, &header), &staked);

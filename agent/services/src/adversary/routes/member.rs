@@ -117,7 +117,8 @@ impl Episode {
                 && let Ok(hash) = Hash::try_from(&lock.hash[..])
             {
                 if request.is_refused() {
-                    self.locks.tell_payers(&hash, &Err(PaymentError::Poor));
+                    self.locks
+                        .tell_payers(&hash, &Err(PaymentError::InsufficientFunds));
                 } else {
                     self.locks.has_paid(&hash);
                 }
@@ -226,7 +227,8 @@ impl Episode {
         if self.lines[at].member.request(None, change).is_ok() {
             self.take(at, Steps::default());
         } else {
-            self.locks.tell_payers(&hash, &Err(PaymentError::Poor));
+            self.locks
+                .tell_payers(&hash, &Err(PaymentError::InsufficientFunds));
         }
     }
 

@@ -43,7 +43,7 @@ impl Agent {
     async fn start(settings: MemberSettings, orderer: SocketAddr, disk: Disk) -> Self {
         let (tasks, client, own) = (TaskGroup::default(), client(&[orderer]), crash::open(&disk));
         let (state, rules) = (crash::open(&Disk::default()), Rules::default());
-        let replica = Replica::start(client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
+        let replica = Replica::start(None, client.clone(), &MATERIAL.genesis, rules, state, &tasks).unwrap();
         let submitter = Submitter::start(client, replica.clone(), own.clone(), tasks.clone()).unwrap();
         let started = start_payments(
             &tasks,

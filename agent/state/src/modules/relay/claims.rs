@@ -55,15 +55,10 @@ pub fn claimed(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option
     state.read_of(NAME, &claim_key(session, supplier))
 }
 
-/// Returns random leaf numbers for a challenge, or `None` if there is no claim or it is already challenged. For agents
-/// only: the fold must not call this.
-pub fn random_challenge(state: &StateTx<'_>, session: &[u8], supplier: Account) -> Option<Vec<u64>> {
-    random_numbers(&claimed(state, session, supplier).filter(|claimed| claimed.challenges.is_empty())?)
-}
-
-/// Like [`random_challenge`], but ignores other challengers, which may have asked for leaves that the supplier chose.
-/// Only a challenge by `challenger` or by the session's application makes another one unnecessary.
-pub fn random_challenge_by(
+/// Returns random leaf numbers for a challenge, or `None` if there is no claim, or `challenger` or the session's
+/// application has already challenged it. Other challengers do not count, because they may have asked for leaves that
+/// the supplier chose. For agents only: the fold must not call this.
+pub fn random_challenge(
     state: &StateTx<'_>,
     header: &SessionHeader,
     supplier: Account,

@@ -66,11 +66,7 @@ use crate::wire::relay::relay_message::Kind;
 use crate::wire::relay::{CommitMessage, RelayEvent, RelayMessage, Signed, relay_event};
 
 pub use allowance::SigningAllowance;
-pub use claims::{
-    LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed, random_challenge, random_challenge_by,
-    random_path,
-};
-#[doc(hidden)] // for tests of other crates
+pub use claims::{LEAF_BYTES_MAX, NUMBERS, PROOF_BYTES_MAX, bond, claimed, random_challenge, random_path};
 pub use leaf::is_in_place;
 pub use leaf::{ClaimedTree, is_good_leaf};
 pub use sampling::{Sampler, sample, uncommitted};

@@ -65,7 +65,7 @@ pub(super) fn offer(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>
     let is_new = !offer.address.is_empty() && !is_offered(state, &offer.service, &order.account);
     let has_bond = staked(state, supplier, &service.asset).free() >= service.bond;
     if is_new && !has_bond && block.rules > RulesVersion::V1 {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     let key = offer_key(&offer.service, &order.account);
     if offer.address.is_empty() {

@@ -51,7 +51,7 @@ pub(super) fn open(state: &mut StateTx<'_>, order: &Order, block: &BlockCtx<'_>)
     let amount = if open.amount == 0 { free } else { open.amount };
     let share = amount / suppliers;
     if amount > free || share < service.price {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     stakes::reserve(state, application, &service.asset, share * suppliers)?;
     let difficulty_max = open.difficulty_max;

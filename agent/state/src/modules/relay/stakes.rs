@@ -75,7 +75,7 @@ pub(super) fn remove(
 ) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
     if staked.free() < amount {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     staked.total -= amount;
     store(state, account, asset, &staked);
@@ -91,7 +91,7 @@ pub(super) fn reserve(
 ) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
     if staked.free() < amount {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     staked.reserved += amount;
     store(state, account, asset, &staked);
@@ -106,7 +106,10 @@ pub(super) fn release(
     amount: u64,
 ) -> Result<(), Code> {
     let mut staked = staked(state, account, asset);
-    staked.reserved = staked.reserved.checked_sub(amount).ok_or(Code::Poor)?;
+    staked.reserved = staked
+        .reserved
+        .checked_sub(amount)
+        .ok_or(Code::InsufficientFunds)?;
     store(state, account, asset, &staked);
     Ok(())
 }

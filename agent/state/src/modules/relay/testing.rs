@@ -81,7 +81,7 @@ pub fn send(chain: &mut Chain, message: Bytes) -> Code {
 }
 
 /// Builds an envelope for the module. Its sender is irrelevant.
-pub fn say(kind: Kind) -> Bytes {
+pub fn relay_envelope(kind: Kind) -> Bytes {
     envelope("north", NAME, &RelayMessage { kind: Some(kind) })
 }
 
@@ -120,7 +120,7 @@ pub fn set_sampled_service(chain: &Chain, key: &AccountKey, price: u64, bond: u6
         price,
         bond,
     };
-    say(Kind::SetService(order(chain, key, SET_SERVICE, &set)))
+    relay_envelope(Kind::SetService(order(chain, key, SET_SERVICE, &set)))
 }
 
 pub fn offer(chain: &Chain, key: &AccountKey, address: &str) -> Bytes {
@@ -129,7 +129,7 @@ pub fn offer(chain: &Chain, key: &AccountKey, address: &str) -> Bytes {
         service: SERVICE.to_owned(),
         address: address.to_owned(),
     };
-    say(Kind::Offer(order(chain, key, OFFER, &offer)))
+    relay_envelope(Kind::Offer(order(chain, key, OFFER, &offer)))
 }
 
 pub fn stake(chain: &Chain, key: &AccountKey, amount: u64) -> Bytes {
@@ -138,7 +138,7 @@ pub fn stake(chain: &Chain, key: &AccountKey, amount: u64) -> Bytes {
         asset: EURO.to_owned(),
         amount,
     };
-    say(Kind::Stake(order(chain, key, STAKE, &stake)))
+    relay_envelope(Kind::Stake(order(chain, key, STAKE, &stake)))
 }
 
 pub fn unstake(chain: &Chain, key: &AccountKey, amount: u64) -> Bytes {
@@ -147,7 +147,7 @@ pub fn unstake(chain: &Chain, key: &AccountKey, amount: u64) -> Bytes {
         asset: EURO.to_owned(),
         amount,
     };
-    say(Kind::Unstake(order(chain, key, UNSTAKE, &unstake)))
+    relay_envelope(Kind::Unstake(order(chain, key, UNSTAKE, &unstake)))
 }
 
 pub fn open_session(
@@ -163,7 +163,7 @@ pub fn open_session(
         suppliers: bytes(suppliers),
         challengers: bytes(challengers),
     };
-    say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
+    relay_envelope(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
 /// Builds an order to open a session that reserves only `amount`.
@@ -175,7 +175,7 @@ pub fn open_session_of(chain: &Chain, key: &AccountKey, suppliers: &[Account], a
         challengers: Vec::new(),
         amount,
     };
-    say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
+    relay_envelope(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
 /// Builds an order to open a session that reserves `amount` and accepts a difficulty of up to `difficulty_max`.
@@ -194,7 +194,7 @@ pub fn open_sampled_session(
         amount,
         difficulty_max,
     };
-    say(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
+    relay_envelope(Kind::OpenSession(order(chain, key, OPEN_SESSION, &open)))
 }
 
 pub fn commit(tag: &ChannelTag, key: &AccountKey, session: &Bytes, sampler: &Sampler) -> Bytes {
@@ -222,7 +222,7 @@ pub fn sampled_claim(
         session: session.clone(),
         root: root.clone(),
     };
-    say(Kind::Claim(signed(tag, key, CLAIM, &claim)))
+    relay_envelope(Kind::Claim(signed(tag, key, CLAIM, &claim)))
 }
 
 pub fn challenge(tag: &ChannelTag, key: &AccountKey, part: (&Bytes, Account), numbers: &[u64]) -> Bytes {
@@ -242,7 +242,7 @@ pub fn sampled_challenge(
         supplier: supplier.to_bytes(),
         numbers: numbers.to_vec(),
     };
-    say(Kind::Challenge(signed(tag, key, CHALLENGE, &challenge)))
+    relay_envelope(Kind::Challenge(signed(tag, key, CHALLENGE, &challenge)))
 }
 
 pub fn proof(
@@ -256,7 +256,7 @@ pub fn proof(
         challenger: challenger.to_bytes(),
         leaves,
     };
-    say(Kind::Proof(signed(tag, key, PROOF, &proof)))
+    relay_envelope(Kind::Proof(signed(tag, key, PROOF, &proof)))
 }
 
 /// Builds a request for an application to sign.

@@ -93,7 +93,7 @@ pub(super) fn open(
     }
     let kind = block.types.find(block.setup, &item.r#type).ok_or(Code::Unknown)?;
     if opened_by(state, proposer) >= OPEN_MAX {
-        return Err(Code::Poor);
+        return Err(Code::InsufficientFunds);
     }
     if last.number > 0 && !last.is_over {
         expire(state, id, last); // its due entry has not run yet

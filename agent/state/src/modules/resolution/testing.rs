@@ -183,7 +183,7 @@ pub fn redeem(chain: &mut Chain, account: &AccountKey, amount: u64) -> Code {
         body,
     };
     let kind = Some(asset_message::Kind::Redeem(order));
-    chain.say(asset::NAME, &AssetMessage { kind })
+    chain.submit(asset::NAME, &AssetMessage { kind })
 }
 
 /// Returns the resolution outcomes in order, each with its attempt number and reason.

@@ -167,7 +167,7 @@ impl RemainingFunds<'_> {
         let account = self.params.account(to).ok_or(Code::Bad)?;
         let (held, name) = (self.held.get_mut(asset), self.params.assets.get(asset));
         let (held, name) = held.zip(name).ok_or(Code::Bad)?;
-        *held = held.checked_sub(amount).ok_or(Code::Poor)?;
+        *held = held.checked_sub(amount).ok_or(Code::InsufficientFunds)?;
         asset::give(state, account, name, amount)
     }
 }

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
     use crate::interface::Code;
     use crate::modules::settlement::states::MOVE;
-    use crate::modules::settlement::testing::{Pair, W, alice, bob, each, say};
+    use crate::modules::settlement::testing::{Pair, W, alice, bob, each, submit};
     use crate::modules::{Rules, RulesVersion};
     use crate::testing::{Chain, list};
     use crate::wire::settlement::Move;
@@ -103,7 +103,7 @@ mod tests {
             signature: [state.leader, state.follower][part as usize].clone(),
             state: state.body,
         };
-        say(chain, Kind::Move(forced))
+        submit(chain, Kind::Move(forced))
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl Pair {
 
     pub fn open(&self, chain: &mut Chain) -> Code {
         let params = Some(self.sign(OPEN, &self.params));
-        say(chain, Kind::Open(Open { params }))
+        submit(chain, Kind::Open(Open { params }))
     }
 
     pub fn state(&self, version: u64, leader: u64, follower: u64) -> LedgerState {
@@ -140,11 +140,11 @@ impl Pair {
             ledger: ledger.map(|ledger| self.sign(LEDGER_STATE, ledger)),
             subs,
         };
-        say(chain, Kind::Register(register))
+        submit(chain, Kind::Register(register))
     }
 
     pub fn conclude(&self, chain: &mut Chain) -> Code {
-        say(chain, Kind::Conclude(Conclude { id: self.id() }))
+        submit(chain, Kind::Conclude(Conclude { id: self.id() }))
     }
 
     pub fn sub_state(&self, sub: &Sub, version: u64, leader: u64, follower: u64) -> ShownSub {
@@ -160,13 +160,13 @@ impl Pair {
     }
 }
 
-pub fn say(chain: &mut Chain, kind: Kind) -> Code {
-    chain.say(NAME, &SettlementMessage { kind: Some(kind) })
+pub fn submit(chain: &mut Chain, kind: Kind) -> Code {
+    chain.submit(NAME, &SettlementMessage { kind: Some(kind) })
 }
 
 pub fn reveal(chain: &mut Chain, preimage: [u8; 32]) -> Code {
     let preimage = Bytes::copy_from_slice(&preimage);
-    say(chain, Kind::Reveal(Reveal { preimage }))
+    submit(chain, Kind::Reveal(Reveal { preimage }))
 }
 
 pub fn lock(from: Part, amount: u64, preimage: [u8; 32], expiry: u64) -> Lock {

@@ -4,7 +4,7 @@
 use prost::Message as _;
 
 use super::states::MOVE;
-use super::testing::{Pair, W, alice, bob, carol, each, lock, reveal, say};
+use super::testing::{Pair, W, alice, bob, carol, each, lock, reveal, submit};
 use super::*;
 use crate::account::{Account, AccountKey};
 use crate::modules::Rules;
@@ -259,18 +259,18 @@ fn example_9_forced_move_with_and_without_a_response() {
         };
         let hers = || moved(&pair, 1, Part::Leader, (11, 9), 1);
         chain.wait_until(28);
-        assert_eq!(say(&mut chain, hers()), Code::Late);
+        assert_eq!(submit(&mut chain, hers()), Code::Late);
         chain.wait_until(29);
         assert_eq!(
-            say(&mut chain, moved(&pair, 1, Part::Leader, (12, 8), 1)),
+            submit(&mut chain, moved(&pair, 1, Part::Leader, (12, 8), 1)),
             Code::Bad
         );
-        assert_eq!(say(&mut chain, hers()), Code::Ok);
+        assert_eq!(submit(&mut chain, hers()), Code::Ok);
         chain.wait_until(37);
         assert_eq!(pair.conclude(&mut chain), Code::Early);
         if responses {
             let his = moved(&pair, 2, Part::Follower, (10, 10), 0);
-            assert_eq!(say(&mut chain, his), Code::Ok);
+            assert_eq!(submit(&mut chain, his), Code::Ok);
         } else {
             chain.wait_until(38);
             assert_eq!(pair.conclude(&mut chain), Code::Ok);
@@ -352,7 +352,7 @@ fn open_requires_both_signatures_and_sufficient_funds() {
     assert_eq!(pair.open(&mut chain), Code::BadSignature);
     let mut pair = Pair::new(&chain, [alice(), bob()]);
     pair.params.first = each(10, 51);
-    assert_eq!(pair.open(&mut chain), Code::Poor);
+    assert_eq!(pair.open(&mut chain), Code::InsufficientFunds);
     pair.params.first = each(0, 0);
     assert_eq!(pair.open(&mut chain), Code::Bad);
     pair.params.first = each(10, 10);

@@ -83,8 +83,8 @@ pub fn closer(agreement: &Agreement, part: Part) -> Closer {
     }
 }
 
-pub fn say(chain: &mut Chain, kind: Kind) -> Code {
-    chain.say(NAME, &SwapChannelMessage { kind: Some(kind) })
+pub fn submit(chain: &mut Chain, kind: Kind) -> Code {
+    chain.submit(NAME, &SwapChannelMessage { kind: Some(kind) })
 }
 
 /// Sets the clock directly and runs the due entries. This avoids ticker signatures, which would dominate the test time.

@@ -3,7 +3,7 @@
 use prost::Message as _;
 
 use super::testing::{
-    DEPOSIT, W, agreement, closer, complete, key_of, ledger, params, say, signed_params, skip_to,
+    DEPOSIT, W, agreement, closer, complete, key_of, ledger, params, signed_params, skip_to, submit,
 };
 use super::*;
 use crate::modules::version::ALL_MODULES;
@@ -14,7 +14,10 @@ use crate::wire::swap_channel::Params;
 
 fn opened(ledger_index: u8) -> Chain {
     let mut chain = ledger(ledger_index);
-    assert_eq!(say(&mut chain, Kind::Open(signed_params(&agreement()))), Code::Ok);
+    assert_eq!(
+        submit(&mut chain, Kind::Open(signed_params(&agreement()))),
+        Code::Ok
+    );
     chain
 }
 
@@ -63,7 +66,7 @@ fn waiving(part: Part) -> Kind {
 }
 
 fn show(chain: &mut Chain, shown: Register) -> Code {
-    say(chain, Kind::Register(shown))
+    submit(chain, Kind::Register(shown))
 }
 
 fn balances(chain: &Chain) -> [u64; 2] {
@@ -89,7 +92,7 @@ fn each_ledger_pays_the_latest_state_after_eight_windows() {
         assert!(listed(&chain).is_empty());
         assert!(!chain.read(clock::is_needed));
         let again = Kind::Open(signed_params(&agreement()));
-        assert_eq!(say(&mut chain, again), Code::Same);
+        assert_eq!(submit(&mut chain, again), Code::Same);
     }
 }
 
@@ -118,20 +121,20 @@ fn late_state_needs_the_permit_and_a_ledger_specific_deadline() {
 #[test]
 fn only_the_leader_can_waive_and_only_the_extra_time() {
     let mut chain = opened(0);
-    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Early);
+    assert_eq!(submit(&mut chain, waiving(Part::Leader)), Code::Early);
     assert_eq!(show(&mut chain, closing()), Code::Ok);
-    assert_eq!(say(&mut chain, waiving(Part::Follower)), Code::BadSignature);
+    assert_eq!(submit(&mut chain, waiving(Part::Follower)), Code::BadSignature);
     let mut later = chain.clone();
     skip_to(&mut chain, W);
-    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Ok);
-    assert_eq!(say(&mut chain, waiving(Part::Leader)), Code::Same);
+    assert_eq!(submit(&mut chain, waiving(Part::Leader)), Code::Ok);
+    assert_eq!(submit(&mut chain, waiving(Part::Leader)), Code::Same);
     assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::Ok);
     skip_to(&mut chain, W + 1);
     assert_eq!(balances(&chain), [90, 110]);
     assert!(!chain.read(clock::is_needed));
 
     skip_to(&mut later, W + 1);
-    assert_eq!(say(&mut later, waiving(Part::Leader)), Code::Ok);
+    assert_eq!(submit(&mut later, waiving(Part::Leader)), Code::Ok);
     assert_eq!(balances(&later), [DEPOSIT; 2]);
 }
 
@@ -154,7 +157,7 @@ fn cancelled_swap_channel_never_takes_funds() {
     assert_eq!(show(&mut chain, showing(&exchanged(1))), Code::NoRequest);
     assert_eq!(show(&mut chain, closing()), Code::Ok);
     assert_eq!(
-        say(&mut chain, Kind::Open(signed_params(&agreement()))),
+        submit(&mut chain, Kind::Open(signed_params(&agreement()))),
         Code::Same
     );
     assert_eq!(balances(&chain), [DEPOSIT; 2]);
@@ -171,7 +174,7 @@ fn invalid_params_open_nothing() {
         (|params| params.ledgers[0].asset = "gold".to_owned(), Code::Bad),
         (
             |params| params.first.as_mut().unwrap().follower[0] += 1,
-            Code::Poor,
+            Code::InsufficientFunds,
         ),
         (|params| params.nonce = vec![1].into(), Code::BadSignature),
     ];
@@ -183,7 +186,7 @@ fn invalid_params_open_nothing() {
             body: params.encode_to_vec().into(),
             ..signed_params(&agreement())
         };
-        assert_eq!(say(&mut chain, Kind::Open(signed)), code, "{params:?}");
+        assert_eq!(submit(&mut chain, Kind::Open(signed)), code, "{params:?}");
     }
     assert_eq!(balances(&chain), [DEPOSIT; 2]);
 }

@@ -29,10 +29,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::Position;
-use crate::life::TaskGroup;
 use crate::modules::{clock, setup};
 use crate::store::Store;
 use crate::submit::Submitter;
+use crate::tasks::TaskGroup;
 use crate::wire::clock::{ClockMessage, Wake, clock_message};
 use freshness::{Freshness, ReplicaView};
 

@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use super::*;
 use crate::fold::state::Record;
 use crate::fold::{Code, Source as _, record_key};
-use crate::life::TaskGroup;
 use crate::modules::resolution::CREDIT_ACCOUNT;
 use crate::modules::resolution::testing as escrow;
 use crate::modules::settlement::testing::{Pair, alice, bob};
@@ -18,6 +17,7 @@ use crate::modules::{Rules, RulesVersion, asset, clock, settlement, setup};
 use crate::replica::Replica;
 use crate::replica::applier::ABOUT;
 use crate::replica::history::Retention;
+use crate::tasks::TaskGroup;
 use crate::testing::{Chain, MATERIAL, client_of, key};
 use crate::ticker;
 use crate::wire::clock::Tick;
@@ -32,7 +32,10 @@ type Records = std::collections::BTreeMap<Vec<u8>, Vec<u8>>;
 fn reveal(chain: &mut Chain, byte: u8) {
     let preimage = vec![byte; 32].into();
     let kind = Some(settlement_message::Kind::Reveal(Reveal { preimage }));
-    assert_eq!(chain.say(settlement::NAME, &SettlementMessage { kind }), Code::Ok);
+    assert_eq!(
+        chain.submit(settlement::NAME, &SettlementMessage { kind }),
+        Code::Ok
+    );
 }
 
 /// Builds a chain in which a payment channel is opened under version 2, and a preimage is revealed under `rules`.
@@ -72,6 +75,7 @@ impl Network {
         let store = Store::open(&folder.path().join("ticker.redb")).unwrap();
         let ticking = client_of("orderers", &[address]);
         let replica = Replica::start(
+            None,
             ticking.clone(),
             &MATERIAL.genesis,
             Rules::default(),

@@ -82,7 +82,7 @@ fn removed_member_saves_its_pending_requests() {
     world.submit(1, config_request("c"));
     world.ticks(20 * SECOND);
     assert_eq!(world.node(5).ended, Some(Ended::NotMember));
-    assert_eq!(world.node(5).log.saved.waiting(), 1);
+    assert_eq!(world.node(5).log.saved.envelopes.len(), 1);
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn each_member_requests_the_view_after_its_own_confirmation() {
     let mut mixed = Mixed::new();
     halt(&mut mixed.world, 1);
     mixed.world.ticks(1);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.confirm(&[1]);
     assert_eq!(mixed.requesters(), [1]);
     mixed.confirm(&[2, 3]);
@@ -113,7 +113,7 @@ fn only_a_state_beyond_the_last_decision_confirms() {
     let mut mixed = Mixed::new();
     halt(&mut mixed.world, 1);
     mixed.send(&state(0, 1), &[1, 2, 3]);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.send(&state(0, 2), &[1, 2, 3]);
     assert_eq!(mixed.world.core(2).view().view, 1);
 }
@@ -126,7 +126,7 @@ fn confirmation_of_an_earlier_decision_does_not_count() {
     mixed.world.ticks(1);
     assert_eq!(mixed.world.node(1).height(), 3);
     halt(&mut mixed.world, 1);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn stopping_leader_omits_an_unconfirmed_handover() {
     halt(&mut mixed.world, 1);
     mixed.world.ticks(Limits::default().handover_ticks);
     assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
 }
 
 /// The views of the votes with which member `id` has made Fabric members complain.
@@ -236,7 +236,7 @@ fn prompt_waits_for_the_confirmations() {
     halt(&mut mixed.world, 1);
     mixed.world.ticks(Limits::default().handover_ticks);
     assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
-    assert_eq!(prompts(&mixed.world, 1), []);
+    assert_eq!(prompts(&mixed.world, 1), [0_u64; 0]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn resigning_leader_proposes_nothing_and_waits_for_a_limited_time() {
     mixed.world.step(1, Event::TransferLeadership);
     mixed.world.submit(1, request("b"));
     mixed.world.ticks(ticks - 1);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.world.ticks(1);
     assert_eq!(mixed.requesters(), [1]);
     mixed.world.ticks(ticks - 1);
@@ -271,7 +271,7 @@ fn recall_of_a_departed_member_waits_for_the_confirmation() {
     let mut mixed = Mixed::new();
     mixed.world.forge(3, 1, view_change(2));
     mixed.world.ticks(1);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.confirm(&[1, 2, 3]);
     assert_eq!(mixed.world.core(2).view().view, 1);
 }
@@ -288,7 +288,7 @@ fn failed_leader_omits_an_unconfirmed_handover() {
     core.step(Event::WriteFailed(error), &TestKeys(1), &mut Vec::new());
     mixed.world.step(1, Event::TransferLeadership);
     mixed.world.run();
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn followers_wait_although_an_older_leader_does_not() {
         mixed.world.forge(1, id, view_change(1));
     }
     mixed.world.ticks(1);
-    assert_eq!(mixed.requesters(), []);
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.confirm(&[2, 3]);
     assert_eq!(mixed.requesters(), [2, 3]);
 }

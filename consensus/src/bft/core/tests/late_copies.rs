@@ -1,5 +1,6 @@
 //! Copies of a request that arrive after its block (`docs/spec/bft.md` §3.2).
 
+use crate::saving::Unordered as _;
 use protos::Height;
 
 use super::world::*;
@@ -118,17 +119,32 @@ fn resubmission_to_members_with_short_histories_keeps_the_leader() {
 }
 
 #[test]
-fn late_copies_in_the_mailbox_are_not_saved() {
+fn late_copies_are_not_saved() {
     let mut world = remembering(2);
     order_three(&mut world);
-    let mut core = world.core(2).clone();
-    core.step(
-        Event::AllSubmitted,
-        &crate::bft::testing::TestKeys(2),
-        &mut Vec::new(),
+    let copies = [stating(1, "a"), request("b"), request("d"), idempotent(5, "e")];
+    for copy in copies.clone() {
+        world.submit(2, copy);
+    }
+    let saved: Vec<_> = world.core(2).unordered().map(|one| one.envelope).collect();
+    assert_eq!(saved, [&copies[2].submission.envelope]);
+}
+
+#[test]
+fn request_that_another_member_has_forwarded_is_saved_for_a_local_client() {
+    let mut world = World::running(1..=4);
+    world.cut_off_all();
+    let mut forwarded = request("a");
+    forwarded.submission.needs_save = false;
+    let from = protos::ConsenterId(3);
+    world.step(
+        2,
+        Event::Forwarded {
+            from,
+            request: forwarded,
+        },
     );
-    let rest = [stating(1, "a"), request("b"), request("d"), idempotent(5, "e")].map(|copy| copy.submission);
-    let saved = core.last_write(rest.to_vec()).unwrap().saved.unwrap();
-    let saved: Vec<_> = saved.envelopes.iter().map(|one| &one.envelope).collect();
-    assert_eq!(saved, [&rest[2].envelope]);
+    assert_eq!(world.core(2).unordered().count(), 0);
+    world.submit(2, request("a"));
+    assert_eq!(world.core(2).unordered().count(), 1);
 }

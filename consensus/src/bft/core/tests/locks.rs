@@ -182,7 +182,7 @@ fn commit_without_prepare_counts_when_finishing() {
 
 #[test]
 fn stalled_0_1_0_channel_recovers_after_upgrade() {
-    // These are logs as version 0.1.0 leaves them after a partition and a crash: one member is locked, and the others
+    // Stored logs can be in this state after a partition and a crash: one member is locked, and the others
     // have started view 1 without the proposal.
     let mut world = waiting_for(11);
     let proposal = first_proposal(&world, 0, &["a"]);

@@ -241,7 +241,7 @@ fn state_reports_position_and_counters() {
         state.leader,
         state.sequence,
         state.decisions,
-        state.phase,
+        state.phase as u64,
     ];
     assert_eq!(position, [0, 1, 2, 1, 0]);
     assert_eq!((state.proposed, state.waiting), (1, 0));

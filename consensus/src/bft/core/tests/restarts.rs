@@ -217,12 +217,12 @@ fn halted_member_saves_pending_requests() {
     assert!(!world.core(2).accepts());
     world.ticks(10 * SECOND);
     assert_eq!(world.node(2).ended, Some(Ended::Halted));
-    assert_eq!(world.node(2).log.saved.waiting(), 1);
+    assert_eq!(world.node(2).log.saved.envelopes.len(), 1);
     world.cut.clear();
     world.start(2);
     world.ticks(30 * SECOND);
     assert!(world.nodes.values().all(|node| node.height() == 2));
-    assert_eq!(world.node(2).log.saved.waiting(), 0);
+    assert_eq!(crate::saving::Unordered::unordered(world.core(2)).count(), 0);
 }
 
 #[test]

@@ -202,6 +202,7 @@ impl Cluster {
                         envelope: envelope.clone(),
                         kind: SubmissionKind::Normal,
                         config_seq: ConfigSeq(0),
+                        needs_save: false,
                     });
                     let (from, request) = (ConsenterId(from), request.unwrap());
                     receiver.handle(Event::Forwarded { from, request });

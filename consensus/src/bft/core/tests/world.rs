@@ -25,7 +25,7 @@ use crate::support::Keys;
 use crate::ticket::TimerToken;
 pub(super) use crate::ticket::{Outcome, Placement, TicketError, TicketId};
 use crate::transport::ClusterMessage;
-use crate::wal::{EnvelopeState, LogState, LogWrite};
+use crate::wal::{LogState, LogWrite};
 pub(super) use protos::wire::smartbftprotos::message::Content;
 
 /// Ticks per second.
@@ -134,6 +134,7 @@ fn request_of(entry: bytes::Bytes, kind: SubmissionKind) -> Request {
         envelope: Envelope::from_received(entry).unwrap(),
         kind,
         config_seq: ConfigSeq(0),
+        needs_save: true,
     };
     Request::new(submission).unwrap()
 }
@@ -189,8 +190,7 @@ impl World {
     pub(super) fn start(&mut self, id: u64) {
         let node = self.node(id);
         let waiting = node.log.saved.envelopes.iter();
-        let waiting = waiting.filter(|left| left.state == EnvelopeState::Pending);
-        let waiting = waiting.map(|left| request_of(left.envelope.entry().clone(), left.kind));
+        let waiting = waiting.map(|left| Request::new(left.clone().into_submission()).unwrap());
         let start = Start {
             config: node.config.clone(),
             tip: node.tip(),
@@ -447,10 +447,8 @@ impl World {
             Action::Place(_, placement) => node.placements.push(placement),
             Action::Notice(notice) => node.notices.push(notice),
             Action::End(ended) => {
-                let last = node.core.as_ref().and_then(|core| core.last_write(Vec::new()));
-                if let Some(write) = last {
-                    node.log.apply(&write);
-                }
+                let mut saver = crate::saving::Saver::new(&node.log.saved);
+                crate::testing::save(&mut saver, node.core.as_ref().unwrap(), &mut node.log.saved);
                 node.ended = Some(ended);
                 node.core = None;
             }

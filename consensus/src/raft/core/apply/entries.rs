@@ -35,6 +35,13 @@ enum EntryError {
 }
 
 impl ApplyState {
+    /// Applies a committed entry that contains a block. Entries must be applied in log order.
+    ///
+    /// A block that the ledger already has is checked for a fork, and its tickets are resolved. Any other block must
+    /// follow the tip: it becomes the new tip, the driver is asked to write it, and its tickets wait for that write.
+    ///
+    /// # Errors
+    /// The entry is not a block, leaves a gap, or forks from the ledger. No write was requested.
     pub(in crate::raft::core) fn apply_block(
         &mut self,
         members: &mut Membership,
@@ -69,6 +76,7 @@ impl ApplyState {
         Ok(())
     }
 
+    /// Asks the driver to write `block`, and makes it the tip. The tickets are resolved when the write is durable.
     fn request_write(
         &mut self,
         members: &mut Membership,

@@ -248,11 +248,6 @@ impl ApplyState {
         self.seen = self.seen.max(number);
     }
 
-    /// Continues searching after the last block of an earlier run, which may be below the tip.
-    pub(super) fn was_seen(&mut self, number: BlockNumber) {
-        self.seen = number;
-    }
-
     /// Returns a checkpoint at the last durable entry, unless no block precedes that entry or the ledger is waiting for
     /// fetched blocks.
     pub(super) fn checkpoint(&self, voters: &[ConsenterId]) -> Option<Checkpoint> {

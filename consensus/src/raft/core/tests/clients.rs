@@ -38,10 +38,11 @@ impl World {
         self.submit_as(id, normal(name, 100, sequence))
     }
 
-    pub(super) fn submit_as(&mut self, id: u64, submission: Submission) -> u64 {
+    pub(super) fn submit_as(&mut self, id: u64, mut submission: Submission) -> u64 {
         let node = self.nodes.get_mut(&id).unwrap();
         node.tickets += 1;
         let ticket = node.tickets;
+        submission.needs_save |= self.needs_save;
         self.step(
             id,
             Event::Submitted {
@@ -66,6 +67,7 @@ impl World {
             envelope: config_envelope(consenters, true, name),
             kind: SubmissionKind::Config,
             config_seq,
+            needs_save: false,
         };
         self.submit_as(id, submission)
     }

@@ -71,8 +71,7 @@ fn partitioned_member_detects_removal_and_pulls_eviction_block() {
         last_notices,
         [&Notice::Evicted { number }, &Notice::PulledToEviction]
     );
-    let last = world.core(gone).last_write(Vec::new()).unwrap();
-    assert_eq!(last.saved.unwrap().waiting(), 1, "nobody else has it");
+    assert_eq!(world.save(gone), 1, "nobody else has it");
 }
 
 #[test]
@@ -131,6 +130,7 @@ fn isolated_removed_member_leaves_after_timeout() {
 #[test]
 fn member_stays_two_election_timeouts_after_type_change() {
     let mut world = World::running(&[1]);
+    world.needs_save = true;
     world.nodes.get_mut(&1).unwrap().is_ledger_slow = true;
     world.reconfigure(1, consenters(&[1]), "to another type");
     world.run();
@@ -151,8 +151,7 @@ fn member_stays_two_election_timeouts_after_type_change() {
     assert_eq!(world.nodes[&1].ended, Some(Action::End(Ended::OtherType)));
     // The next chain orders envelopes that arrived too late for this one.
     assert_eq!(world.ticket_outcome(1, late), None);
-    let last = world.core(1).last_write(Vec::new()).unwrap();
-    assert_eq!(last.saved.unwrap().waiting(), 1);
+    assert_eq!(world.save(1), 1);
 }
 
 #[test]
@@ -189,10 +188,10 @@ fn ticks_until_halt(world: &mut World, id: u64) -> u64 {
 #[test]
 fn halt_times_out_after_two_seconds_or_three_for_leader() {
     let mut world = World::running(&[1, 2, 3]);
+    world.needs_save = true;
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     assert_eq!(ticks_until_halt(&mut world, follower), 20);
-    let left = world.core(follower).last_write(Vec::new()).unwrap();
-    assert_eq!(left.saved.unwrap().waiting(), 1);
+    assert_eq!(world.save(follower), 1);
     world.cut.clear();
     // The node stays leader for slightly more than its one-second election timeout.
     assert!((20..=30).contains(&ticks_until_halt(&mut world, leader)));

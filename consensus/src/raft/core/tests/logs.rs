@@ -367,6 +367,7 @@ fn copied_log_blocks_startup_until_accepted() {
 fn saved_envelopes_of_copied_log_are_not_reordered() {
     for is_copied in [false, true] {
         let mut world = World::running(&[1, 2, 3]);
+        world.needs_save = true;
         let node = if world.leader() == Some(3) { 2 } else { 3 };
         world.cut_off(node);
         world.submit(node, "left");
@@ -382,7 +383,7 @@ fn saved_envelopes_of_copied_log_are_not_reordered() {
         world.start(node).unwrap();
         assert_eq!(world.core(node).load().pending, u64::from(!is_copied));
         world.tick(2 * ELECTION);
-        assert_eq!(world.nodes[&node].log.saved.waiting(), 0);
+        assert_eq!(world.save(node), usize::from(!is_copied));
     }
 }
 

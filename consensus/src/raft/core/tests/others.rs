@@ -67,7 +67,7 @@ fn forwarded_in_flight(world: &World, from: u64) -> usize {
 }
 
 #[test]
-fn overdue_envelopes_are_resent_only_if_leader_supports_marks() {
+fn envelopes_are_resent_before_the_batch_timeout_only_if_leader_supports_marks() {
     for (takes_marks, is_forwarded_again) in [(true, true), (false, false)] {
         let (mut world, leader, follower) = waiting();
         world.open_stream(follower, leader, takes_marks);
@@ -75,7 +75,8 @@ fn overdue_envelopes_are_resent_only_if_leader_supports_marks() {
         world.run();
         world.open_stream(follower, leader, takes_marks);
         let mut forwarded = forwarded_in_flight(&world, follower);
-        for _ in 0..6 * ELECTION {
+        // The batch timeout is one election timeout.
+        for _ in 0..3 * ELECTION {
             (1..=3).for_each(|id| world.step(id, Event::Tick));
             forwarded += forwarded_in_flight(&world, follower);
             world.run();

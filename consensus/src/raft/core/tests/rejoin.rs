@@ -267,6 +267,7 @@ fn member_evicted_during_removal_check_leaves_without_fetching() {
 #[test]
 fn envelope_from_fabric_does_not_replace_the_retained_log() {
     let mut world = ordered();
+    world.needs_save = true;
     let (leader, node) = (world.leader().unwrap(), world.follower());
     world.remove(node);
     let log = world.nodes[&node].log.clone();
@@ -282,7 +283,8 @@ fn envelope_from_fabric_does_not_replace_the_retained_log() {
     while world.nodes[&node].ended.is_none() {
         world.step(node, Event::Tick);
     }
-    if let Some(write) = world.core(node).last_write(Vec::new()) {
+    assert_eq!(world.save(node), 0);
+    if let Some(write) = world.core(node).last_write() {
         world.nodes.get_mut(&node).unwrap().log.apply(&write);
     }
     world.crash(node);

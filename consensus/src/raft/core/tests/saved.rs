@@ -1,4 +1,4 @@
-//! Tests that pending envelopes are saved at shutdown and restored by the next run.
+//! Tests that pending envelopes are saved, and restored by the next run.
 
 use super::configs::*;
 use super::world::*;
@@ -6,7 +6,8 @@ use crate::wal::SavedEnvelopes;
 
 /// Returns a three-member cluster, its leader and a follower.
 fn three() -> (World, u64, u64) {
-    let world = World::running(&[1, 2, 3]);
+    let mut world = World::running(&[1, 2, 3]);
+    world.needs_save = true;
     let (leader, follower) = (world.leader().unwrap(), world.follower());
     (world, leader, follower)
 }
@@ -18,6 +19,15 @@ fn left(name: &str) -> (World, u64, u64) {
     world.submit(follower, name);
     world.run();
     assert_eq!(world.leave(follower), 1);
+    (world, leader, follower)
+}
+
+/// Like `three`, but the leader cuts a block only when its timer is fired.
+fn with_open_batch() -> (World, u64, u64) {
+    let (mut world, leader, follower) = three();
+    world.batch = 100;
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "larger batches");
+    world.tick(1);
     (world, leader, follower)
 }
 
@@ -40,7 +50,7 @@ fn undelivered_envelope_is_ordered_after_restart() {
     world.tick(3 * ELECTION);
     assert_eq!(world.leader(), Some(leader), "of the same term");
     assert_eq!(world.names(leader), [["a"], ["b"]]);
-    assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());
+    assert_eq!(world.save(follower), 0);
     assert!(
         world.nodes[&follower]
             .notices
@@ -138,7 +148,7 @@ fn unordered_restored_envelopes_are_saved_again() {
     for _ in 0..2 {
         world.start(follower).unwrap();
         world.run();
-        assert_eq!(world.nodes[&follower].log.saved.waiting(), 0);
+        assert_eq!(world.save(follower), 1);
         assert_eq!(world.leave(follower), 1);
     }
     world.cut.clear();
@@ -148,18 +158,202 @@ fn unordered_restored_envelopes_are_saved_again() {
 }
 
 #[test]
-fn saved_envelopes_are_forwarded_only_after_record_is_cleared() {
+fn crashes_during_a_restore_repeat_nothing_within_one_term() {
+    let (mut world, leader, follower) = with_open_batch();
+    for (run, name) in ["a", "b", "c"].into_iter().enumerate() {
+        world.submit(follower, name);
+        assert_eq!(world.save(follower), run + 1);
+        world.tick(3);
+        world.crash(follower);
+        world.start(follower).unwrap();
+    }
+    world.tick(3 * ELECTION);
+    world.fire(leader);
+    assert_eq!(world.names(leader).concat(), ["config", "a", "b", "c"]);
+    assert_eq!(world.save(follower), 0);
+}
+
+#[test]
+fn envelope_saved_before_it_was_forwarded_keeps_its_number() {
+    let (mut world, leader, follower) = with_open_batch();
+    world.crash(follower);
+    world.start(follower).unwrap();
+    world.submit(follower, "a");
+    assert_eq!(
+        (world.core(follower).status().leader, world.save(follower)),
+        (None, 1)
+    );
+    world.tick(3);
+    world.crash(follower);
+    world.start(follower).unwrap();
+    world.tick(3);
+    world.fire(leader);
+    assert_eq!(world.names(leader).concat(), ["config", "a"]);
+}
+
+#[test]
+fn identical_envelope_waits_for_that_of_an_earlier_run() {
     let (mut world, leader, follower) = left("a");
     world.cut.clear();
-    world.nodes.get_mut(&follower).unwrap().is_log_slow = true;
+    world.cut.insert((follower, leader));
     world.start(follower).unwrap();
-    world.tick(ELECTION);
-    assert_eq!(world.names(leader), [[""; 0]; 0]);
-    world.crash(follower); // the next run restores the envelope
-    world.nodes.get_mut(&follower).unwrap().is_log_slow = false;
+    world.tick(2); // the restored copy is lost
+    world.cut.clear();
+    world.submit(follower, "a");
+    world.tick(5 * ELECTION);
+    assert_eq!(world.names(leader), [["a"], ["a"]]);
+    assert_eq!(world.save(follower), 0);
+}
+
+#[test]
+fn block_of_an_identical_committed_envelope_does_not_end_a_saved_one() {
+    let (mut world, leader, follower) = three();
+    world.needs_save = false;
+    world.submit(follower, "a");
+    while world.deliver() {}
+    world.needs_save = true;
+    world.submit(follower, "a");
+    world.wire.clear();
+    world.save(follower);
+    world.tick(2);
+    world.crash(follower);
     world.start(follower).unwrap();
     world.tick(3 * ELECTION);
+    assert_eq!(world.names(leader), [["a"], ["a"]]);
+}
+
+#[test]
+fn saved_envelope_outlasts_a_long_outage() {
+    let (mut world, leader, follower) = three();
+    world.cut_off(follower);
+    world.submit(follower, "a");
+    world.tick(2_000);
+    world.cut.clear();
+    world.tick(3 * ELECTION);
     assert_eq!(world.names(leader), [["a"]]);
+}
+
+#[test]
+fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
+    let (mut world, leader, follower) = left("a");
+    let saved = world.nodes[&follower].log.saved.envelopes[0].clone();
+    let mark = ForwardMark {
+        term: world.core(leader).status().term,
+        incarnation: saved.incarnation,
+        number: saved.id,
+        sender: None,
+    };
+    let message = ClusterMessage::Submit {
+        envelope: protos::Envelope::from_received(bytes::Bytes::new()).unwrap(),
+        config_seq: saved.config_seq,
+        mark: Some(mark),
+    };
+    let from = protos::ConsenterId(follower);
+    world.step(leader, Event::Received { from, message });
+    world.cut.clear();
+    world.start(follower).unwrap();
+    world.tick(700);
+    assert_eq!(
+        world.save(follower),
+        1,
+        "nothing shows that the leader has passed it"
+    );
+    world.submit(follower, "b");
+    world.tick(700);
+    assert_eq!(world.names(leader), [["b"], ["a"]]);
+    assert_eq!(world.save(follower), 0);
+}
+
+#[test]
+fn envelope_overtaken_in_an_earlier_term_keeps_its_number() {
+    let (mut world, _, follower) = three();
+    world.batch = 100;
+    world.cut_off(follower);
+    world.submit(follower, "a");
+    world.submit(follower, "b");
+    assert_eq!(world.leave(follower), 2);
+    world.start(follower).unwrap();
+    // Another node's copy of "b" is ordered, and the next leader then holds "a" in its batch.
+    let leader = (1..=3).find(|id| world.core(*id).leads()).unwrap();
+    world.submit(leader, "b");
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "larger batches");
+    world.cut.clear();
+    world.cut.insert((follower, leader));
+    world.tick(3);
+    world.step(leader, Event::TransferLeadership);
+    world.run();
+    world.cut.clear();
+    world.tick(1_500);
+    let next = world.elect();
+    world.fire(next);
+    assert_eq!(
+        world
+            .names(next)
+            .concat()
+            .iter()
+            .filter(|name| *name == "a")
+            .count(),
+        1
+    );
+}
+
+#[test]
+fn removed_member_with_a_saved_envelope_stops_without_its_peer() {
+    let mut world = World::running(&[1, 2]);
+    world.needs_save = true;
+    let (leader, removed) = (world.leader().unwrap(), world.follower());
+    world.nodes.get_mut(&leader).unwrap().is_ledger_slow = true;
+    world.reconfigure(leader, consenters(&[leader]), "without it");
+    world.tick(2);
+    world.crash(leader);
+    world.submit(removed, "a");
+    world.halt(removed);
+    world.tick(3 * ELECTION);
+    assert_eq!(
+        world.nodes[&removed].ended,
+        Some(Action::End(crate::Ended::Halted))
+    );
+}
+
+/// Runs `ticks` under a leader that behaves as Fabric's and loses every envelope. Returns the ticks with a copy.
+fn copies_for_fabric(world: &mut World, ticks: u64) -> Vec<u64> {
+    let mut copies = Vec::new();
+    for tick in 0..ticks {
+        (1..=3).for_each(|id| world.step(id, Event::Tick));
+        loop {
+            if world
+                .wire
+                .pop_front_if(|(_, _, kind, _)| *kind == MessageKind::Submit)
+                .is_some()
+            {
+                copies.push(tick);
+            } else if !(1..=3).any(|id| world.sync(id)) && !world.deliver_as_fabric() {
+                break;
+            }
+        }
+    }
+    copies
+}
+
+#[test]
+fn fabric_leader_gets_three_more_copies_each_after_a_wait() {
+    let (mut world, leader, follower) = three();
+    world.open_stream(follower, leader, false);
+    world.submit(follower, "a");
+    // The batch timeout and each election timeout are ten ticks.
+    assert_eq!(copies_for_fabric(&mut world, 200), [0, 30, 61, 92]);
+    let is_abandoned = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 1, .. });
+    assert!(world.nodes[&follower].notices.iter().any(is_abandoned));
+    assert_eq!(world.save(follower), 0);
+}
+
+#[test]
+fn restored_envelope_waits_for_the_copy_that_a_fabric_leader_may_hold() {
+    let (mut world, _, follower) = left("a");
+    world.cut.clear();
+    world.start(follower).unwrap();
+    let copies = copies_for_fabric(&mut world, 50);
+    assert!(matches!(copies[..], [31..50]), "{copies:?}");
 }
 
 #[test]
@@ -212,7 +406,7 @@ fn readded_node_resumes_envelopes_under_new_id() {
         world.names(leader).concat(),
         ["ordered", "config", "config", "nowhere", "new"]
     );
-    assert_eq!(world.nodes[&4].log.saved, SavedEnvelopes::default());
+    assert_eq!(world.save(4), 0);
     world.assert_no_fork();
 }
 
@@ -249,36 +443,34 @@ fn envelopes_of_removed_member_are_ordered_before_it_is_readded() {
 }
 
 #[test]
-fn saved_envelopes_are_given_up_if_blocks_are_pruned() {
-    let (mut world, leader) = put_back();
-    world.start(4).unwrap();
-    // The driver skips pruned blocks, here the one with "ordered".
-    let (block, _) = world.nodes[&4].ledger.last().cloned().unwrap();
-    world.step(4, Event::Pulled { block });
-    world.submit(4, "new");
-    world.tick(3 * ELECTION);
-    assert_eq!(
-        world.names(leader).concat(),
-        ["ordered", "config", "config", "new"]
-    );
-    let is_warning = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 2, .. });
-    assert!(world.nodes[&4].notices.iter().any(is_warning));
+fn saved_envelopes_are_given_up_if_all_nodes_pruned_their_blocks() {
+    let (mut world, leader, follower) = left("a");
+    for name in ["b", "c"] {
+        world.submit(leader, name);
+        world.tick(1);
+    }
+    world.start(follower).unwrap();
+    // The driver skips pruned blocks, here the one with "b".
+    let (block, _) = world.nodes[&leader].ledger.last().cloned().unwrap();
+    world.step(follower, Event::Pulled { block });
+    assert_eq!(world.save(follower), 0);
+    let is_warning = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 1, .. });
+    assert!(world.nodes[&follower].notices.iter().any(is_warning));
 }
 
-/// The log may be an old copy, whose envelopes were ordered long ago.
 #[test]
-fn saved_envelopes_of_corrupt_log_are_dropped_and_reported() {
+fn saved_envelopes_survive_a_lost_log() {
     let (mut world, _, follower) = left("a");
     let log = &mut world.nodes.get_mut(&follower).unwrap().log;
     log.hard_state.commit = 1_000;
     world.cut.clear();
     world.start(follower).unwrap();
-    assert_eq!(world.core(follower).dropped(), 1);
-    let is_dropped =
-        |notice: &Notice| matches!(notice, Notice::Dropped { reason } if reason.contains("before a restart"));
-    assert!(world.nodes[&follower].notices.iter().any(is_dropped));
     world.run();
-    assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());
+    assert!(matches!(
+        world.nodes[&follower].ended,
+        Some(Action::End(crate::Ended::LostLog { .. }))
+    ));
+    assert_eq!((world.core(follower).dropped(), world.save(follower)), (0, 1));
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
 use crate::consenter::Members;
 use crate::raft::Limits;
+use crate::saving::{Saver, content, restore};
 use crate::support::{BatchConfig, RevalidateError};
 use crate::testing;
 use crate::ticket::TimerToken;
@@ -24,9 +25,9 @@ pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::Peer;
 pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
 pub(super) use crate::wal::LogWrite;
-use crate::wal::RetiredLogOrigin;
 use crate::wal::retire;
 pub(super) use crate::wal::{LogState, Participants};
+use crate::wal::{RetiredLogOrigin, SavedEnvelopes};
 
 /// The election timeout, in ticks.
 pub(super) const ELECTION: u64 = 10;
@@ -37,6 +38,7 @@ const SUSPICION: Duration = Duration::from_mins(10);
 pub(super) struct TestNode {
     pub(super) core: Option<RaftCore>,
     pub(super) log: LogState,
+    saver: Saver,
     pub(super) ledger: Vec<(Block, BlockMetadata)>,
     pub(super) config: ActiveConfig,
     pub(super) outcomes: BTreeMap<u64, Outcome>,
@@ -81,6 +83,8 @@ pub(super) struct World {
     pub(super) channel: &'static str,
     pub(super) snapshot_interval: u32,
     pub(super) limits: Limits,
+    /// Whether clients submit at level `accepted`.
+    pub(super) needs_save: bool,
     /// The other options of new configs.
     pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
@@ -133,6 +137,7 @@ impl World {
             channel: "ch",
             snapshot_interval: 0,
             limits: Limits::default(),
+            needs_save: false,
             options: RaftOptions {
                 tick_interval: Duration::from_millis(100),
                 election_ticks: 10,
@@ -166,6 +171,7 @@ impl World {
         let node = TestNode {
             core: None,
             log: LogState::default(),
+            saver: Saver::new(&SavedEnvelopes::default()),
             ledger: vec![(self.genesis.clone(), metadata)],
             config: self.config(id, consenters(names), 0),
             outcomes: BTreeMap::new(),
@@ -243,8 +249,19 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         node.runs += 1;
         node.config = config;
+        node.saver = Saver::new(&node.log.saved);
+        let read =
+            |number: BlockNumber| Ok::<_, String>(node.ledger[usize::try_from(number.0).unwrap()].0.clone());
+        let restored = restore(
+            &channel,
+            &node.log.saved,
+            tip(&node.ledger).height(),
+            read,
+            content,
+        );
         let (core, actions) = RaftCore::open(Start {
             channel,
+            restored: restored.envelopes,
             id: ConsenterId(id),
             tick: Duration::from_millis(100),
             eviction_suspicion: SUSPICION,
@@ -282,11 +299,6 @@ impl World {
         self.halt(id);
         let node = self.nodes.get_mut(&id).unwrap();
         assert_eq!(node.ended, None);
-        let core = node.core.as_ref().unwrap();
-        let write = core
-            .forwarding
-            .save(view!(core), &core.pending, Vec::new())
-            .unwrap();
         for (_, write) in node.log_writes.drain(..) {
             node.log.apply(&write);
         }
@@ -294,9 +306,16 @@ impl World {
             assert!(!is_config);
             node.ledger.push((block, metadata));
         }
-        node.log.apply(&write);
+        let count = self.save(id);
         self.crash(id);
-        self.nodes[&id].log.saved.waiting()
+        count
+    }
+
+    /// Saves a core's pending envelopes, and returns their number.
+    pub(super) fn save(&mut self, id: u64) -> usize {
+        let node = self.nodes.get_mut(&id).unwrap();
+        testing::save(&mut node.saver, node.core.as_ref().unwrap(), &mut node.log.saved);
+        node.log.saved.envelopes.len()
     }
 
     /// Halts a core that has received all its submissions.

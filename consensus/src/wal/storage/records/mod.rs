@@ -11,33 +11,33 @@
 //! | hard state | term, vote, commit: `u64` each |
 //! | members | index `u64`, then each id `u64` |
 //! | retired | hash of the genesis block, 32 bytes; the byte 0, or 1 and the hash of block 1; metadata to the end. Empty if not retired |
-//! | unordered | term, incarnation, numbers assigned, count forwarded, last block searched: `u64` each; then each envelope: config sequence, its number or 0, the newest block when it was forwarded or 0, length: `u64` each; four bytes (1 if it is a config; 1 if it has a number; 1 if it was forwarded; 0 pending, 1 ordered, 2 abandoned); its bytes. Empty if there are no envelopes |
+//! | unordered | see `saves` |
 //! | taken part | term, the id from which the list is complete: `u64` each; then each id `u64` |
 //! | checkpoint | index, term, block number, count of voters: `u64` each; each voter `u64`; the block to the end |
 
 use bytes::Bytes;
-use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConsenterId};
 
 use super::marker::Marker;
-use crate::chain::SubmissionKind;
 use crate::wal::{
-    Checkpoint, EnvelopeState, HardState, Identity, LogState, LogWrite, Loss, MembersAt, Participants,
-    RetiredLogOrigin, SavedEnvelope, SavedEnvelopes,
+    Checkpoint, HardState, Identity, LogState, LogWrite, Loss, MembersAt, Participants, RetiredLogOrigin,
 };
 
 mod fields;
+mod saves;
 
 pub use fields::InvalidRecord;
 use fields::{Reader, record};
+pub use saves::{read_save, save_bytes};
 
 pub(super) const IDENTITY: &str = "identity";
 const HARD_STATE: &str = "hard-state";
 const MEMBERS: &str = "members";
 const RETIRED: &str = "retired";
-const SAVED: &str = "unordered";
+const UNORDERED: &str = "unordered";
 const TAKEN_PART: &str = "taken-part";
 /// Names of all records that a channel may have.
-pub const NAMES: [&str; 6] = [IDENTITY, HARD_STATE, MEMBERS, RETIRED, SAVED, TAKEN_PART];
+pub const NAMES: [&str; 6] = [IDENTITY, HARD_STATE, MEMBERS, RETIRED, UNORDERED, TAKEN_PART];
 
 /// Tag that precedes the loss reason in an identity record.
 const LOST: u8 = 1;
@@ -46,13 +46,6 @@ const NOT_LOST: u8 = 0;
 /// Tags that indicate whether block 1 existed.
 const WITHOUT: u8 = 0;
 const WITH: u8 = 1;
-
-/// Envelope states, indexed by their encoded byte.
-const STATES: [EnvelopeState; 3] = [
-    EnvelopeState::Pending,
-    EnvelopeState::Ordered,
-    EnvelopeState::GivenUp,
-];
 
 /// The entries that a channel has: `first..next`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,6 +65,7 @@ impl Bounds {
 pub fn encode_records(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
     let is_back = write.resets || write.returns;
     let retired = write.retires.as_deref();
+    let replaces_saved = write.effective_save().is_some_and(|save| save.extends == 0);
     let records = [
         (IDENTITY, write.identity.as_ref().map(identity_bytes)),
         (HARD_STATE, write.hard_state.map(hard_state_bytes)),
@@ -80,7 +74,7 @@ pub fn encode_records(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
             (retired.is_some() || is_back).then(|| retired_bytes(retired)),
         ),
         (MEMBERS, write.members.as_ref().map(members_bytes)),
-        (SAVED, write.saved_after().map(saved_bytes)),
+        (UNORDERED, replaces_saved.then(|| record([]))),
         (TAKEN_PART, write.participants.as_deref().map(participants_bytes)),
     ];
     let records = records.into_iter();
@@ -96,7 +90,13 @@ pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(
         HARD_STATE => state.hard_state = read_hard_state(record)?,
         RETIRED => state.retired = read_retired(record)?,
         MEMBERS => state.members = read_members(record)?,
-        SAVED => state.saved = read_saved(record)?,
+        UNORDERED => {
+            // The first save of a run clears the record, so a record with envelopes is newer than all saves.
+            let saved = saves::read_unordered(record)?;
+            if !saved.envelopes.is_empty() {
+                state.saved = saved;
+            }
+        }
         TAKEN_PART => state.participants = read_participants(record)?,
         _ => {}
     }
@@ -157,7 +157,7 @@ fn identity_bytes(identity: &Identity) -> Vec<u8> {
 const COPIED: &str = "the raft log is a copy, and may lack votes and blocks of the original:";
 const UNPROVEN: &str = "the raft log is missing, which would show whether these blocks are the newest;";
 
-/// Older versions show the stored text, so a next step follows the tag.
+/// The stored text is a tag, followed by a next step.
 fn loss_text(loss: &Loss) -> String {
     let tag = match loss {
         Loss::Copied => COPIED,
@@ -231,74 +231,6 @@ fn read_retired(bytes: &Bytes) -> Result<Option<RetiredLogOrigin>, InvalidRecord
         first,
         members,
     }))
-}
-
-fn saved_bytes(saved: &SavedEnvelopes) -> Vec<u8> {
-    let SavedEnvelopes {
-        term,
-        incarnation,
-        numbers,
-        forwarded,
-        seen,
-        envelopes,
-    } = saved;
-    if envelopes.is_empty() {
-        return record([]);
-    }
-    let mut bytes = record([*term, *incarnation, *numbers, *forwarded, seen.0]);
-    for left in envelopes {
-        let entry = left.envelope.entry();
-        let (number, at) = (left.number.unwrap_or(0), left.forwarded_at.map_or(0, |at| at.0));
-        for number in [left.config_seq.0, number, at, entry.len() as u64] {
-            bytes.extend_from_slice(&number.to_le_bytes());
-        }
-        let is_config = left.kind == SubmissionKind::Config;
-        let state = STATES.iter().position(|state| *state == left.state);
-        let state = state
-            .and_then(|index| u8::try_from(index).ok())
-            .unwrap_or_default();
-        bytes.extend([is_config, left.number.is_some(), left.forwarded_at.is_some()].map(u8::from));
-        bytes.push(state);
-        bytes.extend_from_slice(entry);
-    }
-    bytes
-}
-
-fn read_saved(bytes: &Bytes) -> Result<SavedEnvelopes, InvalidRecord> {
-    let mut reader = Reader::new(bytes)?;
-    let mut saved = SavedEnvelopes::default();
-    if reader.rest.is_empty() {
-        return Ok(saved);
-    }
-    saved.term = reader.number()?;
-    saved.incarnation = reader.number()?;
-    saved.numbers = reader.number()?;
-    saved.forwarded = reader.number()?;
-    saved.seen = BlockNumber(reader.number()?);
-    while !reader.rest.is_empty() {
-        saved.envelopes.push(read_left(&mut reader, bytes)?);
-    }
-    Ok(saved)
-}
-
-fn read_left(reader: &mut Reader<'_>, bytes: &Bytes) -> Result<SavedEnvelope, InvalidRecord> {
-    let config_seq = ConfigSeq(reader.number()?);
-    let (number, at) = (reader.number()?, BlockNumber(reader.number()?));
-    let len = reader.number()?;
-    let [kind, is_numbered, was_forwarded, state] = reader.array()?;
-    let state = STATES.get(usize::from(state)).ok_or_else(|| reader.error())?;
-    let envelope = Envelope::from_received(reader.slice(bytes, len)?);
-    Ok(SavedEnvelope {
-        envelope: envelope.map_err(|_| reader.error())?,
-        kind: match kind {
-            0 => SubmissionKind::Normal,
-            _ => SubmissionKind::Config,
-        },
-        config_seq,
-        number: (is_numbered != 0).then_some(number),
-        forwarded_at: (was_forwarded != 0).then_some(at),
-        state: *state,
-    })
 }
 
 fn hard_state_bytes(state: HardState) -> Vec<u8> {

@@ -1,4 +1,8 @@
+use protos::ConfigSeq;
+
 use super::*;
+use crate::chain::SubmissionKind;
+use crate::wal::{Save, SavedEnvelope};
 
 fn ids(ids: &[u64]) -> Vec<ConsenterId> {
     ids.iter().copied().map(ConsenterId).collect()
@@ -99,44 +103,61 @@ fn retired_record_identifies_its_chain() {
     assert!(read_retired(&Bytes::from_static(&[1; 40])).is_err());
 }
 
-#[test]
-fn saved_envelopes_round_trip_with_their_numbers() {
-    let left = |name: &'static str, number, state| SavedEnvelope {
-        envelope: crate::testing::normal(name, 20, 3).envelope,
-        kind: SubmissionKind::Normal,
-        config_seq: ConfigSeq(3),
-        number,
-        forwarded_at: number.map(|_| BlockNumber(11)),
-        state,
-    };
-    let config = SavedEnvelope {
-        kind: SubmissionKind::Config,
-        forwarded_at: Some(BlockNumber(0)),
-        ..left("config", None, EnvelopeState::Pending)
-    };
-    let saved = SavedEnvelopes {
-        term: 4,
+fn saved(name: &str, id: u64, kind: SubmissionKind) -> SavedEnvelope {
+    SavedEnvelope {
+        id,
         incarnation: 77,
-        numbers: 9,
-        forwarded: 3,
-        seen: BlockNumber(12),
-        envelopes: vec![
-            left("one", Some(8), EnvelopeState::Ordered),
-            left("two", Some(9), EnvelopeState::GivenUp),
-            config,
-            left("four", None, EnvelopeState::Pending),
-        ],
+        envelope: crate::testing::envelope(name, 0),
+        kind,
+        config_seq: ConfigSeq(3),
+    }
+}
+
+#[test]
+fn the_bytes_of_a_save_are_pinned() {
+    let save = Save {
+        extends: 2,
+        searched: BlockNumber(12),
+        pending: vec![4..6, 9..10],
+        added: vec![saved("a", 9, SubmissionKind::Config)],
     };
-    let bytes = Bytes::from(saved_bytes(&saved));
-    assert_eq!((bytes[0], bytes[1], bytes[9], bytes[33]), (1, 4, 77, 12));
-    assert_eq!((bytes[41], bytes[49], bytes[57]), (3, 8, 11));
-    assert_eq!(&bytes[73..77], [0, 1, 1, 1]);
-    assert_eq!(read_saved(&bytes), Ok(saved));
-    assert!(read_saved(&bytes.slice(..bytes.len() - 1)).is_err());
-    assert_eq!(saved_bytes(&SavedEnvelopes::default()), [1]);
+    let bytes = save_bytes(&save);
+    let expected = [
+        record([2, 12, 2, 4, 6, 9, 10, 9, 77, 3, 3]),
+        b"\x01\x12\x01a".to_vec(),
+    ];
+    assert_eq!(bytes, expected.concat());
+    assert_eq!(read_save(&bytes), Ok(save));
+    assert!(read_save(&bytes.slice(..bytes.len() - 1)).is_err());
+    assert!(read_save(&record([0, 0, u64::MAX]).into()).is_err());
+}
+
+#[test]
+fn record_of_a_shutdown_keeps_its_numbers_and_continues_them() {
+    let mut bytes = record([4, 77, 9, 3, 12]);
+    for (name, number, flags) in [
+        (b'a', 7, [0, 1, 1, 1]), // ordered
+        (b'b', 8, [0, 1, 1, 0]),
+        (b'c', 9, [0, 1, 1, 2]), // abandoned
+        (b'd', 0, [1, 0, 1, 0]),
+        (b'e', 0, [0, 0, 0, 0]),
+    ] {
+        bytes.extend_from_slice(&record([3, number, 11, 3])[1..]);
+        bytes.extend(flags.into_iter().chain([0x12, 1, name]));
+    }
+    let (bytes, mut state) = (Bytes::from(bytes), LogState::default());
+    assert!(read_record(UNORDERED, &bytes.slice(..bytes.len() - 1), &mut state).is_err());
+    read_record(UNORDERED, &Bytes::from_static(&[1]), &mut state).unwrap();
+    assert_eq!(state, LogState::default());
+    read_record(UNORDERED, &bytes, &mut state).unwrap();
+    let expected = [
+        saved("b", 8, SubmissionKind::Normal),
+        saved("d", 10, SubmissionKind::Config),
+        saved("e", 11, SubmissionKind::Normal),
+    ];
     assert_eq!(
-        read_saved(&Bytes::from_static(&[1])),
-        Ok(SavedEnvelopes::default())
+        (state.saved.searched, &state.saved.envelopes[..]),
+        (BlockNumber(12), &expected[..])
     );
 }
 

@@ -114,7 +114,7 @@ impl Node {
         }
     }
 
-    /// Returns the contents after a kill. The copy must open without a repair, so that 0.6.0 can open it too.
+    /// Returns the contents after a kill. The copy must open without a repair.
     fn after_kill(&self, context: &str) -> Vec<LogState> {
         let mut copy = Self::new(self.sizes);
         fs::create_dir(copy.folder()).unwrap();

@@ -15,6 +15,7 @@ use crate::wal::{EntryKind, HardState, Identity, LogEntry, MembersAt, Participan
 mod failures;
 pub(super) mod faulty_files;
 mod rotations;
+mod saves;
 
 const SMALL_FILE: ReadableSize = ReadableSize::kb(16);
 const SMALL_THRESHOLD: ReadableSize = ReadableSize::kb(64);

@@ -156,7 +156,7 @@ impl Stream {
                                 .send(ResponseItem::new(result, Some(Arc::clone(&permit))))
                                 .is_ok()
                         };
-                        if self.service.intake.enqueue(batch, report).await {
+                        if self.service.intake.enqueue(batch, self.level, report).await {
                             continue;
                         }
                         return;

@@ -1,16 +1,14 @@
 //! The last stage of a stream, which responds to each envelope until one is rejected.
 
 use consensus::{TicketError, Tickets};
-use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{ResponseItem, Stream, idempotent};
 use crate::api::broadcast::reply;
 use crate::codec::{ClientGone, ReplySink};
-use crate::config::Acknowledge;
 use crate::metrics::Counter;
-use crate::multichannel::intake::{Enqueued, Refusal, TracedEnvelope};
+use crate::multichannel::intake::{Enqueued, Refusal};
 
 impl Stream {
     /// Sends responses until the stream ends, and returns the final gRPC status.
@@ -74,19 +72,11 @@ impl Stream {
             processed,
             traced,
         } = envelopes;
-        let sink = CountingSink { sink, processed };
-        let lost = match (self.level, traced) {
-            (Acknowledge::Accepted, traced) => {
-                sink.successes(count).await?;
-                if let Some(traced) = traced {
-                    traced.finish_later(tickets);
-                }
-                None
-            }
-            (Acknowledge::Committed, None) => acknowledge_committed(tickets, &sink).await?,
-            (Acknowledge::Committed, Some(traced)) => acknowledge_traced(traced, tickets, &sink).await?,
-        };
-        Ok(lost.map(|error| Refusal::unavailable(&channel, kind, loss_reason(&error), &error)))
+        let lost = send_successes(&tickets, count, &processed, sink).await;
+        if let Some(traced) = traced {
+            traced.finish_later(tickets);
+        }
+        Ok(lost?.map(|error| Refusal::unavailable(&channel, kind, loss_reason(&error), &error)))
     }
 
     pub(super) fn log(&self, refusal: &Refusal) {
@@ -112,49 +102,22 @@ pub(super) fn loss_reason(error: &TicketError) -> &'static str {
     }
 }
 
-async fn acknowledge_traced(
-    traced: TracedEnvelope,
-    tickets: Tickets,
-    sink: &CountingSink<'_>,
-) -> Result<Option<TicketError>, ClientGone> {
-    let lost = traced.finish(tickets).await;
-    if lost.is_none() {
-        sink.successes(1).await?;
-    }
-    Ok(lost)
-}
-
 /// Sends SUCCESS for each envelope once it is durable, batching ready responses. Stops at the first lost envelope.
-async fn acknowledge_committed(
-    mut tickets: Tickets,
-    sink: &CountingSink<'_>,
+async fn send_successes(
+    tickets: &Tickets,
+    count: usize,
+    processed: &Counter,
+    sink: &ReplySink,
 ) -> Result<Option<TicketError>, ClientGone> {
-    while let Some(first) = tickets.next().await {
-        let mut outcome = Some(first);
-        let mut successes = 0;
-        while let Some(Ok(_)) = outcome {
-            successes += 1;
-            outcome = tickets.next().now_or_never().flatten();
-        }
-        if successes > 0 {
-            sink.successes(successes).await?;
-        }
-        if let Some(Err(error)) = outcome {
-            return Ok(Some(error));
-        }
+    let mut sent = 0;
+    while sent < count {
+        let ready = match tickets.acknowledged(sent).await {
+            Ok(ready) => ready,
+            Err(error) => return Ok(Some(error)),
+        };
+        processed.add(u64::try_from(ready).unwrap_or(u64::MAX));
+        sink.send_messages(reply::successes(ready), ready).await?;
+        sent += ready;
     }
     Ok(None)
-}
-
-/// Counts the envelopes that receive a SUCCESS response.
-struct CountingSink<'a> {
-    sink: &'a ReplySink,
-    processed: Counter,
-}
-
-impl CountingSink<'_> {
-    async fn successes(&self, count: usize) -> Result<(), ClientGone> {
-        self.processed.add(u64::try_from(count).unwrap_or(u64::MAX));
-        self.sink.send_messages(reply::successes(count), count).await
-    }
 }

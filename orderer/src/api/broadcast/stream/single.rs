@@ -9,13 +9,11 @@
 //! headers are delayed until it is handled. Otherwise the client may be waiting for the headers.
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use hyper::body::Body;
 use tonic::Status;
 
 use super::{ResponseItem, Stream, stopping};
 use crate::codec::{ClientGone, MessageStream, ReplySink};
-use crate::config::Acknowledge;
 use crate::tasks;
 
 impl Stream {
@@ -38,7 +36,12 @@ impl Stream {
     async fn submit(&self, mut envelope: Bytes) -> ResponseItem {
         self.trace_batch(std::slice::from_ref(&envelope));
         self.discard_other_kind(std::slice::from_mut(&mut envelope));
-        match self.service.intake.submit(envelope, self.trace_parent).await {
+        match self
+            .service
+            .intake
+            .submit(envelope, self.level, self.trace_parent)
+            .await
+        {
             Ok(result) => ResponseItem::new(result, None),
             Err(error) => self.failed(&error),
         }
@@ -60,16 +63,18 @@ impl Stream {
         let Some(first) = first else {
             return self.spawn(None, messages, sink);
         };
-        let more = match first {
-            ResponseItem::Enqueued { .. } => messages.has_more().now_or_never(),
+        let more = match &first {
+            // The trace must be completed even if the client disconnects.
+            ResponseItem::Enqueued { envelopes, .. } if envelopes.traced.is_some() => Some(Ok(true)),
+            // The client may send more envelopes while the first one becomes durable.
+            ResponseItem::Enqueued { envelopes, .. } => tokio::select! {
+                biased;
+                more = messages.has_more() => Some(more),
+                _ = envelopes.tickets.acknowledged(0) => None,
+            },
             ResponseItem::Refused(_) | ResponseItem::End(_) => Some(Ok(false)), // later messages are ignored
         };
-        // While the stream waits for the block, the client may send more envelopes or disconnect. A trace must be
-        // completed in either case.
-        let is_traced =
-            matches!(&first, ResponseItem::Enqueued { envelopes, .. } if envelopes.traced.is_some());
-        let is_long_wait = self.level == Acknowledge::Committed && (more.is_none() || is_traced);
-        if is_long_wait || matches!(more, Some(Ok(true))) {
+        if matches!(more, Some(Ok(true))) {
             return self.spawn(Some(first), messages, sink);
         }
         let status = match self.respond(first, &sink).await {

@@ -35,6 +35,8 @@ struct NotingChain {
     full: watch::Sender<bool>,
     /// A test holds this lock to pause validation.
     checking: Mutex<()>,
+    /// The chain saves nothing, as an outside consenter does not.
+    never_saves: std::sync::atomic::AtomicBool,
 }
 
 impl NotingChain {
@@ -50,6 +52,10 @@ impl NotingChain {
             return Err(error);
         }
         let (completion, tickets) = ticket::tickets(submissions.len());
+        let saves = !self.never_saves.load(std::sync::atomic::Ordering::Relaxed);
+        if saves && submissions.iter().all(|one| one.needs_save) {
+            completion.saved(0..submissions.len());
+        }
         self.completions
             .lock()
             .unwrap()
@@ -141,6 +147,7 @@ impl FakeChecker {
             envelope: Envelope::from_received(message).unwrap(),
             kind: SubmissionKind::Normal,
             config_seq: ConfigSeq(0),
+            needs_save: false,
         };
         Ok(CheckedEnvelope {
             channel: protos::ChannelId::parse("ch").unwrap(),

@@ -122,6 +122,25 @@ async fn committed_envelope_is_acknowledged_when_ticket_resolves() {
 }
 
 #[tokio::test]
+async fn chain_that_saves_nothing_acknowledges_only_blocks() {
+    for sent in [all(&["a"]), first(&["a"])] {
+        let setting = Setting::new(Acknowledge::Accepted);
+        setting
+            .chain
+            .never_saves
+            .store(true, std::sync::atomic::Ordering::Relaxed);
+        let mut client = setting.call(sent).await;
+        let mut response = Box::pin(client.response.body_mut().frame());
+        assert!(response.as_mut().now_or_never().is_none(), "it is only in memory");
+        setting.chain.resolve_next(&Ok(BlockNumber(1)));
+        assert_eq!(
+            response.await.unwrap().unwrap().into_data().unwrap(),
+            reply::successes(1)
+        );
+    }
+}
+
+#[tokio::test]
 async fn envelope_is_ordered_after_disconnect_during_validation() {
     let setting = Setting::new(Acknowledge::Accepted);
     {

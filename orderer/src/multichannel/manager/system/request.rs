@@ -113,6 +113,7 @@ impl Manager {
             envelope,
             kind: SubmissionKind::Config,
             config_seq: rules.bundle().sequence(),
+            needs_save: false,
         };
         let chain = CreatingChain {
             chain,

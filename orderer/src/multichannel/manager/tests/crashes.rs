@@ -181,8 +181,8 @@ async fn unreadable_join_file_is_ignored_if_blocks_exist() {
         }
         let manager = open_with(folder.path(), &Fakes::on(MEMBER));
         let channel = manager.get(CHANNEL).unwrap();
-        let is_well = !matches!(channel.health(), Health::Quarantined(_));
-        assert_eq!(is_well.then(|| channel.height().0), expected);
+        let is_healthy = !matches!(channel.health(), Health::Quarantined(_));
+        assert_eq!(is_healthy.then(|| channel.height().0), expected);
         drop(channel);
         close(manager).await;
     }

@@ -2,11 +2,10 @@
 
 use consensus::{Ended, HandleChainError};
 use protos::{ConsenterId, SealedBlock};
+use sdk::participation::{Relation, Status as Shown};
 
 use super::*;
-use crate::api::admin::{
-    BlockChoice, ChannelInfo, FetchError, Participation, Registrar as _, Relation, Status as Shown,
-};
+use crate::api::admin::{BlockChoice, ChannelInfo, FetchError, Participation, Registrar as _};
 use crate::api::deliver::source::Channels as _;
 use crate::cluster::onboarding::FollowerEnd;
 use crate::multichannel::error::RemoveError;
@@ -101,7 +100,7 @@ pub(super) fn name() -> ChannelId {
 }
 
 fn shown(info: &ChannelInfo) -> (Relation, Shown, u64) {
-    (info.relation, info.status, info.height.0)
+    (info.relation.clone(), info.status.clone(), info.height.0)
 }
 
 const FOLLOWING: Health = Health::Following { reason: None };

@@ -10,10 +10,11 @@ use std::time::Duration;
 use consensus::{ClusterStatus, Requirements};
 use protos::block::Hash;
 use sdk::participation::stalled;
+use sdk::participation::{Relation, Status as ChannelStatus};
+use sdk::readiness::{Disk, Reason, ReasonCode};
 use sdk::tls::expiry::Role;
-use serde::Serialize;
 
-use crate::api::admin::{ChannelInfo, ConsensusInfo, Relation, Status as ChannelStatus};
+use crate::api::admin::{ChannelInfo, ConsensusInfo};
 use crate::multichannel::health::Health;
 
 /// A node that is further behind than this is not useful to readers. Under load, some blocks are always in flight.
@@ -56,25 +57,11 @@ pub enum Stage {
     Stopping,
 }
 
-/// A file system that holds some of the node's data.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Disk {
-    /// The purpose of the folder.
-    #[serde(rename = "use")]
-    pub purpose: &'static str,
-    pub folder: PathBuf,
-    /// Bytes available to this process.
-    pub free_bytes: u64,
-    pub total_bytes: u64,
-}
-
 /// A certificate that the node depends on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    #[serde(skip)]
     pub role: Role,
     /// The setting that configures the certificate, or its role.
-    #[serde(rename = "use")]
     pub purpose: &'static str,
     pub file: PathBuf,
     pub subject: String,
@@ -83,8 +70,19 @@ pub struct Certificate {
     /// Whole days until expiry; negative afterwards.
     pub days_left: i64,
     /// Seconds until expiry; negative afterwards.
-    #[serde(skip)]
     pub seconds_left: i64,
+}
+
+impl Certificate {
+    pub(super) fn report(&self) -> sdk::readiness::Certificate {
+        sdk::readiness::Certificate {
+            purpose: self.purpose.to_owned(),
+            file: self.file.display().to_string(),
+            subject: self.subject.clone(),
+            not_after: self.not_after.clone(),
+            days_left: self.days_left,
+        }
+    }
 }
 
 /// The state of a channel.
@@ -133,88 +131,6 @@ pub struct ChannelReport {
     pub reasons: Vec<Reason>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Reason {
-    /// Machine-readable code.
-    pub code: Code,
-    /// Human-readable description.
-    pub message: String,
-    /// If false, this is only a warning.
-    pub blocking: bool,
-}
-
-/// Fault codes. Their JSON names are stable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Code {
-    /// The channels are being opened.
-    Starting,
-    /// The node or the channel is stopping.
-    Stopping,
-    /// The disk is full, so writes are blocked.
-    DiskFull,
-    /// The disk is almost full.
-    DiskLow,
-    /// The HSM cannot sign, so blocks are delayed.
-    HsmFailing,
-    CertificateExpired,
-    CertificateExpires,
-    /// A certificate was renewed with a new key, which is not in use yet.
-    NewKey,
-    /// A certificate file was replaced, but the node uses the old certificate until it restarts.
-    RestartRequired,
-    /// A file or folder that the next start needs cannot be read.
-    Unreadable,
-    /// The disk is unresponsive.
-    DiskHangs,
-    /// The process cannot open files.
-    OutOfDescriptors,
-    /// The requested channel does not exist on this node.
-    NoSuchChannel,
-    /// The channel is quarantined until the next start.
-    Quarantined,
-    /// The channel is being removed, or its removal failed.
-    Removing,
-    /// The channel's blocks are being fetched for the first time.
-    Onboarding,
-    /// Many blocks are missing, or catch-up has stalled.
-    Behind,
-    /// A block cannot be read and has not been replaced yet.
-    DamagedBlock,
-    /// The channel does not accept this node's MSP id or certificate.
-    IdentityRefused,
-    /// Blocks cannot be archived, or are not pruned for lack of another copy.
-    RetentionStalled,
-    /// A consenter that is not voting.
-    NotTakingPart,
-    /// There is no leader, though a majority may be up.
-    NoLeader,
-    /// Too few members are up to elect a leader.
-    NoQuorum,
-    /// The member is not ordering, for some other reason.
-    NotOrdering,
-    /// Some members are not responding to the leader.
-    MemberMissing,
-}
-
-impl Reason {
-    /// A fault that keeps the node, or a channel, from being ready.
-    pub(super) fn blocking(code: Code, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            blocking: true,
-        }
-    }
-
-    fn warning(code: Code, message: impl Into<String>) -> Self {
-        Self {
-            blocking: false,
-            ..Self::blocking(code, message)
-        }
-    }
-}
-
 impl ChannelReport {
     /// Returns true if the channel has no blocking fault.
     pub fn is_ready(&self) -> bool {
@@ -239,27 +155,27 @@ pub fn evaluate(facts: Facts) -> Report {
     let may_restart = facts.unreadable.is_empty() && facts.new_keys.is_empty();
     let replaced = facts.awaiting_restart.iter().filter(|_| may_restart);
     let unreadable = facts.unreadable.into_iter();
-    let unreadable = unreadable.map(|text| Reason::warning(Code::Unreadable, text));
+    let unreadable = unreadable.map(|text| Reason::warning(ReasonCode::Unreadable, text));
     let reasons = stage(facts.stage)
         .into_iter()
         .chain(
             facts
                 .disk_full_reason
-                .map(|reason| Reason::blocking(Code::DiskFull, reason)),
+                .map(|reason| Reason::blocking(ReasonCode::DiskFull, reason)),
         )
         .chain(
             facts
                 .disk_hang
-                .map(|hang| Reason::blocking(Code::DiskHangs, hang)),
+                .map(|hang| Reason::blocking(ReasonCode::DiskHangs, hang)),
         )
         .chain(
             facts
                 .descriptor_shortage
-                .map(|reason| Reason::blocking(Code::OutOfDescriptors, reason)),
+                .map(|reason| Reason::blocking(ReasonCode::OutOfDescriptors, reason)),
         )
         .chain(facts.hsm_fault.map(|fault| {
             Reason::blocking(
-                Code::HsmFailing,
+                ReasonCode::HsmFailing,
                 format!("blocks are delayed and intake is paused because {fault}"),
             )
         }))
@@ -284,8 +200,11 @@ pub fn evaluate(facts: Facts) -> Report {
 
 fn stage(stage: Stage) -> Option<Reason> {
     match stage {
-        Stage::Starting => Some(Reason::blocking(Code::Starting, "channels are being opened")),
-        Stage::Stopping => Some(Reason::blocking(Code::Stopping, "the node is stopping")),
+        Stage::Starting => Some(Reason::blocking(
+            ReasonCode::Starting,
+            "channels are being opened",
+        )),
+        Stage::Stopping => Some(Reason::blocking(ReasonCode::Stopping, "the node is stopping")),
         Stage::Serving => None,
     }
 }
@@ -293,12 +212,8 @@ fn stage(stage: Stage) -> Option<Reason> {
 fn low(disk: &Disk, free_bytes_min: u64) -> Option<Reason> {
     (disk.free_bytes < free_bytes_min).then(|| {
         let mebibytes = disk.free_bytes / (1024 * 1024);
-        let text = format!(
-            "{} in {}: {mebibytes} MiB free",
-            disk.purpose,
-            disk.folder.display()
-        );
-        Reason::warning(Code::DiskLow, text)
+        let text = format!("{} in {}: {mebibytes} MiB free", disk.purpose, disk.folder);
+        Reason::warning(ReasonCode::DiskLow, text)
     })
 }
 
@@ -307,7 +222,7 @@ fn restart_required(file: &Path) -> Reason {
         "{} was replaced, but the node still uses the old certificate; next: restart the node",
         file.display()
     );
-    Reason::warning(Code::RestartRequired, text)
+    Reason::warning(ReasonCode::RestartRequired, text)
 }
 
 fn new_key(file: &Path) -> Reason {
@@ -316,7 +231,7 @@ fn new_key(file: &Path) -> Reason {
          vote on channels whose configs do not list the new key; next: ordain config rotate",
         file.display()
     );
-    Reason::warning(Code::NewKey, text)
+    Reason::warning(ReasonCode::NewKey, text)
 }
 
 /// Returns one reason per certificate that has expired or expires soon. Listeners often share a certificate, which is
@@ -366,7 +281,7 @@ fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> 
         return Some(Reason {
             blocking: role.is_own(),
             ..Reason::warning(
-                Code::CertificateExpired,
+                ReasonCode::CertificateExpired,
                 format!("{name} expired on {not_after}{next}"),
             )
         });
@@ -377,7 +292,7 @@ fn expiry(certificate: &Certificate, settings: &str, warning_time: Duration) -> 
             "{name} expires on {not_after}, in {} days{next}",
             seconds_left / DAY_SECONDS
         );
-        Reason::warning(Code::CertificateExpires, text)
+        Reason::warning(ReasonCode::CertificateExpires, text)
     })
 }
 
@@ -394,16 +309,22 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         damaged,
     } = facts;
     let mut reasons = match health {
-        Health::Starting => vec![Reason::blocking(Code::Starting, "the channel is being opened")],
+        Health::Starting => vec![Reason::blocking(
+            ReasonCode::Starting,
+            "the channel is being opened",
+        )],
         Health::Running => running(&info),
         Health::Following { reason } => following(&info, reason).into_iter().collect(),
-        Health::Stopped => vec![Reason::blocking(Code::Stopping, "the channel is stopped")],
-        Health::Removing => vec![Reason::blocking(Code::Removing, "the channel is being removed")],
+        Health::Stopped => vec![Reason::blocking(ReasonCode::Stopping, "the channel is stopped")],
+        Health::Removing => vec![Reason::blocking(
+            ReasonCode::Removing,
+            "the channel is being removed",
+        )],
         Health::HalfRemoved(reason) => {
             let text = format!("channel removal did not finish: {reason}");
-            vec![Reason::blocking(Code::Removing, text)]
+            vec![Reason::blocking(ReasonCode::Removing, text)]
         }
-        Health::Quarantined(reason) => vec![Reason::blocking(Code::Quarantined, reason)],
+        Health::Quarantined(reason) => vec![Reason::blocking(ReasonCode::Quarantined, reason)],
     };
     let is_reported = reasons.iter().any(|reason: &Reason| reason.blocking);
     let many = || {
@@ -414,16 +335,16 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
     reasons.extend(
         missing
             .filter(|_| !is_reported)
-            .map(|text| Reason::blocking(Code::Behind, text)),
+            .map(|text| Reason::blocking(ReasonCode::Behind, text)),
     );
-    reasons.extend(identity_refusal.map(|text| Reason::blocking(Code::IdentityRefused, text)));
+    reasons.extend(identity_refusal.map(|text| Reason::blocking(ReasonCode::IdentityRefused, text)));
     // The channel still orders, and serves all other blocks.
-    reasons.extend(damaged.map(|text| Reason::warning(Code::DamagedBlock, text)));
+    reasons.extend(damaged.map(|text| Reason::warning(ReasonCode::DamagedBlock, text)));
     let stalled = info
         .retention
         .as_ref()
         .and_then(|retention| retention.last_error.as_ref());
-    reasons.extend(stalled.map(|text| Reason::warning(Code::RetentionStalled, text)));
+    reasons.extend(stalled.map(|text| Reason::warning(ReasonCode::RetentionStalled, text)));
     ChannelReport {
         info,
         behind,
@@ -436,15 +357,15 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
 
 fn following(info: &ChannelInfo, reason: Option<String>) -> Option<Reason> {
     if let Some(reason) = reason {
-        return Some(Reason::blocking(Code::NotTakingPart, reason));
+        return Some(Reason::blocking(ReasonCode::NotTakingPart, reason));
     }
     let problem = info.reason.as_ref();
     if info.status == ChannelStatus::Onboarding {
         let problem = problem.map_or_else(String::new, |problem| format!("; {problem}"));
         let text = format!("fetching blocks, {} stored so far{problem}", info.height.0);
-        return Some(Reason::blocking(Code::Onboarding, text));
+        return Some(Reason::blocking(ReasonCode::Onboarding, text));
     }
-    problem.map(|problem| Reason::blocking(Code::Behind, problem.as_str()))
+    problem.map(|problem| Reason::blocking(ReasonCode::Behind, problem.as_str()))
 }
 
 fn running(info: &ChannelInfo) -> Vec<Reason> {
@@ -454,7 +375,7 @@ fn running(info: &ChannelInfo) -> Vec<Reason> {
         .as_ref()
         .filter(|_| info.status != ChannelStatus::Active)
     {
-        return vec![Reason::blocking(Code::NotOrdering, reason.as_str())];
+        return vec![Reason::blocking(ReasonCode::NotOrdering, reason.as_str())];
     }
     let consensus = info.consensus.as_ref();
     // A channel that this node orders alone has no consensus info.
@@ -476,9 +397,9 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
                 .answering
                 .is_some_and(|responding| responding < cluster.quorum);
             let code = if has_no_quorum {
-                Code::NoQuorum
+                ReasonCode::NoQuorum
             } else {
-                Code::NoLeader
+                ReasonCode::NoLeader
             };
             Some(Reason::blocking(code, problem.unwrap_or("no leader is known")))
         }
@@ -488,14 +409,14 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
                  requires {}",
                 cluster.quorum
             );
-            Some(Reason::blocking(Code::NoQuorum, text))
+            Some(Reason::blocking(ReasonCode::NoQuorum, text))
         }
         Some(_) => {
             let has_no_quorum = (1..cluster.quorum).contains(&active);
             let code = if has_no_quorum {
-                Code::NoQuorum
+                ReasonCode::NoQuorum
             } else {
-                Code::NotOrdering
+                ReasonCode::NotOrdering
             };
             problem.map(|problem| Reason::blocking(code, problem))
         }
@@ -525,7 +446,7 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
         "the leader"
     };
     let text = format!("{} {verb} not answer {whom}{consequence}", missing.join(", "));
-    Some(Reason::warning(Code::MemberMissing, text))
+    Some(Reason::warning(ReasonCode::MemberMissing, text))
 }
 
 #[cfg(test)]

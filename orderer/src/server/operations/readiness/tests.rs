@@ -60,11 +60,11 @@ pub(in crate::server::operations) fn member(
     }
 }
 
-fn reason_codes(facts: ChannelFacts) -> Vec<(Code, bool)> {
+fn reason_codes(facts: ChannelFacts) -> Vec<(ReasonCode, bool)> {
     let reasons = evaluate_channel(facts).reasons;
     reasons
         .iter()
-        .map(|reason| (reason.code, reason.blocking))
+        .map(|reason| (reason.code.clone(), reason.blocking))
         .collect()
 }
 
@@ -73,22 +73,25 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
     for (facts, expected) in [
         (member(Some(2), &[1, 2, 3], None), vec![]),
         (member(Some(2), &[], None), vec![]),
-        (member(Some(1), &[1, 2], None), vec![(Code::MemberMissing, false)]),
+        (
+            member(Some(1), &[1, 2], None),
+            vec![(ReasonCode::MemberMissing, false)],
+        ),
         (
             member(Some(1), &[1], None),
-            vec![(Code::NoQuorum, true), (Code::MemberMissing, false)],
+            vec![(ReasonCode::NoQuorum, true), (ReasonCode::MemberMissing, false)],
         ),
         (
             member(None, &[1], Some("1 of 3 consenters are responding, 2 are needed")),
-            vec![(Code::NoQuorum, true)],
+            vec![(ReasonCode::NoQuorum, true)],
         ),
         (
             member(None, &[1, 2], Some("an election is under way")),
-            vec![(Code::NoLeader, true)],
+            vec![(ReasonCode::NoLeader, true)],
         ),
         (
             member(Some(2), &[1, 2, 3], Some("blocks are being fetched")),
-            vec![(Code::NotOrdering, true)],
+            vec![(ReasonCode::NotOrdering, true)],
         ),
         (
             member(
@@ -96,7 +99,7 @@ fn a_member_is_ready_while_a_leader_has_a_quorum() {
                 &[1],
                 Some("1 of 3 consenters are responding, 2 are needed"),
             ),
-            vec![(Code::NoQuorum, true), (Code::MemberMissing, false)],
+            vec![(ReasonCode::NoQuorum, true), (ReasonCode::MemberMissing, false)],
         ),
     ] {
         let shown = format!("{facts:?}");
@@ -157,24 +160,24 @@ fn channel_not_ordered_here_reports_the_reason() {
         (
             consenter(),
             Health::Quarantined("torn".to_owned()),
-            Some(Code::Quarantined),
+            Some(ReasonCode::Quarantined),
         ),
-        (consenter(), Health::Starting, Some(Code::Starting)),
-        (consenter(), Health::Stopped, Some(Code::Stopping)),
-        (consenter(), Health::Removing, Some(Code::Removing)),
+        (consenter(), Health::Starting, Some(ReasonCode::Starting)),
+        (consenter(), Health::Stopped, Some(ReasonCode::Stopping)),
+        (consenter(), Health::Removing, Some(ReasonCode::Removing)),
         (
             consenter(),
             Health::HalfRemoved("busy".to_owned()),
-            Some(Code::Removing),
+            Some(ReasonCode::Removing),
         ),
         (follower(), following(None), None),
         (
             follower(),
             following(Some("its log is lost")),
-            Some(Code::NotTakingPart),
+            Some(ReasonCode::NotTakingPart),
         ),
-        (onboarding, following(None), Some(Code::Onboarding)),
-        (stuck, following(None), Some(Code::Behind)),
+        (onboarding, following(None), Some(ReasonCode::Onboarding)),
+        (stuck, following(None), Some(ReasonCode::Behind)),
         (
             info(Relation::Consenter, ChannelStatus::Active),
             Health::Running,
@@ -194,7 +197,7 @@ fn channel_not_ordered_here_reports_the_reason() {
 
 #[test]
 fn lagging_member_is_not_ready() {
-    for (behind, expected) in [(500, vec![]), (501, vec![(Code::Behind, true)])] {
+    for (behind, expected) in [(500, vec![]), (501, vec![(ReasonCode::Behind, true)])] {
         let facts = ChannelFacts {
             behind,
             ..member(Some(2), &[1, 2, 3], None)
@@ -208,7 +211,7 @@ fn member_stalled_a_few_blocks_behind_is_not_ready() {
     for (behind, seconds, expected) in [
         (62, 59, vec![]),
         (0, 6000, vec![]),
-        (62, 600, vec![(Code::Behind, true)]),
+        (62, 600, vec![(ReasonCode::Behind, true)]),
     ] {
         let facts = ChannelFacts {
             behind,
@@ -221,7 +224,7 @@ fn member_stalled_a_few_blocks_behind_is_not_ready() {
 
 fn disk(free_bytes: u64, total_bytes: u64) -> Disk {
     Disk {
-        purpose: "blocks",
+        purpose: "blocks".to_owned(),
         folder: "/data".into(),
         free_bytes,
         total_bytes,
@@ -268,8 +271,8 @@ fn healthy_node_without_channels_is_ready() {
 #[test]
 fn a_node_is_not_ready_before_and_after_it_serves() {
     for (stage, code) in [
-        (Stage::Starting, Code::Starting),
-        (Stage::Stopping, Code::Stopping),
+        (Stage::Starting, ReasonCode::Starting),
+        (Stage::Stopping, ReasonCode::Stopping),
     ] {
         let report = evaluate(node(stage));
         assert!(!report.node_is_ready());
@@ -281,9 +284,9 @@ fn a_node_is_not_ready_before_and_after_it_serves() {
 fn low_disk_space_warns_and_full_disk_blocks() {
     for (free, total, expected) in [
         (50 * GIB, 100 * GIB, vec![]),
-        (GIB / 2, 2 * GIB, vec![(Code::DiskLow, false)]),
+        (GIB / 2, 2 * GIB, vec![(ReasonCode::DiskLow, false)]),
         (4 * GIB, 100 * GIB, vec![]),
-        (0, 0, vec![(Code::DiskLow, false)]),
+        (0, 0, vec![(ReasonCode::DiskLow, false)]),
     ] {
         let facts = Facts {
             disks: vec![disk(free, total)],
@@ -292,7 +295,7 @@ fn low_disk_space_warns_and_full_disk_blocks() {
         let reasons = evaluate(facts).reasons;
         let reported: Vec<_> = reasons
             .iter()
-            .map(|reason| (reason.code, reason.blocking))
+            .map(|reason| (reason.code.clone(), reason.blocking))
             .collect();
         assert_eq!(reported, expected, "{free} of {total}");
     }
@@ -314,7 +317,7 @@ fn expired_ca_of_another_member_does_not_block() {
     };
     let report = evaluate(facts);
     assert!(report.node_is_ready());
-    assert_eq!(report.reasons[0].code, Code::CertificateExpired);
+    assert_eq!(report.reasons[0].code, ReasonCode::CertificateExpired);
 }
 
 #[test]
@@ -361,8 +364,8 @@ fn doctor_recognises_reported_certificates() {
         let status = client::status::ClusterStatus {
             verdict: client::status::Verdict::Well,
             nodes: vec![client::status::NodeStatus {
-                reasons: serde_json::from_value(serde_json::json!(report.reasons)).unwrap(),
-                certificates: serde_json::from_value(serde_json::json!(report.certificates)).unwrap(),
+                reasons: report.reasons,
+                certificates: report.certificates.iter().map(Certificate::report).collect(),
                 ..Default::default()
             }],
             missing_channel: None,
@@ -376,16 +379,18 @@ fn doctor_recognises_reported_certificates() {
 fn certificate_warns_before_expiry_and_blocks_after() {
     for (seconds_left, expected) in [
         (8 * DAY_SECONDS, None),
-        (3 * DAY_SECONDS, Some((Code::CertificateExpires, false))),
-        (0, Some((Code::CertificateExpired, true))),
-        (-5, Some((Code::CertificateExpired, true))),
+        (3 * DAY_SECONDS, Some((ReasonCode::CertificateExpires, false))),
+        (0, Some((ReasonCode::CertificateExpired, true))),
+        (-5, Some((ReasonCode::CertificateExpired, true))),
     ] {
         let facts = Facts {
             certificates: vec![certificate(seconds_left)],
             ..node(Stage::Serving)
         };
         let reasons = evaluate(facts).reasons;
-        let reported = reasons.first().map(|reason| (reason.code, reason.blocking));
+        let reported = reasons
+            .first()
+            .map(|reason| (reason.code.clone(), reason.blocking));
         assert_eq!(reported, expected, "{seconds_left}");
         if let Some(reason) = reasons.first() {
             assert!(reason.message.contains("/tls/server.crt"), "{reason:?}");

@@ -10,9 +10,10 @@ use futures::future::BoxFuture;
 use http_server::operations::reply::{bad_request, empty};
 use http_server::operations::{Program, Version};
 use parking_lot::RwLock;
+use sdk::readiness::{Reason, ReasonCode};
 
 use super::facts::{FactsSource, NodeState};
-use super::readiness::{Code, Reason, Report, evaluate};
+use super::readiness::{Report, evaluate};
 use super::reply::{self, Verdict};
 use super::version::{COMMIT, VERSION};
 
@@ -76,7 +77,7 @@ async fn check_readiness(node: Arc<NodeProgram>) -> Report {
 
 fn blocked(reason: String) -> Report {
     Report {
-        reasons: vec![Reason::blocking(Code::DiskHangs, reason)],
+        reasons: vec![Reason::blocking(ReasonCode::DiskHangs, reason)],
         disks: Vec::new(),
         certificates: Vec::new(),
         channels: Vec::new(),
@@ -125,7 +126,7 @@ impl ReadyzQuery {
         }
         let node_is_ready = report.node_is_ready();
         if let Some(missing) = missing.filter(|_| node_is_ready) {
-            let reason = Reason::blocking(Code::NoSuchChannel, missing);
+            let reason = Reason::blocking(ReasonCode::NoSuchChannel, missing);
             report.reasons.push(reason);
             return Verdict::NoSuchChannel;
         }

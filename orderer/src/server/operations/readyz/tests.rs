@@ -58,13 +58,15 @@ fn query_is_parsed_from_its_parameters() {
 }
 
 mod answers {
+    use sdk::participation::{Relation, Status};
+
     use super::super::*;
-    use crate::api::admin::{ChannelInfo, Relation, Status};
+    use crate::api::admin::ChannelInfo;
     use crate::server::operations::readiness::ChannelReport;
     use protos::{ChannelId, Height};
 
     fn channel(name: &str, is_ready: bool) -> ChannelReport {
-        let reason = (!is_ready).then(|| Reason::blocking(Code::NoLeader, "an election is under way"));
+        let reason = (!is_ready).then(|| Reason::blocking(ReasonCode::NoLeader, "an election is under way"));
         ChannelReport {
             info: ChannelInfo {
                 name: ChannelId::parse(name).unwrap(),
@@ -120,7 +122,7 @@ mod answers {
     #[test]
     fn unready_node_fails_despite_ready_channel() {
         let mut report = report(&[("good", true)]);
-        let full = Reason::blocking(Code::DiskFull, "full");
+        let full = Reason::blocking(ReasonCode::DiskFull, "full");
         report.reasons.push(full);
         for query in ["", "require=any", "channel=good", "channel=other"] {
             let parsed = ReadyzQuery::parse(query).unwrap();

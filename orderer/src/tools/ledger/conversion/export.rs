@@ -132,6 +132,10 @@ impl BlockExport {
         self.height.0.saturating_sub(indexed)
     }
 
+    pub(super) fn height(&self) -> Height {
+        self.height
+    }
+
     /// Returns a block that Fabric will have after the export.
     pub(super) fn block(&self, number: BlockNumber) -> Result<Option<Block>, Failure> {
         let block = if number < self.first_missing() && number < self.ledger.first()? {

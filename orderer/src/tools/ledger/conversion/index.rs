@@ -42,7 +42,7 @@ impl Positions {
         write_file(&converter.fabric.positions_file(), &serde_json::to_vec(self)?)
     }
 
-    /// Returns `None` without a readable record, as after a takeover by Ordain 0.6.0.
+    /// Returns `None` if the takeover has left no readable record.
     pub(super) fn recorded(converter: &Converter<'_>) -> Option<Self> {
         serde_json::from_slice(&input::file::read(converter.fabric.positions_file()).ok()?).ok()
     }

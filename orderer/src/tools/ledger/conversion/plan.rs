@@ -7,6 +7,7 @@ use configtx::Bundle;
 use consensus::fabric::{
     Files, Refusal, SNAPSHOT_SUFFIX, check_ledger_end, complete_snapshot, export_inactive_log, export_log,
 };
+use consensus::saving::{content, restore};
 use consensus::wal::{EngineLog, LogState, Wal as _};
 use ledger::LedgerFactory;
 use protos::wire::common::Block;
@@ -70,10 +71,16 @@ struct Storage<'a> {
     logs: &'a EngineLog,
 }
 
+#[derive(Clone, Copy)]
+enum Mode<'a> {
+    /// The node may be running, so its storage stays closed, and the plan has no logs.
+    DryRun,
+    Stopped(Storage<'a>),
+}
+
 struct Planner<'a> {
     converter: &'a Converter<'a>,
-    /// `None` beside a running node.
-    storage: Option<Storage<'a>>,
+    mode: Mode<'a>,
     options: Options,
     contents: Contents,
     own: OwnKey,
@@ -88,9 +95,10 @@ impl Converter<'_> {
         let snap_dir = &self.config.consensus.snap_dir;
         let had_snapshots = snap_dir.is_dir();
         let plan = match ledgers {
-            Some(ledgers) => self
-                .with_own_logs(|logs| Planner::new(self, Some(Storage { ledgers, logs }), options)?.plan()),
-            None => Planner::new(self, None, options)?.plan(),
+            Some(ledgers) => self.with_own_logs(|logs| {
+                Planner::new(self, Mode::Stopped(Storage { ledgers, logs }), options)?.plan()
+            }),
+            None => Planner::new(self, Mode::DryRun, options)?.plan(),
         };
         if !had_snapshots && ledgers.is_some() {
             // Opening the logs has created the folder, which would hide the warning from the next attempt.
@@ -120,15 +128,11 @@ impl Converter<'_> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(
-        converter: &'a Converter<'a>,
-        storage: Option<Storage<'a>>,
-        options: Options,
-    ) -> Result<Self, Failure> {
+    fn new(converter: &'a Converter<'a>, mode: Mode<'a>, options: Options) -> Result<Self, Failure> {
         let location = &converter.config.ledger.location;
         Ok(Self {
             converter,
-            storage,
+            mode,
             options,
             contents: Contents::read(location)?,
             own: converter.own_key()?,
@@ -138,21 +142,23 @@ impl<'a> Planner<'a> {
     }
 
     fn plan(self) -> Result<Plan, Failure> {
-        let lost = self
-            .storage
-            .into_iter()
-            .flat_map(|storage| storage.ledgers.lost_channels());
-        let lost: BTreeSet<_> = lost.map(|(name, _)| name).collect();
+        let (lost, logged): (BTreeSet<_>, BTreeSet<_>) = match self.mode {
+            Mode::DryRun => Default::default(),
+            Mode::Stopped(Storage { ledgers, logs }) => (
+                ledgers
+                    .lost_channels()
+                    .into_iter()
+                    .map(|(name, _)| name)
+                    .collect(),
+                logs.all_channels().into_iter().collect(),
+            ),
+        };
         // The index can have entries of these channels.
         let mut indexed = self.converter.fabric_channels()?;
         indexed.extend(self.positions.iter().flat_map(Positions::channels));
         indexed.extend(self.contents.ledgers.iter().cloned());
         let mut names = &(&indexed | &self.contents.joins) | &lost;
-        names.extend(
-            self.storage
-                .into_iter()
-                .flat_map(|storage| storage.logs.all_channels()),
-        );
+        names.extend(logged);
         let mut channels = BTreeMap::new();
         for name in names {
             let plan = self.plan_channel(&name, lost.contains(&name));
@@ -170,27 +176,33 @@ impl<'a> Planner<'a> {
     }
 
     fn plan_channel(&self, name: &ChannelId, is_lost: bool) -> Result<ChannelPlan, Failure> {
-        let log = self.storage.map(|storage| storage.logs.load(name)).transpose()?;
-        let log = log.unwrap_or_default();
-        self.check_saved_envelopes(name, &log)?;
+        let log = match self.mode {
+            Mode::DryRun => LogState::default(),
+            Mode::Stopped(storage) => storage.logs.load(name)?,
+        };
         let mut plan = ChannelPlan {
             ledger: self.plan_ledger(name)?,
             log: None,
         };
+        self.check_saved_envelopes(name, &log, plan.blocks())?;
         if !plan.keeps_folder() {
             self.check_movable(name)?;
         }
         let channel = plan.ledger.as_ref().map(|(channel, _)| channel);
         let join = awaited_join(&self.converter.config.ledger.location, name, channel)?;
-        match (join, self.storage, &plan.ledger) {
+        match (join, self.mode, &plan.ledger) {
             (Some(join), ..) => self.check_join(&join, &log)?,
-            (None, None, Some((channel, _))) => {
+            (None, Mode::DryRun, Some((channel, _))) => {
                 check_ledger_end(channel.kind(), &channel.end()).map_err(|refusal| refused(&refusal))?;
             }
-            (None, None, None) if self.contents.ledgers.contains(name) => return Err(missing_blocks()),
-            (None, None, None) => {}
-            (None, Some(_), Some((channel, blocks))) => plan.log = convert_log(&log, channel, blocks)?,
-            (None, Some(Storage { ledgers, .. }), None) => {
+            (None, Mode::DryRun, None) if self.contents.ledgers.contains(name) => {
+                return Err(missing_blocks());
+            }
+            (None, Mode::DryRun, None) => {}
+            (None, Mode::Stopped(_), Some((channel, blocks))) => {
+                plan.log = convert_log(&log, channel, blocks)?;
+            }
+            (None, Mode::Stopped(Storage { ledgers, .. }), None) => {
                 let has_active_log = log.identity.is_some() && log.retired.is_none();
                 if is_lost || has_active_log || ledgers.config_copy(name).is_some() {
                     return Err(missing_blocks());
@@ -206,12 +218,11 @@ impl<'a> Planner<'a> {
         if !self.contents.ledgers.contains(name) {
             return Ok(None);
         }
-        let store = self.storage.map(|storage| storage.ledgers.open_channel(name));
-        let ledger = OwnLedger::new(
-            self.converter,
-            name,
-            store.transpose()?.map(|store| store.reader()),
-        );
+        let reader = match self.mode {
+            Mode::DryRun => None,
+            Mode::Stopped(storage) => Some(storage.ledgers.open_channel(name)?.reader()),
+        };
+        let ledger = OwnLedger::new(self.converter, name, reader);
         let Some(channel) = ledger.end(&self.own)? else {
             return Ok(None);
         };
@@ -252,8 +263,18 @@ impl<'a> Planner<'a> {
     }
 
     /// Clients may have received SUCCESS for these envelopes, and Fabric cannot store them.
-    fn check_saved_envelopes(&self, name: &ChannelId, log: &LogState) -> Result<(), Failure> {
-        match log.saved.waiting() {
+    fn check_saved_envelopes(
+        &self,
+        name: &ChannelId,
+        log: &LogState,
+        blocks: Option<&BlockExport>,
+    ) -> Result<(), Failure> {
+        // After a crash, the log also has envelopes that are in the newest blocks.
+        let unordered = blocks.map(|blocks| {
+            let read = |number| blocks.block(number)?.ok_or_else(missing_blocks);
+            restore(name, &log.saved, blocks.height(), read, content)
+        });
+        match unordered.as_ref().unwrap_or(&log.saved).envelopes.len() {
             0 => {}
             count if self.options.discards_envelopes => {
                 self.converter.report(&format!(

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use cli::Failure;
 use client::config_edit::consenter::{TlsCertificates, set_consenters};
 use client::config_update::UpdateEnvelope;
-use client::connection::Address;
 use configtx::block_verify::accepts_signer;
 use configtx::compute_update::compute_update;
 use configtx::consensus_metadata::ETCDRAFT;
@@ -19,6 +18,7 @@ use consensus::raft::ledger_only::with_new_ids;
 use consensus::{ConsenterMetadata, Member, Members, consenters};
 use protos::address::host_port;
 use protos::{SealedBlock, block};
+use sdk::connection::Address;
 
 use super::super::members::OwnKey;
 use super::chain_end::ChainEnd;

@@ -19,6 +19,7 @@ use configtx::{Bundle, Severity, genesis, keys};
 use prost::Message as _;
 use protos::wire::common::{Block, Config, ConfigUpdateEnvelope};
 use protos::wire::orderer::{ConsensusType, smartbft};
+use sdk::connection::Address;
 
 use super::batch::{BatchChange, set_batch};
 use super::consenter::{
@@ -31,7 +32,6 @@ use super::organisation::{Part, add_organisation, remove_organisation, set_ancho
 use super::policy::{remove_policy, set_acl, set_policy};
 use super::settings::{CapabilityGroup, set_capabilities, set_maintenance};
 use super::*;
-use crate::connection::Address;
 use crate::genesis::GenesisOrg;
 use crate::msp_folder::MspFolder;
 

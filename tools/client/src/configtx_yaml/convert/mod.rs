@@ -155,9 +155,7 @@ impl<'a> Converter<'a> {
     /// Reads a file. `what` describes the file in error messages.
     fn content(&self, file: &Text, what: &str) -> Result<Bytes, Fault> {
         let path = self.folder.join(&file.text);
-        let content = input::file::read(&path)
-            .map(yaml::pasted::normalize_key)
-            .map(Bytes::from);
+        let content = input::file::read_text_or_binary(&path).map(Bytes::from);
         content.map_err(|error| {
             file.at
                 .invalid(format!("cannot read the {what} {}: {error}", path.display()))

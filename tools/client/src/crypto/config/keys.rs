@@ -3,7 +3,7 @@
 
 use ::yaml::typo::nearest;
 
-use crate::yaml::{Cursor, Value, YamlError};
+use yaml::{Cursor, Value, YamlError};
 
 /// A map in the file: its keys, and the keys that contain nested sections or lists of sections.
 struct Section {
@@ -132,7 +132,6 @@ mod tests {
 
     use super::*;
     use crate::crypto::config::TEMPLATE as BUILT_IN;
-    use crate::yaml;
 
     fn warnings(text: &str) -> Vec<String> {
         let document = yaml::parse(Path::new("c.yaml"), text).unwrap();

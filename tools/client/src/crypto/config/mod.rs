@@ -11,8 +11,9 @@ mod values;
 
 use std::path::Path;
 
+use yaml::{Cursor, Document, YamlError};
+
 use super::{CaSpec, KeyType, OrgKind, OrgSpec, SubjectSpec, UserSpec};
-use crate::yaml::{self, Cursor, Document, YamlError};
 use node::NodeEntry;
 
 /// The built-in `crypto-config.yaml`, with an orderer organisation, two peer organisations, and comments.

@@ -1,8 +1,9 @@
 //! A node entry with its names and key type.
 
+use yaml::{Cursor, YamlError};
+
 use super::{check_file_name, count, elements, names, optional, text, values};
 use crate::crypto::{KeyType, NodeSpec};
-use crate::yaml::{Cursor, YamlError};
 
 /// Default host name of nodes in a template.
 const HOSTNAME: &str = "{{.Prefix}}{{.Index}}";

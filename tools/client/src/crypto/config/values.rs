@@ -1,6 +1,6 @@
 //! Parses scalar values in `crypto-config.yaml` (`docs/spec/tools.md` §1.1).
 
-use crate::yaml::{Cursor, YamlError};
+use yaml::{Cursor, YamlError};
 
 /// Reads a string. An unquoted number or bool is also accepted.
 pub(super) fn text(cursor: &Cursor<'_>) -> Result<String, YamlError> {

@@ -168,7 +168,7 @@ fn holds_and_releases_are_recognized() {
 fn list_does_not_contain_certificate_of_namesake_ca() {
     let cas = Cas::new();
     let paths = &cas.paths[0];
-    let admin = crate::msp_folder::signing_identity(&paths.user_msp(&paths.admin_name()), "A").unwrap();
+    let admin = sdk::msp_folder::signing_identity(&paths.user_msp(&paths.admin_name()), "A").unwrap();
     let (_, parsed) = X509Certificate::from_der(admin.certificate().der()).unwrap();
     for (paths, expected) in cas.paths.iter().zip([true, false]) {
         let ca = Authority::open(

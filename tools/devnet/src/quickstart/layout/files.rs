@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::connection::AddressError;
+use sdk::connection::AddressError;
 
 use crate::Ports;
 use crate::network::NodeSpec;

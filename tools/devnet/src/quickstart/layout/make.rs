@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use client::connection_file::OrdererAddresses;
 use client::crypto::{KeyType, OrgKind, OrgSpec};
 use client::genesis::BatchSpec;
+use client::genesis::ConsensusKind;
 use protos::ChannelId;
+use sdk::connection_file::OrdererAddresses;
 
 use super::super::settings;
 use super::files::{CLIENT_DOMAIN, CLIENT_MSP, NodeFiles, ORDERER_DOMAIN, ORDERER_MSP};
 use super::{CHANNEL, LayoutError, NodeCount, WantedNetwork};
 use crate::arguments::NetworkKeys;
-use crate::network::{self, ChannelCapability, ConsensusKind, NetworkSpec, Organisation};
+use crate::network::{self, ChannelCapability, NetworkSpec, Organisation};
 use crate::ports::{Ports, address};
 
 /// The connection file is written last.

@@ -14,13 +14,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use client::connection::AddressError;
-use client::connection_file::{ConnectionFile, ConnectionFileError};
 use configtx::Bundle;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 pub use files::NodeFiles;
 use protos::SealedBlock;
 use protos::id::ChannelIdError;
+use sdk::connection::AddressError;
+use sdk::connection_file::{ConnectionFile, ConnectionFileError};
 
 use super::settings::{self, ReadPorts, SettingsError};
 use crate::arguments::{ClusterConsensus, KeyArg};

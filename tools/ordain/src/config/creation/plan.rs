@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use client::ConnectionFile;
 use client::config_update::UpdateEnvelope;
 use client::genesis::default_application;
 use configtx::genesis::application_group;
@@ -12,6 +11,7 @@ use configtx::{Bundle, intake, keys};
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::{Config, ConfigGroup};
+use sdk::ConnectionFile;
 use serde_json::json;
 
 use super::{msps, sign};

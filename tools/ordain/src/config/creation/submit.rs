@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use client::administrators;
 use client::config_update::UpdateEnvelope;
-use client::connection::Target;
-use client::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
-use client::envelope::EnvelopeSigner;
-use client::{ConnectionFile, administrators};
 use configtx::block_verify::verify_content;
 use configtx::system::requested_update;
 use protos::envelope::Opened;
 use protos::{BlockNumber, ChannelId, SealedBlock};
+use sdk::ConnectionFile;
+use sdk::connection::Target;
+use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
+use sdk::envelope::EnvelopeSigner;
 use tokio::time::{Instant, sleep};
 
 use super::msps;

@@ -13,12 +13,12 @@ use client::config_edit::policy;
 use client::config_edit::settings::{
     CapabilityGroup, remove_global_addresses, set_capabilities, set_maintenance,
 };
-use client::connection_file::OrdererAddresses;
 use configtx::Bundle;
 use configtx::capability::ChannelCapabilities;
 use configtx::duration::GoDuration;
 use configtx::policy_rule;
 use protos::wire::common::{Config, Policy};
+use sdk::connection_file::OrdererAddresses;
 
 use super::task::ChangeArgs;
 use crate::arguments::duration;

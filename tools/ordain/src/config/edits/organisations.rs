@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use client::config_edit::msp;
 use client::config_edit::organisation::{self, Part};
-use client::connection::Address;
 use client::crypto::revocation::omissions;
 use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use protos::wire::common::{Config, ConfigGroup};
+use sdk::connection::Address;
 
 use super::Edit;
 use crate::config::file;

@@ -5,11 +5,11 @@ use std::str::FromStr;
 use client::config_change::printable;
 use client::config_edit::bft_consenter::{self, move_to_bft};
 use client::config_edit::settings::{CapabilityGroup, remove_global_addresses, set_capabilities};
-use client::connection::Address;
 use configtx::Bundle;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
+use sdk::connection::Address;
 
 use super::{Migration, MigrationArgs};
 use crate::Failure;

@@ -1,8 +1,8 @@
 //! `ordain config migrate-to-raft`.
 
 use client::config_edit::consenter::move_to_raft;
-use client::connection::Address;
 use configtx::consensus_metadata::{ETCDRAFT, SOLO};
+use sdk::connection::Address;
 
 use super::super::super::Failure;
 use super::super::edits::CertificateArgs;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use client::config_update::OrderedUpdate;
-use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
+use sdk::connection::Address;
 
 use super::arrivals::Arrivals;
 use super::checks::observer;

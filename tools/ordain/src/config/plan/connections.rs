@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::ConnectionFile;
-use client::connection_file::OrdererAddresses;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use devnet::network::connection_file;
+use sdk::ConnectionFile;
+use sdk::connection_file::OrdererAddresses;
 use sdk::connection_profile::ConnectionProfile;
 
 use super::nodes::endpoints;

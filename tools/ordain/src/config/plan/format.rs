@@ -63,7 +63,7 @@ impl Plan {
     }
 
     fn decode(content: &[u8]) -> Result<Self, Failure> {
-        match serde_json::from_slice(content)? {
+        match input::json::parse(&input::text::decode(content)?)? {
             Stored::Updates { steps } => {
                 let updates = steps
                     .iter()

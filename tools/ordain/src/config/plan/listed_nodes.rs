@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use client::ConnectionFile;
 use client::genesis::{Member, MemberNode};
-use client::participation::AdminError;
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use futures::future::join_all;
+use sdk::ConnectionFile;
+use sdk::participation::AdminError;
 
 use super::nodes::orderer_org;
 use crate::Failure;

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use client::ConnectionFile;
 use client::config_change::facts::plain;
 use client::config_change::{changes, printable};
 use configtx::genesis::genesis_block_like;
@@ -18,6 +17,7 @@ use configtx::tree::Tree;
 use configtx::{Bundle, intake, keys};
 use protos::envelope::Opened;
 use protos::{ChannelId, SealedBlock};
+use sdk::ConnectionFile;
 use serde_json::{Value, json};
 
 use super::planner::{self, Context};

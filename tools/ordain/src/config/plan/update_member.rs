@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::connection::Address;
 use client::genesis::Member;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::ChannelId;
 use protos::wire::common::Consenter;
+use sdk::connection::Address;
 use serde_json::json;
 
 use super::connections::{self, Effect};

@@ -138,7 +138,7 @@ fn replace_key(ca: &Ca, key: &Path) -> Result<(), Failure> {
     if !staged.exists() || !key.is_file() {
         return Ok(());
     }
-    let old = files::read(key)?;
+    let old = files::read_text_or_binary(key)?;
     if SigningIdentity::new("", &ca.old[0].to_pem(), &String::from_utf8_lossy(&old)).is_err() {
         return Ok(());
     }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_edit::msp::set_msp;
-use client::connection::Address;
 use configtx::Bundle;
 use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier};
+use sdk::connection::Address;
 
 use super::ca::{Ca, is_among};
 use super::staging::Staging;

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use client::connection_file::IdentityFiles;
 use client::crypto::revocation::RevocationList;
+use sdk::connection_file::IdentityFiles;
 
 use crate::config::SignAs;
 use crate::config::task::ChangeArgs;

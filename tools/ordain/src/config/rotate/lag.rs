@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use client::connection_file::ConnectionFile;
-use client::participation::AdminError;
 use configtx::consensus_metadata::RaftMetadata;
 use configtx::duration::GoDuration;
 use configtx::{OrdererConfig, Severity, bft};
+use sdk::connection_file::ConnectionFile;
+use sdk::participation::AdminError;
 use tokio::time::timeout;
 
 use super::node::{self, RESPONSE_TIMEOUT};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use client::connection::Target;
-use client::connection_file::{ConnectionFile, OrdererAddresses};
-use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
-use client::participation::{AdminClient, AdminError, Consensus};
 use client::status::{NodeAccess, cluster_status};
 use configtx::identity::Certificate;
 use protos::ChannelId;
+use sdk::connection::Target;
+use sdk::connection_file::{ConnectionFile, OrdererAddresses};
+use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
+use sdk::participation::{AdminClient, AdminError, Consensus};
 
 use crate::connect::{Wait, wait_for};
 use crate::lookup::session::{Login, open};
@@ -83,11 +83,9 @@ impl Node {
             .await?
         {
             Err(AdminError::Refused { status: 404, .. }) => {
-                let hint = "upgrade the node, or run ordain config rotate-consenter-cert for each channel and then \
+                let hint = "run ordain config rotate-consenter-cert for each channel and then \
                      restart the node";
-                return Err(
-                    Failure::new("the node runs Fabric's orderer or an older version of Ordain").hint(hint),
-                );
+                return Err(Failure::new("the node runs Fabric's orderer").hint(hint));
             }
             response => response?,
         };

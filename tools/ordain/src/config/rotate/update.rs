@@ -6,11 +6,11 @@ use bytes::Bytes;
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_update::UpdateEnvelope;
-use client::connection::Address;
-use client::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use configtx::Bundle;
 use protos::ConfigSeq;
 use protos::wire::common::Config;
+use sdk::connection::Address;
+use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 
 use super::node::{Channel, Node};
 use super::{Rotation, lag};

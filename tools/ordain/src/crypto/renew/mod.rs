@@ -167,8 +167,8 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
     }
     let mut issued = BTreeMap::new();
     for file in certificates {
-        let content = files::read(file)?;
-        let renewed = crypto::renew_with_new_key(crypto, &files::text(&content)?, SystemTime::now());
+        let content = files::read_text(file)?;
+        let renewed = crypto::renew_with_new_key(crypto, &content, SystemTime::now());
         let renewed = renewed.map_err(|error| explain(file, &error))?;
         // A node's folder can be specified twice: directly, and through its symlink in the crypto folder.
         let resolved = file.canonicalize().map_err(|error| Failure::file(file, &error))?;
@@ -232,8 +232,8 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
         renewed,
         expires,
     };
-    let content = files::read(file)?;
-    let renewed = match crypto::renew(crypto, &files::text(&content)?, SystemTime::now()) {
+    let content = files::read_text(file)?;
+    let renewed = match crypto::renew(crypto, &content, SystemTime::now()) {
         Ok(renewed) => renewed,
         Err(RenewalError::AuthorityExpires { end }) if is_far_away(&end) => {
             output::step(format!(
@@ -356,7 +356,7 @@ mod tests {
         assert_ne!(first, second);
         assert_eq!([read("server.key.old"), read("server.key.old2")], [first, second]);
         assert_eq!(fs::read(&enrolment).unwrap(), enrolled);
-        let pair = client::connection_file::TlsFiles {
+        let pair = sdk::connection_file::TlsFiles {
             ca: paths.tls_ca(),
             certificate: Some(node.join("tls/server.crt")),
             key: Some(node.join("tls/server.key")),

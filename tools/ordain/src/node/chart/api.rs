@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::participation::{answer, http, refused};
-use client::tls::ClientTls;
+use sdk::participation::{answer, http, refused};
+use sdk::tls::ClientTls;
 use serde_json::{Value, json};
 use settings::Listen;
 
@@ -67,13 +67,6 @@ impl Release {
         .await
         .map(drop)
     }
-
-    /// Helm 4 cannot make this change to a release of chart 0.2.0: server-side apply keeps the defaulted field
-    /// `rollingUpdate`, which is invalid with `OnDelete`.
-    pub(super) async fn disable_rolling_update(&self) -> Result<(), Failure> {
-        let patch = json!({"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}});
-        request("PATCH", &self.set_path, Some(patch)).await.map(drop)
-    }
 }
 
 fn parse_pod(name: String, object: &Value, revision: &Value) -> Pod {
@@ -111,15 +104,10 @@ async fn request(method: &str, path: &str, body: Option<Value>) -> Result<Value,
     };
     let tls = ClientTls::new(account_file("ca.crt")?.as_bytes(), None)?;
     let (client, base) = http(&server.to_string().parse()?, Some(&tls), TIMEOUT)?;
-    let format = if method == "PATCH" {
-        "merge-patch+json"
-    } else {
-        "json"
-    };
     let request = client
         .request(method.parse()?, format!("{base}{path}"))
         .bearer_auth(account_file("token")?)
-        .header("content-type", format!("application/{format}"))
+        .header("content-type", "application/json")
         .body(body.as_ref().map(Value::to_string).unwrap_or_default());
     match answer(request, &base).await? {
         (status, body) if status.is_success() => Ok(serde_json::from_slice(&body)?),

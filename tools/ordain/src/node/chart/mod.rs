@@ -135,7 +135,7 @@ impl PrepareUpgrade {
                 failure.hint("remove the node from its channels first: ordain config remove-consenter")
             );
         }
-        release.disable_rolling_update().await
+        Ok(())
     }
 }
 

@@ -53,10 +53,10 @@ pub(super) fn removal_obstacle(pods: &[Pod], nodes: &[NodeStatus]) -> Option<Str
             let channel = node
                 .channels
                 .iter()
-                .find(|channel| membership(&channel.said).is_some())?;
+                .find(|channel| membership(&channel.report).is_some())?;
             Some(format!(
                 "{} is a member of channel {}",
-                node.node, channel.said.info.name
+                node.node, channel.report.info.name
             ))
         })
     })
@@ -71,6 +71,8 @@ fn first_obstacle(pods: &[Pod], nodes: &[NodeStatus], small: SmallChannels) -> O
 
 #[cfg(test)]
 mod tests {
+    use sdk::readiness::NodeState;
+
     use super::*;
     use crate::quorum::testing::{healthy, without_channels};
     use SmallChannels::Protect;
@@ -106,7 +108,7 @@ mod tests {
         let mut nodes = healthy("BFT", 4);
         nodes.pop();
         nodes[0].channels[0]
-            .said
+            .report
             .info
             .consensus
             .as_mut()
@@ -128,7 +130,7 @@ mod tests {
             name: "o-1".to_owned(),
             ..Pod::default()
         };
-        nodes[1] = without_channels("o-1", "unreachable");
+        nodes[1] = without_channels("o-1", NodeState::Unreachable);
         assert_eq!(
             next_step(&pods, &nodes, Protect),
             Step::Wait("o-1 is not ready".to_owned())

@@ -1,8 +1,8 @@
 //! Decides whether every channel keeps its quorum while some nodes are stopped.
 
-use client::operations::ChannelReadiness;
-use client::participation::Consensus;
-use client::status::{EXTERNAL, NodeStatus};
+use client::status::NodeStatus;
+use sdk::participation::{Consensus, Relation};
+use sdk::readiness::{ChannelReadiness, NodeState};
 
 use super::remains;
 use super::reports::{Report, Reports, Role, listed};
@@ -62,10 +62,10 @@ pub(crate) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallCha
             let cause = status.error.as_ref().or(status.note.as_ref());
             found.push(Obstacle::UnknownChannels {
                 node: status.node.clone(),
-                cause: cause.unwrap_or(&status.state).clone(),
+                cause: cause.cloned().unwrap_or_else(|| status.state.to_string()),
             });
         }
-        for report in status.channels.iter().map(|channel| &channel.said) {
+        for report in status.channels.iter().map(|channel| &channel.report) {
             let (channel, node) = (report.info.name.clone(), status.node.clone());
             if let Some(cluster) = membership(report) {
                 if let Err(shortfall) = check_stop(&reports_on(nodes, &channel), cluster, stopping, small) {
@@ -76,10 +76,10 @@ pub(crate) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallCha
                     });
                 }
             } else if report.ready && report.info.is_ordering() && small == SmallChannels::Protect {
-                // Only /readyz, which leaves neither a note nor an error, shows that the node is not Fabric's.
-                found.push(match status.note.as_ref().or(status.error.as_ref()) {
-                    Some(_) => Obstacle::UnknownMembers { channel, node },
-                    None => Obstacle::Solo { channel, node },
+                found.push(if status.is_from_readyz {
+                    Obstacle::Solo { channel, node }
+                } else {
+                    Obstacle::UnknownMembers { channel, node }
                 });
             }
         }
@@ -124,13 +124,17 @@ fn members_without(reports: &Reports, cluster: &Consensus, nodes: &[&str]) -> Ve
 }
 
 fn has_known_channels(node: &NodeStatus) -> bool {
-    !node.channels.is_empty() || ["ready", "starting", "stopping"].contains(&node.state.as_str())
+    !node.channels.is_empty()
+        || matches!(
+            node.state,
+            NodeState::Ready | NodeState::Starting | NodeState::Stopping
+        )
 }
 
 pub(crate) fn membership(report: &ChannelReadiness) -> Option<&Consensus> {
     let cluster = report.info.consensus.as_ref();
     cluster.filter(|cluster| {
-        report.info.consensus_relation == "consenter" && cluster.members.contains(&cluster.id)
+        report.info.consensus_relation == Relation::Consenter && cluster.members.contains(&cluster.id)
     })
 }
 
@@ -138,7 +142,7 @@ pub(crate) fn membership(report: &ChannelReadiness) -> Option<&Consensus> {
 fn reports_on<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>, channel: &str) -> Reports {
     let mut reports = Reports::default();
     for node in nodes {
-        let mut channels = node.channels.iter().map(|status| &status.said);
+        let mut channels = node.channels.iter().map(|status| &status.report);
         let found = channels.find(|report| report.info.name == channel);
         if let Some(found) = found.filter(|found| membership(found).is_some()) {
             let mut report = Report::new(&node.node, Some(found.info.clone()));
@@ -146,7 +150,7 @@ fn reports_on<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>, channel: &str
                 report.role = Role::Stalled("it is not ready".to_owned());
             }
             reports.nodes.push(report);
-        } else if node.state != EXTERNAL || !node.reasons.is_empty() {
+        } else if node.state != NodeState::External || !node.reasons.is_empty() {
             reports.unidentified += usize::from(found.map_or(node.channels.is_empty(), |found| !found.ready));
         }
     }

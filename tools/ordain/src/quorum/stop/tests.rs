@@ -1,4 +1,4 @@
-use client::operations::Reason;
+use sdk::readiness::{Reason, ReasonCode};
 
 use super::*;
 use crate::quorum::testing::{healthy, without_channels};
@@ -32,7 +32,7 @@ fn healthy_channel_spares_the_members_beyond_its_quorum() {
 fn lone_report_relies_on_its_active_list() {
     for (active, expected) in [(vec![1, 2, 3], true), (vec![1, 2], false), (vec![], false)] {
         let mut node = healthy("etcdraft", 3).remove(0);
-        node.channels[0].said.info.consensus.as_mut().unwrap().active = active;
+        node.channels[0].report.info.consensus.as_mut().unwrap().active = active;
         assert_eq!(can_stop(&[node], &["o-0"]), expected);
     }
 }
@@ -40,12 +40,12 @@ fn lone_report_relies_on_its_active_list() {
 #[test]
 fn failed_member_does_not_count_although_listed_as_active() {
     let faults: [fn(&mut NodeStatus); 4] = [
-        |node| *node = without_channels("o-1", "starting"),
+        |node| *node = without_channels("o-1", NodeState::Starting),
         |node| node.channels.clear(),
-        |node| node.channels[0].said.ready = false,
+        |node| node.channels[0].report.ready = false,
         |node| {
             node.reasons.push(Reason {
-                code: "disk_full".to_owned(),
+                code: ReasonCode::DiskFull,
                 message: String::new(),
                 blocking: true,
             });
@@ -62,7 +62,7 @@ fn failed_member_does_not_count_although_listed_as_active() {
 #[test]
 fn unreachable_node_neither_counts_nor_may_stop() {
     let mut nodes = healthy("etcdraft", 3);
-    nodes[1] = without_channels("o-1", "unreachable");
+    nodes[1] = without_channels("o-1", NodeState::Unreachable);
     assert!(!can_stop(&nodes, &["o-0"]));
     assert!(!can_stop(&nodes, &["o-1"]));
 }
@@ -70,7 +70,7 @@ fn unreachable_node_neither_counts_nor_may_stop() {
 #[test]
 fn follower_is_not_a_member() {
     let mut follower = healthy("etcdraft", 3).remove(2);
-    follower.channels[0].said.info.consensus_relation = "follower".to_owned();
+    follower.channels[0].report.info.consensus_relation = Relation::Follower;
     let nodes = [healthy("etcdraft", 2), vec![follower]].concat();
     assert!(!can_stop(&nodes, &["o-0"]));
     assert!(can_stop(&nodes, &["o-2"]));
@@ -125,7 +125,7 @@ fn stop_needs_a_ready_node_whose_list_shows_a_quorum() {
         let mut nodes = healthy("etcdraft", members);
         nodes.truncate(reports.len());
         for (node, (is_ready, active)) in nodes.iter_mut().zip(reports) {
-            let report = &mut node.channels[0].said;
+            let report = &mut node.channels[0].report;
             report.ready = *is_ready;
             report.info.consensus.as_mut().unwrap().active = active.to_vec();
         }
@@ -139,7 +139,7 @@ fn stop_needs_a_ready_node_whose_list_shows_a_quorum() {
 fn bft_views_are_counted_separately() {
     let mut nodes = healthy("BFT", 7);
     for (node, missing) in [(0, 2), (1, 1)] {
-        let cluster = nodes[node].channels[0].said.info.consensus.as_mut().unwrap();
+        let cluster = nodes[node].channels[0].report.info.consensus.as_mut().unwrap();
         cluster.active.retain(|id| *id != missing);
     }
     assert!(can_stop(&nodes, &["o-6"]));
@@ -150,18 +150,24 @@ fn bft_views_are_counted_separately() {
 fn dead_node_counts_as_failed_only_once() {
     let mut nodes = healthy("etcdraft", 5);
     nodes.truncate(1);
-    nodes[0].channels[0].said.info.consensus.as_mut().unwrap().active = vec![1, 2, 3, 4];
-    nodes.push(without_channels("o-4", "unreachable"));
+    nodes[0].channels[0]
+        .report
+        .info
+        .consensus
+        .as_mut()
+        .unwrap()
+        .active = vec![1, 2, 3, 4];
+    nodes.push(without_channels("o-4", NodeState::Unreachable));
     assert!(can_stop(&nodes, &["o-0"]));
 }
 
 #[test]
 fn node_without_members_is_needed_or_cannot_be_checked() {
     let mut nodes = healthy("etcdraft", 4);
-    nodes[0].channels[0].said.info.consensus = None;
+    nodes[0].channels[0].report.info.consensus = None;
     let cause = |nodes: &[NodeStatus]| obstacles(nodes, &["o-0"], SmallChannels::Protect).remove(0);
     assert!(matches!(cause(&nodes), Obstacle::Solo { .. }));
-    nodes[0].note = Some("no /readyz".to_owned());
+    nodes[0].is_from_readyz = false;
     assert!(cause(&nodes).to_string().starts_with("cannot tell"));
 }
 
@@ -183,9 +189,9 @@ fn rotation_needs_enough_other_members() {
         for is_ready in [true, false] {
             let mut nodes = [
                 healthy(kind, members).remove(0),
-                without_channels("o-1", "unreachable"),
+                without_channels("o-1", NodeState::Unreachable),
             ];
-            let report = &mut nodes[0].channels[0].said;
+            let report = &mut nodes[0].channels[0].report;
             report.ready = is_ready;
             let cluster = report.info.consensus.as_mut().unwrap();
             (cluster.leader, cluster.active) = (leader, active.to_vec());
@@ -198,7 +204,7 @@ fn rotation_needs_enough_other_members() {
 #[test]
 fn active_member_that_does_not_vote_blocks_other_rotations() {
     let mut nodes = healthy("BFT", 4);
-    nodes[3].channels[0].said.ready = false;
+    nodes[3].channels[0].report.ready = false;
     assert!(check_rotation(&nodes, "o-0", "ch").is_err());
     assert_eq!(check_rotation(&nodes, "o-0", "other"), Ok(()));
     assert_eq!(check_rotation(&nodes[3..], "o-3", "ch"), Ok(()));

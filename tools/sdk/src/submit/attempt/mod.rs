@@ -67,9 +67,8 @@ pub struct Attempt {
     is_disclosed: bool,
     /// Whether the caller can search the blocks, which is faster than waiting for an orderer with a longer history.
     can_search: bool,
-    /// Whether the orderers are first asked for their heights and the position. Ordain 0.4.0 would order a copy below its
-    /// height on a restored channel. A lagging BFT member would forward a copy of an ordered envelope, possibly to a leader
-    /// that ignores stated heights.
+    /// Whether the orderers are first asked for their heights and the position. A lagging BFT member would forward a copy of
+    /// an ordered envelope, possibly to a leader that ignores stated heights.
     is_asking: bool,
 }
 

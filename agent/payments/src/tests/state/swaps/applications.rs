@@ -22,7 +22,7 @@ fn first(market: &Market) -> MultiLedgerState {
 async fn watch(agent: &Agent) -> (StatesPub, AdjudicatorSub) {
     let watcher = agent.swaps.watcher();
     watcher
-        .start_watching_multi_ledger_channel(Ct::new(), first(&agent.market))
+        .start_watching_multi_ledger_channel(CancellationToken::new(), first(&agent.market))
         .await
         .unwrap()
 }
@@ -45,11 +45,13 @@ async fn old_state_on_one_ledger_is_refuted_on_both() {
     let agent = Market::signed(carol()).start().await;
     let (market, watcher) = (&agent.market, agent.swaps.watcher());
     let (states, mut events) = watch(&agent).await;
-    let unfunded = states.publish(Ct::new(), market.state(1)).await;
+    let unfunded = states.publish(CancellationToken::new(), market.state(1)).await;
     assert!(matches!(unfunded, Err(PublishError::Failed(_))), "{unfunded:?}");
     let Signed { leader, follower, .. } = market.signed_params();
     assert_eq!(
-        watcher.open(Ct::new(), &market.id(), leader, follower).await,
+        watcher
+            .open(CancellationToken::new(), &market.id(), leader, follower)
+            .await,
         Ok(Code::Ok)
     );
     let half_signed = Signed {
@@ -66,16 +68,19 @@ async fn old_state_on_one_ledger_is_refuted_on_both() {
         ),
         (half_signed, Err(PublishError::NotComplete)),
     ] {
-        assert_eq!(states.publish(Ct::new(), state).await, expected);
+        assert_eq!(states.publish(CancellationToken::new(), state).await, expected);
     }
     agent.order(1, market.close_with(market.state(1)));
     agent.until_registered(2).await;
     agent.end_dispute();
     assert_eq!(payout(&mut events).await, (2, balances(2)));
-    watcher.stop_watching(Ct::new(), market.id()).await.unwrap();
+    watcher
+        .stop_watching(CancellationToken::new(), market.id())
+        .await
+        .unwrap();
     assert_eq!((events.event_stream().next().await, events.err()), (None, None));
     assert_eq!(
-        states.publish(Ct::new(), market.state(3)).await,
+        states.publish(CancellationToken::new(), market.state(3)).await,
         Err(PublishError::Closed)
     );
     agent.stop().await;
@@ -88,7 +93,9 @@ async fn state_that_one_ledger_would_reject_is_not_stored() {
     market.chains[1].wait_until(WINDOW + 1);
     let agent = market.start().await;
     let (states, _events) = watch(&agent).await;
-    let published = states.publish(Ct::new(), agent.market.state(2)).await;
+    let published = states
+        .publish(CancellationToken::new(), agent.market.state(2))
+        .await;
     assert!(matches!(&published, Err(PublishError::Failed(text)) if text.contains("window has ended")));
     assert_eq!(
         agent.swaps.watcher().list(),
@@ -102,7 +109,10 @@ async fn state_that_one_ledger_would_reject_is_not_stored() {
 async fn payout_of_an_old_state_during_an_outage_is_an_error() {
     let before = Market::opened(carol()).start().await;
     let (states, _events) = watch(&before).await;
-    states.publish(Ct::new(), before.market.state(2)).await.unwrap();
+    states
+        .publish(CancellationToken::new(), before.market.state(2))
+        .await
+        .unwrap();
     let view = before.members[0].payments.0.store.view().unwrap();
     let records = ::state::fold::Source::scan(&view, b"swap/", b"swap0", 9).unwrap();
     before.stop().await;
@@ -123,7 +133,7 @@ async fn payout_of_an_old_state_during_an_outage_is_an_error() {
     let (_states, mut events) = agent
         .swaps
         .watcher()
-        .resume(Ct::new(), agent.market.id())
+        .resume(CancellationToken::new(), agent.market.id())
         .await
         .unwrap();
     assert_eq!(payout(&mut events).await, (1, balances(1)));
@@ -150,7 +160,7 @@ async fn invalid_first_states_are_rejected() {
         (other_ledger, WatchError::MultiLedger),
     ] {
         let started = watcher
-            .start_watching_multi_ledger_channel(Ct::new(), state)
+            .start_watching_multi_ledger_channel(CancellationToken::new(), state)
             .await;
         assert_eq!(started.err(), Some(expected));
     }
@@ -165,7 +175,9 @@ async fn closing_a_half_opened_channel_returns_the_deposits() {
     let (_states, mut events) = watch(&agent).await;
     let (watcher, closer) = (agent.swaps.watcher(), Some(agent.market.alices_request()));
     assert_eq!(
-        watcher.close(Ct::new(), &agent.market.id(), closer).await,
+        watcher
+            .close(CancellationToken::new(), &agent.market.id(), closer)
+            .await,
         Ok(Code::Ok)
     );
     agent.end_dispute();
@@ -211,7 +223,7 @@ async fn swap_id_belongs_to_the_protocol_that_comes_first() {
         if !is_watched_first {
             let watcher = agent.swaps.watcher();
             let refused = watcher
-                .start_watching_multi_ledger_channel(Ct::new(), first(market))
+                .start_watching_multi_ledger_channel(CancellationToken::new(), first(market))
                 .await;
             assert_eq!(refused.err(), Some(WatchError::owned_by_agent(&market.id())));
         }

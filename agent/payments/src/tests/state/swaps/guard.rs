@@ -1,9 +1,9 @@
 //! Tests in which Bob acts as Carol's guard.
 
 use super::*;
-use crate::swaps::{Refusal, Undefended};
+use crate::swaps::{Refusal, Undefended, unwrap_message, wrap_message};
 use crate::watch::local::quota::QUOTA_BYTES;
-use crate::wire::swaps::Watched;
+use crate::wire::swaps::{SwapMessage, Update, Watched, swap_message};
 
 async fn guard(agent: &Agent, version: u64) -> Result<Option<Signed>, Refusal> {
     let watched = Watched {
@@ -16,6 +16,48 @@ async fn guard(agent: &Agent, version: u64) -> Result<Option<Signed>, Refusal> {
         .guard_over_first(carol().account(), watched)
         .await?
         .newest)
+}
+
+#[tokio::test]
+async fn request_to_watch_is_ignored_on_a_partner_connection() {
+    let agent = Market::opened(carol()).start().await;
+    let watched = Watched {
+        params: agent.market.agreement.body().clone(),
+        newest: Some(agent.market.state(1)),
+        permit: Bytes::new(),
+    };
+    // Messages are handled in order, and Bob declines this offer, because he does not follow its first ledger.
+    let mut offered = Market::signed(bob());
+    offered.params.ledgers[0].channel = vec![9; 32].into();
+    offered.agreement = Agreement::read(&offered.params.encode_to_vec().into()).unwrap();
+    let offer = Update {
+        params: Some(offered.signed_params()),
+        ..Update::default()
+    };
+    let member = &agent.members[0];
+    let mut sent = member.payments.0.links.stand_in(alice().account());
+    for kind in [
+        swap_message::Kind::Watch(watched),
+        swap_message::Kind::Update(offer),
+    ] {
+        let message = SwapMessage {
+            id: agent.market.id(),
+            kind: Some(kind),
+        };
+        member
+            .receive(&alice(), wrap_message(message.encode_to_vec().into()))
+            .await;
+    }
+    let sent = timeout(TIMEOUT, sent.recv()).await.unwrap().unwrap();
+    let response = SwapMessage::decode(unwrap_message(&sent[0]).unwrap())
+        .unwrap()
+        .kind;
+    assert!(
+        matches!(response, Some(swap_message::Kind::Decline(_))),
+        "{response:?}"
+    );
+    assert_eq!(member.payments.0.guards.own.swaps().count(""), 0);
+    agent.stop().await;
 }
 
 #[tokio::test]

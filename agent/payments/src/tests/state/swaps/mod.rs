@@ -4,7 +4,6 @@
 mod applications;
 mod ending;
 mod guard;
-mod old_guard;
 
 use protos::BlockNumber;
 
@@ -133,7 +132,7 @@ impl Market {
     fn submit(&mut self, ledger_index: usize, kind: Kind) {
         let message = SwapChannelMessage { kind: Some(kind) };
         assert_eq!(
-            self.chains[ledger_index].say(swap_channel::NAME, &message),
+            self.chains[ledger_index].submit(swap_channel::NAME, &message),
             Code::Ok
         );
     }
@@ -186,7 +185,7 @@ fn balances(version: u64) -> Balances {
 pub(super) async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
     let member = &payments.0;
     let arbitrator = ChainArbitrator::new(arbitrator::Parts {
-        life: member.task_group.clone(),
+        tasks: member.task_group.clone(),
         key: bob(),
         replica: member.replica.clone(),
         submitter: member.submitter.clone(),
@@ -194,7 +193,7 @@ pub(super) async fn start_arbitrator(payments: &Payments) -> ChainArbitrator {
         preimages: member.preimages.clone(),
         payments: Arc::new(payments.clone()),
     });
-    arbitrator.start(Ct::new()).await.unwrap();
+    arbitrator.start(CancellationToken::new()).await.unwrap();
     member
         .task_group
         .spawn(payments.clone().serve_closes(arbitrator.clone()));

@@ -22,17 +22,23 @@ struct Acknowledged {
 async fn publish_all(case: &Case) -> Acknowledged {
     let mut acknowledged = Acknowledged::default();
     let first = case.first(Some(case.ledger(1)));
-    let started = case.watcher.start_watching_ledger_channel(Ct::new(), first);
+    let started = case
+        .watcher
+        .start_watching_ledger_channel(CancellationToken::new(), first);
     let Ok((states, _events)) = started.await else {
         return acknowledged;
     };
     acknowledged.version = Some(1);
     for version in 2..=VERSIONS {
         let preimage = [u8::try_from(version).unwrap(); 32];
-        if states.preimage(Ct::new(), preimage).await.is_ok() {
+        if states.preimage(CancellationToken::new(), preimage).await.is_ok() {
             acknowledged.preimages.push(preimage);
         }
-        if states.publish(Ct::new(), case.ledger(version)).await.is_ok() {
+        if states
+            .publish(CancellationToken::new(), case.ledger(version))
+            .await
+            .is_ok()
+        {
             acknowledged.version = Some(version);
         }
     }
@@ -41,7 +47,7 @@ async fn publish_all(case: &Case) -> Acknowledged {
 }
 
 async fn check(case: &Case, acknowledged: &Acknowledged) {
-    let Some(kept) = case.watcher.kept(&case.id()).await else {
+    let Some(kept) = case.watcher.record(&case.id()).await else {
         // The stop may have reached the disk before the power failed, without being acknowledged.
         assert!(
             acknowledged.version.is_none_or(|version| version == VERSIONS),

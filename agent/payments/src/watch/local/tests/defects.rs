@@ -29,7 +29,10 @@ async fn stop_succeeds_after_earlier_stop_was_refused() {
     }
     case.registered(&case.id(), 5);
     assert_eq!(versions(&mut events).await, [5]);
-    states.publish(Ct::new(), case.ledger(6)).await.unwrap();
+    states
+        .publish(CancellationToken::new(), case.ledger(6))
+        .await
+        .unwrap();
     case.stop(case.sub_id()).await.unwrap();
     case.stop(case.id()).await.unwrap();
 }
@@ -46,8 +49,14 @@ async fn stalled_client_does_not_block_others() {
     assert_eq!(case.shown(1).await.len(), 1);
     assert_eq!(versions(&mut sub_events).await, [4]);
     let both = async {
-        states.publish(Ct::new(), case.ledger(6)).await.unwrap();
-        sub_states.publish(Ct::new(), case.sub_state(6)).await.unwrap();
+        states
+            .publish(CancellationToken::new(), case.ledger(6))
+            .await
+            .unwrap();
+        sub_states
+            .publish(CancellationToken::new(), case.sub_state(6))
+            .await
+            .unwrap();
     };
     timeout(TIMEOUT, both)
         .await
@@ -61,7 +70,7 @@ async fn broken_subscription_is_reported_and_renewed() {
     case.events.break_off();
     assert_eq!(next(&mut events).await, None);
     assert!(matches!(events.err(), Some(WatchError::Subscription(_))));
-    let resumed = case.watcher.resume(Ct::new(), case.id()).await;
+    let resumed = case.watcher.resume(CancellationToken::new(), case.id()).await;
     assert!(matches!(resumed.err(), Some(WatchError::Subscription(_))));
     case.registered(&case.id(), 3);
     case.events.recover();
@@ -70,7 +79,11 @@ async fn broken_subscription_is_reported_and_renewed() {
         [[Some(case.ledger(5))]],
         "the payment channel should be defended again"
     );
-    let (_states, mut events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
+    let (_states, mut events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
     assert_eq!(versions(&mut events).await, [3]);
     case.events.break_off();
     assert_eq!(case.stop(case.id()).await, Ok(()), "this needs no subscription");
@@ -85,7 +98,10 @@ async fn failed_registration_is_retried_without_delaying_event() {
     assert_eq!(versions(&mut events).await, [1]);
     let asked = timeout(TIMEOUT, case.registerer.wait_until_asked(2)).await;
     asked.expect("the registration should be retried");
-    states.publish(Ct::new(), case.ledger(6)).await.unwrap();
+    states
+        .publish(CancellationToken::new(), case.ledger(6))
+        .await
+        .unwrap();
     case.registerer.fail(0);
     let shown = case.shown(1).await;
     assert_eq!(shown, [[Some(case.ledger(6))]], "by then there is a newer state");
@@ -159,7 +175,7 @@ async fn cancelled_publish_returns_despite_slow_disk() {
     let case = Case::on(disk);
     let (states, _events) = case.start(1).await;
     gate.close(true);
-    let ct = Ct::new();
+    let ct = CancellationToken::new();
     let end = async {
         tokio::task::yield_now().await;
         ct.cancel();
@@ -175,9 +191,12 @@ async fn cancelled_publish_returns_despite_slow_disk() {
     );
     gate.close(false);
     // The first write was in flight and has completed.
-    assert_eq!(states.publish(Ct::new(), case.ledger(2)).await, Ok(()));
     assert_eq!(
-        states.publish(Ct::new(), case.settled(2)).await,
+        states.publish(CancellationToken::new(), case.ledger(2)).await,
+        Ok(())
+    );
+    assert_eq!(
+        states.publish(CancellationToken::new(), case.settled(2)).await,
         Err(PublishError::Conflict)
     );
 }

@@ -57,10 +57,18 @@ async fn move_from_an_old_state_is_an_error_and_resume_continues() {
         case.events.push(&case.id(), &case.id(), version, progressed());
     }
     case.restart();
-    let (_states, mut events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
+    let (_states, mut events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
     assert_eq!(versions(&mut events).await, [4, 5]);
     assert_ends_late(&mut events, 4, 5).await;
-    let (_states, mut events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
+    let (_states, mut events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
     assert_eq!(versions(&mut events).await, [6]);
 }
 

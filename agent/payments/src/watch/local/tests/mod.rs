@@ -65,7 +65,9 @@ impl Case {
 
     async fn start(&self, version: u64) -> Handles {
         let first = self.first(Some(self.ledger(version)));
-        let started = self.watcher.start_watching_ledger_channel(Ct::new(), first);
+        let started = self
+            .watcher
+            .start_watching_ledger_channel(CancellationToken::new(), first);
         started.await.unwrap()
     }
 
@@ -73,12 +75,12 @@ impl Case {
         let first = self.first_sub(Some(self.sub_state(version)));
         let started = self
             .watcher
-            .start_watching_sub_channel(Ct::new(), self.id(), first);
+            .start_watching_sub_channel(CancellationToken::new(), self.id(), first);
         started.await.unwrap()
     }
 
     async fn stop(&self, id: PaymentChannelId) -> Result<(), WatchError> {
-        self.watcher.stop_watching(Ct::new(), id).await
+        self.watcher.stop_watching(CancellationToken::new(), id).await
     }
 
     fn registered(&self, id: &PaymentChannelId, version: u64) {

@@ -11,8 +11,10 @@ use state::fold::Source as _;
 async fn start_fails_if_already_watched_or_parent_missing() {
     let case = Case::new();
     let watcher = &case.watcher;
-    let start = || watcher.start_watching_ledger_channel(Ct::new(), case.first(Some(case.ledger(1))));
-    let start_sub = |parent| watcher.start_watching_sub_channel(Ct::new(), parent, case.first_sub(None));
+    let start =
+        || watcher.start_watching_ledger_channel(CancellationToken::new(), case.first(Some(case.ledger(1))));
+    let start_sub =
+        |parent| watcher.start_watching_sub_channel(CancellationToken::new(), parent, case.first_sub(None));
     assert_eq!(start_sub(case.id()).await.err(), Some(WatchError::UnknownParent));
     assert!(start().await.is_ok());
     assert_eq!(start().await.err(), Some(WatchError::AlreadyWatching));
@@ -34,7 +36,10 @@ async fn start_fails_if_already_watched_or_parent_missing() {
 #[tokio::test]
 async fn start_fails_for_foreign_channel_or_state() {
     let case = Case::new();
-    let start = |first| case.watcher.start_watching_ledger_channel(Ct::new(), first);
+    let start = |first| {
+        case.watcher
+            .start_watching_ledger_channel(CancellationToken::new(), first)
+    };
     let mut first = case.first(None);
     first.params.channel = Bytes::from_static(&[8; 32]);
     assert_eq!(start(first).await.err(), Some(WatchError::MultiLedger));
@@ -55,7 +60,7 @@ async fn start_fails_for_foreign_channel_or_state() {
     other.params.nonce = Bytes::from_static(b"another one");
     let start = case
         .watcher
-        .start_watching_sub_channel(Ct::new(), case.id(), other);
+        .start_watching_sub_channel(CancellationToken::new(), case.id(), other);
     assert_eq!(start.await.err(), Some(WatchError::Virtual));
 }
 
@@ -96,8 +101,14 @@ async fn old_sub_state_is_refuted_with_whole_family() {
     case.registered(&case.sub_id(), 4);
     let first = vec![Some(case.ledger(5)), Some(case.sub_state(5))];
     assert_eq!(case.shown(1).await, std::slice::from_ref(&first));
-    sub_states.publish(Ct::new(), case.sub_state(9)).await.unwrap();
-    states.publish(Ct::new(), case.ledger(7)).await.unwrap();
+    sub_states
+        .publish(CancellationToken::new(), case.sub_state(9))
+        .await
+        .unwrap();
+    states
+        .publish(CancellationToken::new(), case.ledger(7))
+        .await
+        .unwrap();
     case.registered(&case.sub_id(), 5);
     let second = vec![Some(case.ledger(7)), Some(case.sub_state(9))];
     assert_eq!(case.shown(2).await, [first, second]);
@@ -119,11 +130,11 @@ async fn stop_closes_both_handles_once_per_start() {
     );
     assert_eq!(next(&mut events).await, None);
     assert_eq!(events.err(), None);
-    let published = states.publish(Ct::new(), case.ledger(2)).await;
+    let published = states.publish(CancellationToken::new(), case.ledger(2)).await;
     assert_eq!(published, Err(PublishError::Closed));
     // Starting again does not revive the old handles.
     let _ends = case.start(1).await;
-    let published = states.publish(Ct::new(), case.ledger(2)).await;
+    let published = states.publish(CancellationToken::new(), case.ledger(2)).await;
     assert_eq!(published, Err(PublishError::Closed));
 }
 
@@ -132,7 +143,7 @@ async fn exactly_one_concurrent_start_succeeds() {
     let case = Case::new();
     let start = |_| {
         case.watcher
-            .start_watching_ledger_channel(Ct::new(), case.first(None))
+            .start_watching_ledger_channel(CancellationToken::new(), case.first(None))
     };
     let started = join_all((0..50).map(start)).await;
     assert_eq!(started.iter().filter(|started| started.is_ok()).count(), 1);
@@ -145,10 +156,13 @@ async fn parent_stops_only_after_its_sub_channels() {
     let _sub = case.start_sub(1).await;
     assert_eq!(case.stop(case.id()).await, Err(WatchError::SubChannelsPresent(1)));
     // The failed stop had no effect.
-    states.publish(Ct::new(), case.settled(2)).await.unwrap();
+    states
+        .publish(CancellationToken::new(), case.settled(2))
+        .await
+        .unwrap();
     case.stop(case.sub_id()).await.unwrap();
     assert_eq!(case.stop(case.sub_id()).await, Err(WatchError::Unknown));
-    let kept = case.watcher.kept(&case.id()).await.unwrap();
+    let kept = case.watcher.record(&case.id()).await.unwrap();
     assert!(kept.subs.is_empty(), "the settled sub-channel should be removed");
     case.stop(case.id()).await.unwrap();
     assert!(case.store.view().unwrap().scan(b"", b"z", 9).unwrap().is_empty());
@@ -164,9 +178,16 @@ async fn stopped_sub_channel_is_defended_until_settled() {
     case.registered(&case.id(), 4);
     let archived = vec![Some(case.ledger(5)), Some(case.sub_state(5))];
     assert_eq!(case.shown(1).await, [archived]);
-    let (states, _events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
-    states.publish(Ct::new(), case.settled(6)).await.unwrap();
-    let kept = case.watcher.kept(&case.id()).await.unwrap();
+    let (states, _events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
+    states
+        .publish(CancellationToken::new(), case.settled(6))
+        .await
+        .unwrap();
+    let kept = case.watcher.record(&case.id()).await.unwrap();
     assert!(
         kept.subs.is_empty() && kept.archived.is_empty(),
         "the sub-channel's funds are back in the parent"
@@ -180,7 +201,7 @@ async fn archived_sub_channel_resumes_with_latest_state() {
     let _sub = case.start_sub(5).await;
     case.stop(case.sub_id()).await.unwrap();
     let (states, _events) = case.start_sub(3).await;
-    let published = states.publish(Ct::new(), case.sub_state(4)).await;
+    let published = states.publish(CancellationToken::new(), case.sub_state(4)).await;
     assert_eq!(published, Err(PublishError::Stale));
 }
 
@@ -188,8 +209,11 @@ async fn archived_sub_channel_resumes_with_latest_state() {
 async fn restart_resumes_events_at_client_cursor() {
     let mut case = Case::new();
     let (states, mut events) = case.start(1).await;
-    states.preimage(Ct::new(), [9; 32]).await.unwrap();
-    states.publish(Ct::new(), case.ledger(8)).await.unwrap();
+    states.preimage(CancellationToken::new(), [9; 32]).await.unwrap();
+    states
+        .publish(CancellationToken::new(), case.ledger(8))
+        .await
+        .unwrap();
     for version in [8, 9, 10] {
         case.registered(&case.id(), version);
     }
@@ -198,20 +222,28 @@ async fn restart_resumes_events_at_client_cursor() {
     drop((states, events));
     case.restart();
     case.registered(&case.id(), 11);
-    let (states, mut events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
+    let (states, mut events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
     assert_eq!(versions(&mut events).await, [9, 10, 11]);
-    let published = states.publish(Ct::new(), case.ledger(7)).await;
+    let published = states.publish(CancellationToken::new(), case.ledger(7)).await;
     assert_eq!(
         published,
         Err(PublishError::Stale),
         "the newest state is still there"
     );
-    let kept = case.watcher.kept(&case.id()).await.unwrap();
+    let kept = case.watcher.record(&case.id()).await.unwrap();
     assert_eq!(kept.preimages, [Bytes::copy_from_slice(&[9; 32])]);
     // New handles replace the old ones.
-    let (_new, _events) = case.watcher.resume(Ct::new(), case.id()).await.unwrap();
+    let (_new, _events) = case
+        .watcher
+        .resume(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
     assert_eq!(next(&mut events).await, None);
-    let published = states.publish(Ct::new(), case.ledger(9)).await;
+    let published = states.publish(CancellationToken::new(), case.ledger(9)).await;
     assert_eq!(published, Err(PublishError::Closed));
 }
 
@@ -220,22 +252,25 @@ async fn organisations_are_isolated_from_each_other() {
     let case = Case::new();
     let _ends = case.start(5).await;
     let south = case.watcher.of("south");
-    assert_eq!(south.kept(&case.id()).await, None);
+    assert_eq!(south.record(&case.id()).await, None);
     assert_eq!(
-        south.stop_watching(Ct::new(), case.id()).await,
+        south.stop_watching(CancellationToken::new(), case.id()).await,
         Err(WatchError::Unknown)
     );
     let first = case.first(Some(case.ledger(3)));
     let _south = south
-        .start_watching_ledger_channel(Ct::new(), first)
+        .start_watching_ledger_channel(CancellationToken::new(), first)
         .await
         .unwrap();
     assert_eq!(
-        south.kept_after(&Bytes::new()).await.unwrap().ledger,
+        south.record_after(&Bytes::new()).await.unwrap().ledger,
         Some(case.ledger(3))
     );
-    assert_eq!(south.kept_after(&case.id()).await, None);
+    assert_eq!(south.record_after(&case.id()).await, None);
     assert_eq!(case.watcher.families_of(&case.id()).len(), 2);
-    south.stop_watching(Ct::new(), case.id()).await.unwrap();
-    assert!(case.watcher.kept(&case.id()).await.is_some());
+    south
+        .stop_watching(CancellationToken::new(), case.id())
+        .await
+        .unwrap();
+    assert!(case.watcher.record(&case.id()).await.is_some());
 }

@@ -48,13 +48,9 @@ where
     })
 }
 
-/// Connects as an agent of the organisation `north`.
+/// Connects as Alice, of the organisation `north`.
 fn connect(guard: &local::Watcher) -> Connect {
-    let guard = guard.clone();
-    connect_to(move |far| {
-        let guard = guard.clone();
-        async move { serve(far, "north", &guard).await }
-    })
+    connect_as(guard, alice().account())
 }
 
 /// Connects as an agent with this account.
@@ -62,7 +58,7 @@ fn connect_as(guard: &local::Watcher, account: Account) -> Connect {
     let guard = guard.clone();
     connect_to(move |far| {
         let guard = guard.clone();
-        async move { serve_account(far, "north", account, &guard).await }
+        async move { serve(far, "north", account, &guard).await }
     })
 }
 
@@ -77,34 +73,52 @@ async fn guard_stores_records_under_senders_organisation() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect(&guard));
     let first = states.first(Some(states.ledger(1)));
-    let started = client.start_watching_ledger_channel(Ct::new(), first).await;
+    let started = client
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     let (publish, _events) = started.unwrap();
-    publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
-    publish.preimage(Ct::new(), [9; 32]).await.unwrap();
-    let sub = client.start_watching_sub_channel(Ct::new(), states.id(), states.first_sub(None));
+    publish
+        .publish(CancellationToken::new(), states.ledger(2))
+        .await
+        .unwrap();
+    publish.preimage(CancellationToken::new(), [9; 32]).await.unwrap();
+    let sub =
+        client.start_watching_sub_channel(CancellationToken::new(), states.id(), states.first_sub(None));
     let (publish_sub, _events) = sub.await.unwrap();
-    publish_sub.publish(Ct::new(), states.sub_state(3)).await.unwrap();
+    publish_sub
+        .publish(CancellationToken::new(), states.sub_state(3))
+        .await
+        .unwrap();
 
-    let north = guard.of("north");
-    let kept = north.kept(&states.id()).await.unwrap();
+    let north = guard.of("north").of_account(alice().account());
+    let kept = north.record(&states.id()).await.unwrap();
     assert_eq!(kept.ledger, Some(states.ledger(2)));
     assert_eq!(kept.preimages, [Bytes::copy_from_slice(&[9; 32])]);
     assert_eq!(kept.subs[0].state, Some(states.sub_state(3)));
     assert_eq!(
-        guard.kept(&states.id()).await,
+        guard.record(&states.id()).await,
         None,
         "the guard's own organisation has none"
     );
 
     // A member that has lost its records can recover them.
-    let found = client.kept_after(Ct::new(), Bytes::new()).await;
+    let found = client.record_after(CancellationToken::new(), Bytes::new()).await;
     assert_eq!(found, Ok(Some(kept)));
-    assert_eq!(client.kept_after(Ct::new(), states.id()).await, Ok(None));
+    assert_eq!(
+        client.record_after(CancellationToken::new(), states.id()).await,
+        Ok(None)
+    );
 
-    client.stop_watching(Ct::new(), states.sub_id()).await.unwrap();
-    client.stop_watching(Ct::new(), states.id()).await.unwrap();
-    assert_eq!(north.kept(&states.id()).await, None);
-    let published = publish.publish(Ct::new(), states.ledger(3)).await;
+    client
+        .stop_watching(CancellationToken::new(), states.sub_id())
+        .await
+        .unwrap();
+    client
+        .stop_watching(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
+    assert_eq!(north.record(&states.id()).await, None);
+    let published = publish.publish(CancellationToken::new(), states.ledger(3)).await;
     assert_eq!(published, Err(PublishError::Closed));
 }
 
@@ -115,21 +129,36 @@ async fn account_cannot_access_records_of_other_accounts() {
     let [of_alice, of_carol] = [alice(), carol()].map(|key| client(connect_as(&guard, key.account())).0);
     let first = states.first(Some(states.ledger(1)));
     let started = of_alice
-        .start_watching_ledger_channel(Ct::new(), first.clone())
+        .start_watching_ledger_channel(CancellationToken::new(), first.clone())
         .await;
     let _handles = started.unwrap();
-    let refused = of_carol.start_watching_ledger_channel(Ct::new(), first).await;
+    let refused = of_carol
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     assert!(matches!(refused, Err(WatchError::Failed(_))));
-    let stopped = of_carol.stop_watching(Ct::new(), states.id()).await;
+    let stopped = of_carol
+        .stop_watching(CancellationToken::new(), states.id())
+        .await;
     assert_eq!(stopped, Err(WatchError::Unknown));
-    assert_eq!(of_carol.kept_after(Ct::new(), Bytes::new()).await, Ok(None));
-    let kept = of_alice.kept_after(Ct::new(), Bytes::new()).await.unwrap();
+    assert_eq!(
+        of_carol
+            .record_after(CancellationToken::new(), Bytes::new())
+            .await,
+        Ok(None)
+    );
+    let kept = of_alice
+        .record_after(CancellationToken::new(), Bytes::new())
+        .await
+        .unwrap();
     assert_eq!(kept.unwrap().ledger, Some(states.ledger(1)));
-    of_alice.stop_watching(Ct::new(), states.id()).await.unwrap();
+    of_alice
+        .stop_watching(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
 }
 
 async fn kept_state(client: &Watcher, id: PaymentChannelId) -> Option<Transaction> {
-    client.kept(Ct::new(), id).await.unwrap()?.ledger
+    client.record(CancellationToken::new(), id).await.unwrap()?.ledger
 }
 
 /// With a shared record, Alice would treat Bob's newer state as proof that her records are an old copy, and close the
@@ -142,14 +171,17 @@ async fn partners_of_one_organisation_have_separate_records() {
         let first = states.first(Some(states.ledger(version)));
         drop(
             client
-                .start_watching_ledger_channel(Ct::new(), first)
+                .start_watching_ledger_channel(CancellationToken::new(), first)
                 .await
                 .unwrap(),
         );
     }
     assert_eq!(guard.of("north").count(), 2, "the limit is the organisation's");
     assert_eq!(kept_state(&of_bob, states.id()).await, Some(states.ledger(2)));
-    of_bob.stop_watching(Ct::new(), states.id()).await.unwrap();
+    of_bob
+        .stop_watching(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
     assert_eq!(kept_state(&of_alice, states.id()).await, Some(states.ledger(1)));
 }
 
@@ -163,31 +195,45 @@ async fn record_of_an_organisation_is_adopted_by_each_partner() {
     let (earlier, first) = (open().of("north"), states.first(Some(states.ledger(1))));
     drop(
         earlier
-            .start_watching_ledger_channel(Ct::new(), first)
+            .start_watching_ledger_channel(CancellationToken::new(), first)
             .await
             .unwrap(),
     );
     let sub = states.first_sub(Some(states.sub_state(3)));
     drop(
         earlier
-            .start_watching_sub_channel(Ct::new(), states.id(), sub)
+            .start_watching_sub_channel(CancellationToken::new(), states.id(), sub)
             .await
             .unwrap(),
     );
-    let (record, guard) = (earlier.kept(&states.id()).await, open());
+    let (record, guard) = (earlier.record(&states.id()).await, open());
     let [of_alice, of_bob, of_carol] =
         [alice(), bob(), carol()].map(|key| client(connect_as(&guard, key.account())).0);
     assert_eq!(
-        of_alice.kept_after(Ct::new(), Bytes::new()).await,
+        of_alice
+            .record_after(CancellationToken::new(), Bytes::new())
+            .await,
         Ok(record.clone())
     );
-    assert_eq!(of_carol.kept(Ct::new(), states.id()).await, Ok(None));
-    let (publish, _events) = of_bob.resume(Ct::new(), states.id()).await.unwrap();
-    publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
-    assert_eq!(of_alice.kept(Ct::new(), states.sub_id()).await, Ok(record));
+    assert_eq!(
+        of_carol.record(CancellationToken::new(), states.id()).await,
+        Ok(None)
+    );
+    let (publish, _events) = of_bob
+        .resume(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
+    publish
+        .publish(CancellationToken::new(), states.ledger(2))
+        .await
+        .unwrap();
+    assert_eq!(
+        of_alice.record(CancellationToken::new(), states.sub_id()).await,
+        Ok(record)
+    );
     for client in [of_alice, of_bob] {
         for id in [states.sub_id(), states.id()] {
-            client.stop_watching(Ct::new(), id).await.unwrap();
+            client.stop_watching(CancellationToken::new(), id).await.unwrap();
         }
     }
     assert_eq!([guard, open()].map(|guard| guard.of("north").count()), [0, 0]);
@@ -197,10 +243,15 @@ async fn record_of_an_organisation_is_adopted_by_each_partner() {
 async fn shared_record_survives_a_stop_by_one_partner() {
     let (states, guard) = (States::new(), guard());
     let (earlier, first) = (guard.of("north"), states.first(Some(states.ledger(1))));
-    let started = earlier.start_watching_ledger_channel(Ct::new(), first).await;
+    let started = earlier
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     drop(started.unwrap());
     let [of_alice, of_bob] = [alice(), bob()].map(|key| client(connect_as(&guard, key.account())).0);
-    of_alice.stop_watching(Ct::new(), states.id()).await.unwrap();
+    of_alice
+        .stop_watching(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
     assert_eq!(kept_state(&of_bob, states.id()).await, Some(states.ledger(1)));
 }
 
@@ -211,14 +262,16 @@ async fn colleague_cannot_stop_the_guards_own_record() {
     let first = states.first(Some(states.ledger(1)));
     drop(
         guard
-            .start_watching_ledger_channel(Ct::new(), first)
+            .start_watching_ledger_channel(CancellationToken::new(), first)
             .await
             .unwrap(),
     );
     let (of_alice, _, _) = client(connect_as(&guard, alice().account()));
-    let stopped = of_alice.stop_watching(Ct::new(), states.id()).await;
+    let stopped = of_alice
+        .stop_watching(CancellationToken::new(), states.id())
+        .await;
     assert_eq!(stopped, Err(WatchError::Unknown));
-    assert!(guard.kept(&states.id()).await.is_some());
+    assert!(guard.record(&states.id()).await.is_some());
 }
 
 /// Otherwise the organisation's agent could not pay in any of its payment channels after a restart.
@@ -226,16 +279,19 @@ async fn colleague_cannot_stop_the_guards_own_record() {
 async fn organisation_at_limit_can_restart_existing_channels() {
     let (mut states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_to(move |far| {
-        server::serve_with_limit(far, guard.of("north"), 3)
+        let guard = guard.clone();
+        async move { server::serve_with_limit(far, "north", alice().account(), &guard, 3).await }
     }));
     for nonce in 0..4 {
         states.pair.params.nonce = vec![nonce].into();
         let first = states.first(None);
-        let started = client.start_watching_ledger_channel(Ct::new(), first).await;
+        let started = client
+            .start_watching_ledger_channel(CancellationToken::new(), first)
+            .await;
         assert_eq!(started.is_ok(), nonce < 3, "{nonce}");
     }
     states.pair.params.nonce = vec![0].into();
-    let again = client.start_watching_ledger_channel(Ct::new(), states.first(None));
+    let again = client.start_watching_ledger_channel(CancellationToken::new(), states.first(None));
     assert_eq!(again.await.err(), Some(WatchError::AlreadyWatching));
 }
 
@@ -247,7 +303,7 @@ async fn refused_client_receives_the_reason() {
     }));
     assert_eq!(client.trouble(), None);
     let started = client
-        .start_watching_ledger_channel(Ct::new(), states.first(None))
+        .start_watching_ledger_channel(CancellationToken::new(), states.first(None))
         .await;
     let reason = "the certificate belongs to no organisation".to_owned();
     assert_eq!(started.err(), Some(WatchError::Failed(reason.clone())));
@@ -258,8 +314,11 @@ async fn refused_client_receives_the_reason() {
 async fn remote_guard_returns_same_errors_as_local() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect(&guard));
-    let start = || client.start_watching_ledger_channel(Ct::new(), states.first(Some(states.ledger(2))));
-    let start_sub = |parent| client.start_watching_sub_channel(Ct::new(), parent, states.first_sub(None));
+    let start = || {
+        client.start_watching_ledger_channel(CancellationToken::new(), states.first(Some(states.ledger(2))))
+    };
+    let start_sub =
+        |parent| client.start_watching_sub_channel(CancellationToken::new(), parent, states.first_sub(None));
     assert_eq!(
         start_sub(states.id()).await.err(),
         Some(WatchError::UnknownParent)
@@ -272,20 +331,24 @@ async fn remote_guard_returns_same_errors_as_local() {
         Some(WatchError::ParentIsSub)
     );
     assert_eq!(
-        publish.publish(Ct::new(), states.ledger(1)).await,
+        publish.publish(CancellationToken::new(), states.ledger(1)).await,
         Err(PublishError::Stale)
     );
     assert_eq!(
-        publish.publish(Ct::new(), states.settled(2)).await,
+        publish.publish(CancellationToken::new(), states.settled(2)).await,
         Err(PublishError::Conflict)
     );
     assert_eq!(
-        publish.publish(Ct::new(), states.sub_state(9)).await,
+        publish
+            .publish(CancellationToken::new(), states.sub_state(9))
+            .await,
         Err(PublishError::NotComplete)
     );
-    let stopped = client.stop_watching(Ct::new(), states.id()).await;
+    let stopped = client.stop_watching(CancellationToken::new(), states.id()).await;
     assert_eq!(stopped, Err(WatchError::SubChannelsPresent(1)));
-    let unknown = client.resume(Ct::new(), Bytes::from_static(b"?")).await;
+    let unknown = client
+        .resume(CancellationToken::new(), Bytes::from_static(b"?"))
+        .await;
     assert_eq!(unknown.err(), Some(WatchError::Unknown));
 }
 
@@ -298,7 +361,7 @@ fn connect_breaking(guard: &local::Watcher, id: PaymentChannelId) -> Connect {
         if !is_first.swap(false, std::sync::atomic::Ordering::Relaxed) {
             return connected;
         }
-        let (guard, id) = (guard.of("north"), id.clone());
+        let (guard, id) = (guard.of("north").of_account(alice().account()), id.clone());
         async move {
             let (near, mut far) = duplex(PIPE_BYTES);
             let mut server = connected.await?;
@@ -306,7 +369,7 @@ fn connect_breaking(guard: &local::Watcher, id: PaymentChannelId) -> Connect {
                 let mut request = vec![0; PIPE_BYTES];
                 let length = far.read(&mut request).await.unwrap();
                 server.write_all(&request[..length]).await.unwrap();
-                while guard.kept(&id).await.is_none() {
+                while guard.record(&id).await.is_none() {
                     tokio::task::yield_now().await;
                 }
             });
@@ -321,11 +384,18 @@ async fn unanswered_request_is_resent_and_applied_once() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_breaking(&guard, states.id()));
     let first = states.first(Some(states.ledger(1)));
-    let started = timeout(TIMEOUT, client.start_watching_ledger_channel(Ct::new(), first)).await;
+    let started = timeout(
+        TIMEOUT,
+        client.start_watching_ledger_channel(CancellationToken::new(), first),
+    )
+    .await;
     let (publish, _events) = started.expect("the client should reconnect").unwrap();
-    publish.publish(Ct::new(), states.ledger(2)).await.unwrap();
+    publish
+        .publish(CancellationToken::new(), states.ledger(2))
+        .await
+        .unwrap();
     let again = client
-        .start_watching_ledger_channel(Ct::new(), states.first(None))
+        .start_watching_ledger_channel(CancellationToken::new(), states.first(None))
         .await;
     assert_eq!(
         again.err(),
@@ -359,11 +429,14 @@ fn connect_for_one_response(guard: &local::Watcher) -> Connect {
 async fn response_resets_reconnect_backoff() {
     let (states, guard) = (States::new(), guard());
     let (client, _, _) = client(connect_for_one_response(&guard));
-    let started = client.start_watching_ledger_channel(Ct::new(), states.first(None));
+    let started = client.start_watching_ledger_channel(CancellationToken::new(), states.first(None));
     let (publish, _events) = started.await.unwrap();
     let published = async {
         for version in 1..=16 {
-            publish.publish(Ct::new(), states.ledger(version)).await.unwrap();
+            publish
+                .publish(CancellationToken::new(), states.ledger(version))
+                .await
+                .unwrap();
         }
     };
     timeout(SOON, published)
@@ -378,7 +451,7 @@ async fn call_to_unreachable_guard_blocks_until_cancelled() {
         || async { io::Result::<DuplexStream>::Err(io::ErrorKind::ConnectionRefused.into()) }.boxed();
     let refusing: Connect = Box::new(refuse);
     let (client, _, _) = client(refusing);
-    let ct = Ct::new();
+    let ct = CancellationToken::new();
     let start = client.start_watching_ledger_channel(ct.clone(), states.first(None));
     let end = async {
         tokio::task::yield_now().await;
@@ -395,7 +468,9 @@ async fn events_come_from_local_replica_and_resume() {
     let (states, guard) = (States::new(), guard());
     let (first_client, events, store) = client(connect(&guard));
     let first = states.first(None);
-    let started = first_client.start_watching_ledger_channel(Ct::new(), first).await;
+    let started = first_client
+        .start_watching_ledger_channel(CancellationToken::new(), first)
+        .await;
     let (_publish, mut subscription) = started.unwrap();
     for version in [1, 2, 3] {
         events.push(&states.id(), &states.id(), version, registered());
@@ -407,7 +482,7 @@ async fn events_come_from_local_replica_and_resume() {
         assert_eq!(event.unwrap().version, version);
     }
     let again = Watcher::new("guard", store, events, connect(&guard));
-    let (_publish, mut subscription) = again.resume(Ct::new(), states.id()).await.unwrap();
+    let (_publish, mut subscription) = again.resume(CancellationToken::new(), states.id()).await.unwrap();
     for version in [2, 3] {
         let event = timeout(TIMEOUT, subscription.event_stream().next())
             .await
@@ -426,12 +501,13 @@ async fn malformed_request_is_refused_without_harm() {
     let stream = connect(&guard)().await.unwrap();
     let mut stream = framed(stream);
     let short = Watched {
+        params: Some(States::new().pair.params),
         preimages: vec![Bytes::from_static(b"short")],
         ..Watched::default()
     };
     let add = Request {
         kind: Some(Kind::Add(short)),
-        parent: Bytes::new(),
+        ..Request::default()
     };
     for (request, expected) in [
         (Bytes::from_static(b"\xff\xff"), Problem::Failed),

@@ -13,9 +13,9 @@ fn open_guard(store: &Store) -> local::Watcher {
 
 async fn start(client: &impl crate::watch::Watcher, first: SignedState) -> Result<StatesPub, WatchError> {
     let started = if first.sub.is_some() {
-        client.start_watching_sub_channel(Ct::new(), channel_id(&first.params), first)
+        client.start_watching_sub_channel(CancellationToken::new(), channel_id(&first.params), first)
     } else {
-        client.start_watching_ledger_channel(Ct::new(), first)
+        client.start_watching_ledger_channel(CancellationToken::new(), first)
     };
     Ok(started.await?.0)
 }
@@ -57,7 +57,7 @@ async fn oversized_field_is_refused_wherever_it_is() {
     }
     let mut state = states.pair.state(1, 4, 6);
     state.subs.extend(with_sub(&states, large, each(5, 5)).sub);
-    let refused = publish.publish(Ct::new(), states.pair.sign(LEDGER_STATE, &state));
+    let refused = publish.publish(CancellationToken::new(), states.pair.sign(LEDGER_STATE, &state));
     assert!(matches!(refused.await, Err(PublishError::Failed(_))));
     assert_eq!(guard.usage().total("north"), before);
 }
@@ -112,20 +112,26 @@ async fn full_quota_refuses_only_new_channels_of_that_organisation() {
     let (north, _, _) = client(connect_as(&guard, alice().account()));
     let publish = start(&north, states.first(None)).await.unwrap();
     guard.usage().set("north", b"other records", QUOTA_BYTES);
-    publish.publish(Ct::new(), states.ledger(1)).await.unwrap();
-    publish.preimage(Ct::new(), [9; 32]).await.unwrap();
+    publish
+        .publish(CancellationToken::new(), states.ledger(1))
+        .await
+        .unwrap();
+    publish.preimage(CancellationToken::new(), [9; 32]).await.unwrap();
     let sub = states.first_sub(Some(states.sub_state(3)));
     start(&north, sub).await.unwrap();
 
     states.pair.params.nonce = Bytes::from_static(b"another");
     let refused = start(&north, states.first(None)).await.err();
     assert!(matches!(refused, Some(WatchError::Failed(_))), "{refused:?}");
-    assert_eq!(north.kept(Ct::new(), states.id()).await, Ok(None));
+    assert_eq!(
+        north.record(CancellationToken::new(), states.id()).await,
+        Ok(None)
+    );
     assert!(north.trouble().is_some(), "a read should not hide the refusal");
     let serving = guard.clone();
     let (south, _, _) = client(connect_to(move |far| {
         let guard = serving.clone();
-        async move { serve_account(far, "south", bob().account(), &guard).await }
+        async move { serve(far, "south", bob().account(), &guard).await }
     }));
     start(&south, states.first(None)).await.unwrap();
     guard.usage().remove(b"other records");
@@ -147,7 +153,7 @@ async fn concurrent_requests_cannot_exceed_the_quota_together() {
     assert!(guard.usage().total("north") <= QUOTA_BYTES);
 }
 
-/// The local handle has no limits, and writes the records as 0.3.0 did.
+/// The local handle has no limits, so it writes records that no quota has counted.
 #[tokio::test]
 async fn oversized_record_of_an_earlier_version_is_counted_and_updated() {
     let (states, store) = (States::new(), store());
@@ -160,12 +166,18 @@ async fn oversized_record_of_an_earlier_version_is_counted_and_updated() {
     assert_eq!(guard.usage().total("north"), earlier.usage().total("north"));
     assert!((3_000_000..3_010_000).contains(&guard.usage().total("north")));
     let (client, _, _) = client(connect_as(&guard, alice().account()));
-    let (publish, _events) = client.resume(Ct::new(), states.id()).await.unwrap();
-    publish.publish(Ct::new(), states.ledger(1)).await.unwrap();
+    let (publish, _events) = client
+        .resume(CancellationToken::new(), states.id())
+        .await
+        .unwrap();
+    publish
+        .publish(CancellationToken::new(), states.ledger(1))
+        .await
+        .unwrap();
     let another = with_sub(&states, vec![8; RECORD_BYTES_MAX], each(5, 5));
     assert!(start(&client, another).await.is_err());
     for id in [large.id(), states.id()] {
-        client.stop_watching(Ct::new(), id).await.unwrap();
+        client.stop_watching(CancellationToken::new(), id).await.unwrap();
     }
     assert_eq!(guard.usage().total("north"), 0);
 }
@@ -180,7 +192,7 @@ async fn stop_does_not_overtake_its_start() {
         for kind in [start, Kind::Stop(states.id())] {
             let request = Request {
                 kind: Some(kind),
-                parent: Bytes::new(),
+                ..Request::default()
             };
             stream.feed(Bytes::from(request.encode_to_vec())).await.unwrap();
         }

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::{FIRST, Market, application, other, supplier};
 use crate::account::{Account, AccountKey, Claim};
 use crate::interface::{Code, Message, Module as _};
-use crate::modules::relay::random_challenge_by;
+use crate::modules::relay::random_challenge;
 use crate::modules::relay::testing::{
     BOND, PRICE, SERVICE, STAKED, SUPPLIERS, Tree, challenge, claim, friend, market, offer, open_session,
-    owner, proof, say, send, set_service, short_windows, stake, unstake,
+    owner, proof, relay_envelope, send, set_service, short_windows, stake, unstake,
 };
 use crate::modules::relay::{
     NUMBERS, Relays, claimed, offers, offers_from, read, service, services, sessions_of,
@@ -54,7 +54,7 @@ fn session_requires_offers_and_a_share_per_supplier() {
     assert_eq!(open(&suppliers), Code::Ok);
     assert_eq!(
         open(&suppliers[..1]),
-        Code::Poor,
+        Code::InsufficientFunds,
         "1 is left, and a request costs 3"
     );
 }
@@ -81,7 +81,10 @@ fn empty_address_withdraws_an_offer() {
 /// Accounts are free, so a thousand of them could offer a service.
 #[test]
 fn unstaked_offers_do_not_hide_staked_ones() {
-    for (rules, offered) in [(RulesVersion::V1, Code::Ok), (RulesVersion::V2, Code::Poor)] {
+    for (rules, offered) in [
+        (RulesVersion::V1, Code::Ok),
+        (RulesVersion::V2, Code::InsufficientFunds),
+    ] {
         let mut chain = market(Rules::default(), |setup| rules.name_in(setup));
         for number in 20..60 {
             let free = offer(&chain, &key(number), "https://free.example");
@@ -139,12 +142,16 @@ fn claim_requires_a_bond_and_a_matching_sum() {
     assert_eq!(market.claim_by(&key(6), &tree), Code::Denied);
     let message = unstake(&market.chain, &supplier(), STAKED - BOND + 1);
     assert_eq!(market.send(message), Code::Ok);
-    assert_eq!(market.claim(&tree), Code::Poor);
+    assert_eq!(market.claim(&tree), Code::InsufficientFunds);
     let message = stake(&market.chain, &supplier(), 1);
     assert_eq!(market.send(message), Code::Ok);
     assert_eq!(market.claim(&tree), Code::Ok);
     let message = unstake(&market.chain, &supplier(), 1);
-    assert_eq!(market.send(message), Code::Poor, "the bond is reserved");
+    assert_eq!(
+        market.send(message),
+        Code::InsufficientFunds,
+        "the bond is reserved"
+    );
 }
 
 #[test]
@@ -188,7 +195,7 @@ fn challenge_by_another_challenger_leaves_ours_due() {
             let (header, supplier) = (&market.header, supplier().account());
             market
                 .chain
-                .read(|state| random_challenge_by(state, header, supplier, own.account()).is_some())
+                .read(|state| random_challenge(state, header, supplier, own.account()).is_some())
         });
         assert_eq!(due, expected);
     }
@@ -224,7 +231,7 @@ fn unsigned(message: &Bytes) -> Bytes {
         Kind::Claim(signed) | Kind::Challenge(signed) | Kind::Proof(signed) => &mut signed.signature,
     };
     *signature = Bytes::from(vec![1; 64]);
-    say(kind)
+    relay_envelope(kind)
 }
 
 /// Sends a message with an invalid signature, and then unchanged.

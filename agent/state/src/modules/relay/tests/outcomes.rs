@@ -283,7 +283,10 @@ fn rules_version_1_requires_the_full_bond() {
 /// The supplier leaves enough stake free for the bond of its claim.
 #[test]
 fn supplier_that_also_buys_can_still_claim() {
-    for (rules, claims) in [(RulesVersion::V1, Code::Poor), (RulesVersion::V2, Code::Ok)] {
+    for (rules, claims) in [
+        (RulesVersion::V1, Code::InsufficientFunds),
+        (RulesVersion::V2, Code::Ok),
+    ] {
         let mut market = expensive_market(rules);
         let tree = Tree::of(&market.served(5));
         let own = open_session_of(&market.chain, &supplier(), &[other().account()], 10);
@@ -297,7 +300,7 @@ fn supplier_that_also_buys_can_still_claim() {
 fn session_cannot_reserve_more_than_the_free_stake() {
     let mut market = Market::open();
     let too_much = open_session_of(&market.chain, &supplier(), &[other().account()], 101);
-    assert_eq!(market.send(too_much), Code::Poor);
+    assert_eq!(market.send(too_much), Code::InsufficientFunds);
     let all = open_session_of(&market.chain, &supplier(), &[other().account()], 0);
     assert_eq!(market.send(all), Code::Ok);
     assert_eq!(market.staked(&supplier()), (100, 100));

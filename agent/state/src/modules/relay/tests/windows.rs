@@ -188,7 +188,7 @@ fn settlement_frees_the_stake_for_the_next_session() {
     let mut market = Market::open();
     market.chain.wait_until(5);
     let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);
-    assert_eq!(market.send(message.clone()), Code::Poor);
+    assert_eq!(market.send(message.clone()), Code::InsufficientFunds);
     market.chain.wait_until(14);
     assert_eq!(market.send(message), Code::OldNumber);
     let message = open_session(&market.chain, &application(), &[supplier().account()], &[]);

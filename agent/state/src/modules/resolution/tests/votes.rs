@@ -210,7 +210,10 @@ fn voter_at_the_proposal_limit_can_still_approve() {
         assert_eq!(chain.send(vec![vote("bank", 1, items)]), [Code::Ok]);
     }
     let more = sets(OPEN_MAX, OPEN_MAX + 1);
-    assert_eq!(chain.send(vec![vote("bank", 1, more.clone())]), [Code::Poor]);
+    assert_eq!(
+        chain.send(vec![vote("bank", 1, more.clone())]),
+        [Code::InsufficientFunds]
+    );
     assert_eq!(chain.send(vec![vote("north", 1, more.clone())]), [Code::Ok]);
     assert_eq!(chain.send(vec![vote("bank", 1, more.clone())]), [Code::Ok]);
     // Completing one of the voter's proposals frees a slot.

@@ -8,9 +8,9 @@ use clap::Args;
 use client::config_change::printable;
 use client::config_edit::consenter::{self, TlsCertificates, TlsChange};
 use client::config_edit::{EditError, bft_consenter};
-use client::connection::Address;
-use client::connection_file::OrdererAddresses;
 use protos::wire::common::Config;
+use sdk::connection::Address;
+use sdk::connection_file::OrdererAddresses;
 
 use super::Edit;
 use crate::config::file;

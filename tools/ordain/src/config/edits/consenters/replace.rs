@@ -3,10 +3,10 @@
 use clap::Args;
 use client::config_edit::bft_consenter;
 use client::config_edit::consenter::{self, ReplacementStep, replacement_steps};
-use client::connection::Address;
 use configtx::Bundle;
 use configtx::validator::consenters::{address, check_raft_ids, entries};
 use protos::wire::common::Config;
+use sdk::connection::Address;
 
 use super::{CertificateArgs, IdentityArgs, ProgressArgs};
 use crate::config::plan::sequence::Draft;

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use client::connection::Address;
 use client::consenters::check_host;
 use client::genesis::{Member, MemberNode};
 use configtx::Bundle;
 use configtx::identity::Msp;
 use configtx::validator::consenters::{address, entries, has_same_key};
 use protos::wire::common::Consenter;
+use sdk::connection::Address;
 
 use super::{Context, Source};
 use crate::Failure;

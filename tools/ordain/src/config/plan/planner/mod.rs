@@ -19,7 +19,6 @@ use client::config_edit::consenter::{
 };
 use client::config_edit::organisation::{Part, add_organisation, remove_organisation, set_endpoints};
 use client::config_edit::{EditError, policy};
-use client::connection::Address;
 use client::consenters::check_host;
 use client::genesis::{Member, adapt_orderer_group};
 use client::removal::{self, RemovalError, tls_issuer};
@@ -29,6 +28,7 @@ use configtx::validator::consenters::{address, check_identity, entries, has_same
 use configtx::{Bundle, keys};
 use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup, Consenter, OrdererAddresses};
+use sdk::connection::Address;
 
 use super::nodes::{application_name, endpoints, is_read_only, orderer_org};
 use super::sequence::{Draft, root};

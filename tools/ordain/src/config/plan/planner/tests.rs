@@ -87,7 +87,7 @@ impl Channel {
 
     /// Applies the plan, and returns its warnings and steps, or its error. In `flags`, `-10` is `--remove a:10`, `+10` is
     /// `--add a:10`, `!10` is a node that does not vote, and `10>20` is `--move a:10 --address a:20`. `10?20` is the old
-    /// entry that such a move has left in version 0.5.0.
+    /// entry alone, without the record of the move.
     fn update(&mut self, member: &Member, flags: &str) -> Vec<String> {
         let named = |sign: char| -> Vec<Address> {
             let ports = flags.split(' ').filter_map(|word| word.strip_prefix(sign));

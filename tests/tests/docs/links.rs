@@ -17,8 +17,6 @@ const FOLDERS: [&str; 7] = [
     "tests/interop",
 ];
 const INDEX: &str = "docs/SUMMARY.md";
-/// Files that only point to other pages. They exist because released binaries and alerts print their paths.
-const MOVED: [&str; 2] = ["docs/operating/crypto.md", "docs/operating/operations.md"];
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -85,7 +83,7 @@ fn every_page_is_in_the_index() {
         .collect();
     let absent: Vec<String> = pages()
         .into_iter()
-        .filter(|page| page != INDEX && !MOVED.contains(&page.as_str()))
+        .filter(|page| page != INDEX)
         .filter(|page| {
             let path = workspace().join(page).canonicalize().expect("a page");
             !linked.contains(&path)

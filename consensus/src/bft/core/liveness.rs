@@ -21,7 +21,7 @@ const FAILED_PROBES_MAX: u32 = 4;
 pub(super) const UNANSWERED_TICKS: u64 = PROBE_TICKS * (FAILED_PROBES_MAX as u64 + 1);
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Participation {
+pub(super) struct Liveness {
     members: BTreeMap<ConsenterId, Record>,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct OwnState {
     pub(super) requested_at: Option<u64>,
 }
 
-impl Participation {
+impl Liveness {
     pub(super) fn retain_members(&mut self, members: &Membership) {
         self.members.retain(|id, _| members.contains(*id));
     }

@@ -7,19 +7,12 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// A token for cancelling the call to which it is passed.
-pub type Ct = CancellationToken;
-
 /// Spawns tasks and stops them together. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct TaskGroup {
     over: CancellationToken,
     tasks: TaskTracker,
 }
-
-/// The former name of [`TaskGroup`].
-#[deprecated(note = "renamed to `TaskGroup`")]
-pub type Life = TaskGroup;
 
 impl TaskGroup {
     /// Runs a task until it finishes or the group stops. A panic stops the whole group, because the tasks depend on

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-const DIRECTORY: &str = "tests/tests/compatibility/reference/admin_api";
+const DIRECTORY: &str = "tests/tests/docs/reference/admin_api";
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

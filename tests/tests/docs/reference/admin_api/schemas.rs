@@ -1,14 +1,13 @@
-//! Derives JSON schemas from the source of the structs that the node serialises, most of which are private.
+//! Derives JSON schemas from the source of the structs that the node serialises.
 
 use serde_json::{Map, Value, json};
 
 use crate::reference::{comment_above, read};
 
-const SOURCES: [&str; 4] = [
-    "orderer/src/api/admin/archive.rs",
-    "orderer/src/api/admin/prune.rs",
+const SOURCES: [&str; 3] = [
     "orderer/src/api/admin/reply.rs",
     "tools/sdk/src/participation/keys.rs",
+    "tools/sdk/src/participation/report.rs",
 ];
 
 pub(super) fn all() -> Value {
@@ -29,18 +28,12 @@ pub(super) fn all() -> Value {
 }
 
 fn schema_name(rust: &str) -> &str {
-    let name = rust
-        .trim()
-        .trim_end_matches("<'a>")
-        .rsplit("::")
-        .next()
-        .expect("a name");
-    match name.trim_end_matches("Json") {
-        "Info" => "Channel",
-        "List" => "ChannelList",
-        "Short" => "ChannelLink",
-        "Report" => "PruneReport",
-        "Acceptance" => "Archive",
+    match rust.trim() {
+        "ArchiveAcceptance" => "Archive",
+        "BlockRange" => "Range",
+        "ChannelEntry" => "ChannelLink",
+        "ChannelInfo" => "Channel",
+        "ErrorJson<'a>" => "Error",
         other => other,
     }
 }
@@ -51,6 +44,10 @@ fn object(body: &str, is_camel_case: bool) -> Value {
         if line.starts_with(['/', '#']) {
             above.extend([line, "\n"]);
             continue;
+        }
+        if above.contains("serde(flatten)") {
+            above.clear();
+            continue; // the fields that only other versions send
         }
         let (field, rust_type) = line.trim_start_matches("pub ").split_once(": ").expect("a field");
         let name = match above.split_once("rename = \"") {
@@ -78,10 +75,7 @@ fn camel_case(field: &str) -> String {
 }
 
 fn of_type(rust: &str, is_required: bool) -> Value {
-    let inside = |open: &str| {
-        rust.strip_prefix(open)
-            .and_then(|rest| rest.strip_suffix(['>', ']']))
-    };
+    let inside = |open: &str| rust.strip_prefix(open).and_then(|rest| rest.strip_suffix('>'));
     if let Some(inner) = inside("Option<") {
         let some = of_type(inner, true);
         return if is_required {
@@ -90,11 +84,11 @@ fn of_type(rust: &str, is_required: bool) -> Value {
             some
         };
     }
-    if let Some(item) = inside("Vec<").or_else(|| inside("&'a [")) {
+    if let Some(item) = inside("Vec<") {
         return json!({"type": "array", "items": of_type(item, true)});
     }
     match rust {
-        "String" | "&'a str" | "&'static str" | "CertificateKind" => json!({"type": "string"}),
+        "String" | "&'a str" | "CertificateKind" | "Relation" | "Status" => json!({"type": "string"}),
         "u64" => json!({"type": "integer", "format": "int64"}),
         "bool" => json!({"type": "boolean"}),
         other => link(schema_name(other)),

@@ -1,0 +1,196 @@
+//! Makes accepted envelopes durable before they are in a block, for solo, Raft and BFT (ADR 023).
+//!
+//! ```text
+//! core ── unordered envelopes ──> Saver ── Save ──> log ── synced ──> SUCCESS
+//!   ^                                                │
+//!   └───────── the envelopes in no block ── restore ─┘ at the next start
+//! ```
+//!
+//! Ordering never waits for a save, and a save never changes a core. Like the cores, [`Saver`] is pure.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use protos::{BlockNumber, Envelope};
+
+use crate::ticket::TicketId;
+use crate::wal::{Save, SavedEnvelope, SavedEnvelopes, ranges};
+
+mod restore;
+#[cfg(test)]
+mod tests;
+
+pub use restore::{content, restore};
+
+/// A chain refuses envelopes while a save has been open for this long, so that clients move to another node. The
+/// envelopes that wait for the save then have an unknown outcome.
+pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// One old envelope keeps all later saves in the log. They are replaced once they exceed twice the size of the pending
+/// envelopes by this much.
+const SURPLUS_BYTES_MAX: usize = 16 << 20;
+/// Added to the size of each save, so that the number of small saves is also bounded.
+const SAVE_OVERHEAD_BYTES: usize = 256;
+
+/// A core, as the owner of envelopes that must survive a crash.
+pub trait Unordered {
+    /// Returns the newest block that was searched for the envelopes, or `None` if the core has failed and its state must
+    /// not replace the saved one.
+    fn searched(&self) -> Option<BlockNumber>;
+
+    /// Returns the envelopes to keep. They include each submission with [`needs_save`](crate::Submission::needs_save) that
+    /// has no outcome and is in no committed block. An envelope that is new to this list has a higher id than all before.
+    fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>>;
+}
+
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub enum SaveAction {
+    /// Write this to the log, and call [`Saver::written`] once it is durable.
+    Write(Box<Save>),
+    /// The submissions up to this ticket are durable without another write.
+    Acknowledge(TicketId),
+}
+
+/// Decides when to save, and what. At most one save is open, so the envelopes that arrive meanwhile share the next one.
+#[derive(Debug)]
+pub struct Saver {
+    /// The searched block and the pending ids in the newest save. `None` until the saves of an earlier run are replaced.
+    stored: Option<(BlockNumber, Vec<Range<u64>>)>,
+    /// The saves of this run that are still needed, oldest first.
+    needed: VecDeque<NeededSave>,
+    needed_bytes: usize,
+    /// The newest submission that waits for the next save.
+    awaited: Option<TicketId>,
+    has_ticked: bool,
+    open: Option<OpenSave>,
+}
+
+#[derive(Debug)]
+struct NeededSave {
+    /// All envelopes up to this save have lower ids.
+    end: u64,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct OpenSave {
+    through: Option<TicketId>,
+    age: Duration,
+}
+
+impl Saver {
+    /// `found` are the envelopes in the log, including those that [`restore`] finds in blocks.
+    pub fn new(found: &SavedEnvelopes) -> Self {
+        Self {
+            stored: found.envelopes.is_empty().then(Default::default),
+            needed: VecDeque::new(),
+            needed_bytes: 0,
+            awaited: None,
+            has_ticked: false,
+            open: None,
+        }
+    }
+
+    /// Records that the core has received a submission whose client waits for a save.
+    pub fn submitted(&mut self, ticket: TicketId) {
+        self.awaited = Some(ticket);
+    }
+
+    pub fn tick(&mut self, interval: Duration) {
+        self.has_ticked = true;
+        if let Some(open) = &mut self.open {
+            open.age += interval;
+        }
+    }
+
+    /// Whether the disk is too slow to accept further envelopes.
+    pub fn is_overdue(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.age > SAVE_TIMEOUT)
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Whether a tick could not lead to a save, unless the core has envelopes that no client waits for.
+    pub(crate) fn is_settled(&self) -> bool {
+        let is_empty = self
+            .stored
+            .as_ref()
+            .is_some_and(|(_, pending)| pending.is_empty());
+        is_empty && self.awaited.is_none() && self.open.is_none()
+    }
+
+    /// Starts a save if a client waits and the channel has no other write open, and otherwise once per tick. On a busy
+    /// disk, most envelopes thus reach a block first, and are not written a further time.
+    pub fn poll(&mut self, is_disk_idle: bool, core: &impl Unordered) -> Option<SaveAction> {
+        let is_due = self.has_ticked || (is_disk_idle && self.awaited.is_some());
+        if is_due { self.save(core) } else { None }
+    }
+
+    /// Starts a save now, unless one is open or the log is up to date.
+    pub fn save(&mut self, core: &impl Unordered) -> Option<SaveAction> {
+        let searched = core.searched().filter(|_| self.open.is_none())?;
+        self.has_ticked = false;
+        let through = self.awaited.take();
+        let Some(save) = self.next_save(searched, core) else {
+            return through.map(SaveAction::Acknowledge);
+        };
+        let age = Duration::ZERO;
+        self.open = Some(OpenSave { through, age });
+        Some(SaveAction::Write(Box::new(save)))
+    }
+
+    /// Ends the open save. Returns the ticket up to which the submissions are durable.
+    pub fn written(&mut self) -> Option<TicketId> {
+        self.open.take()?.through
+    }
+
+    fn next_save(&mut self, searched: BlockNumber, core: &impl Unordered) -> Option<Save> {
+        let mut bytes = 0;
+        let envelopes = core
+            .unordered()
+            .inspect(|one| bytes += one.envelope.entry().len());
+        let mut ids: Vec<_> = envelopes.map(|one| one.id).collect();
+        ids.sort_unstable();
+        // Without envelopes, a new block changes nothing.
+        let searched = if ids.is_empty() {
+            BlockNumber::GENESIS
+        } else {
+            searched
+        };
+        let state = (searched, ranges(ids.iter().copied()));
+        if self.stored.as_ref() == Some(&state) {
+            return None;
+        }
+        self.release(ids.first().copied(), bytes);
+        let saved_end = self.needed.back().map_or(0, |save| save.end);
+        let added = core.unordered().filter(|one| one.id >= saved_end);
+        let mut added: Vec<_> = added.map(|one| one.cloned()).collect();
+        added.sort_unstable_by_key(|one| one.id);
+        let save = Save {
+            extends: self.needed.len() as u64,
+            searched,
+            pending: self.stored.insert(state).1.clone(),
+            added,
+        };
+        let end = save.added.last().map_or(saved_end, |one| one.id + 1);
+        let bytes = save.bytes() + SAVE_OVERHEAD_BYTES;
+        self.needed.push_back(NeededSave { end, bytes });
+        self.needed_bytes += bytes;
+        Some(save)
+    }
+
+    /// Forgets the saves that precede the `oldest` pending envelope, or all saves if they are mostly obsolete.
+    fn release(&mut self, oldest: Option<u64>, pending_bytes: usize) {
+        let is_obsolete = |save: &mut NeededSave| oldest.is_none_or(|id| save.end <= id);
+        while let Some(save) = self.needed.pop_front_if(is_obsolete) {
+            self.needed_bytes -= save.bytes;
+        }
+        if self.needed_bytes > 2 * pending_bytes + SURPLUS_BYTES_MAX {
+            self.needed.clear();
+            self.needed_bytes = 0;
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Saved envelopes survive restarts, resets and purges, and their saves do not accumulate.
+
+use super::*;
+use crate::testing::{normal, saving};
+use crate::wal::{Save, SavedEnvelope};
+
+/// Adds envelope `id`, and keeps the `extends` envelopes before it.
+fn save(id: u64, extends: u64) -> LogWrite {
+    let save = Save {
+        extends,
+        searched: BlockNumber(id),
+        pending: crate::wal::ranges(id - extends..=id),
+        added: vec![SavedEnvelope::new(id, &normal(&id.to_string(), 1000, 0)).cloned()],
+    };
+    LogWrite {
+        save: Some(Box::new(save)),
+        ..LogWrite::default()
+    }
+}
+
+fn saved_ids(world: &World) -> Vec<u64> {
+    let saved = world.log().saved(&channel("ch")).unwrap();
+    saved.envelopes.iter().map(|one| one.id).collect()
+}
+
+#[test]
+fn only_pending_envelopes_are_read_after_purges_and_restarts() {
+    let mut world = World::new();
+    for id in 1..=600 {
+        world.write("ch", save(id, (id - 1).min(2)));
+        if id % 150 == 0 {
+            world.maintenance().run_once();
+            world.open().unwrap();
+            assert_eq!(saved_ids(&world), [id - 2, id - 1, id]);
+        }
+    }
+    assert!(EngineLog::count_files(&world.root.path().join("wal")) < 30);
+}
+
+#[test]
+fn reset_keeps_saved_envelopes_and_removal_deletes_them() {
+    let mut world = World::new();
+    world.write("ch", save(1, 0));
+    let reset = LogWrite {
+        resets: true,
+        ..LogWrite::default()
+    };
+    world.write("ch", reset);
+    world.open().unwrap();
+    assert_eq!(saved_ids(&world), [1]);
+    assert_eq!(world.log().channels(), [], "saves are no member state");
+    world.log().remove(&channel("ch")).unwrap();
+    world.open().unwrap();
+    assert_eq!(saved_ids(&world), [0; 0]);
+}
+
+#[test]
+fn lost_log_keeps_its_saved_envelopes() {
+    let mut world = World::new();
+    world.write("ch", saving(&normal("a", 10, 0)));
+    let saved = world.log().saved(&channel("ch")).unwrap();
+    world.log().mark_lost(&channel("ch"), saved, "corrupt").unwrap();
+    world.open().unwrap();
+    assert_eq!(saved_ids(&world), [1]);
+}

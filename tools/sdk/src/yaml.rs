@@ -1,3 +1,0 @@
-//! Errors in YAML files.
-
-pub use ::yaml::{BYTES_MAX, DEPTH_MAX, YamlError, YamlFault};
