@@ -104,7 +104,8 @@ impl RaftCore {
                     incoming.class,
                     MessageClass::Response | MessageClass::VoteResponse
                 ) {
-                    self.tracker.record_response(from, self.clock.now);
+                    self.tracker
+                        .record_response(from, incoming.commit, self.clock.now);
                 }
                 self.tracker.lag.record(view!(self), &incoming);
                 self.failover.note_message(&self.node, &incoming);

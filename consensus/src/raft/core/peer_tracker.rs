@@ -33,6 +33,8 @@ pub(super) struct PeerTracker {
     last_seen: BTreeMap<ConsenterId, u64>,
     /// Tick of the last response from each member. Unlike other messages, it shows that the member hears this one.
     last_response: BTreeMap<ConsenterId, u64>,
+    /// The highest commit index in each member's responses.
+    reported_commit: BTreeMap<ConsenterId, u64>,
     /// On the leader: the progress of each member's log.
     progress: BTreeMap<ConsenterId, Progress>,
     /// The last announced leader, and the tick at which it changed.
@@ -66,8 +68,14 @@ impl PeerTracker {
         self.last_seen.insert(from, now);
     }
 
-    pub(super) fn record_response(&mut self, from: ConsenterId, now: u64) {
-        self.last_response.insert(from, now);
+    /// A response that reports a lower `commit` than an earlier one was overtaken, and proves nothing about the present.
+    /// Granted votes and Fabric's responses report 0.
+    pub(super) fn record_response(&mut self, from: ConsenterId, commit: u64, now: u64) {
+        let highest = self.reported_commit.entry(from).or_default();
+        if commit == 0 || commit >= *highest {
+            self.last_response.insert(from, now);
+        }
+        *highest = commit.max(*highest);
     }
 
     fn was_active_since(&self, id: ConsenterId, since: u64) -> bool {

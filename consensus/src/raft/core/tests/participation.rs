@@ -248,3 +248,24 @@ fn idle_leader_releases_its_log_although_a_member_is_fetching() {
         4
     );
 }
+
+#[test]
+fn overtaken_response_does_not_make_a_member_active() {
+    let (mut world, leader, follower) = settled();
+    world.step(leader, Event::Tick);
+    let is_response = |(from, to, ..): &&(u64, u64, _, _)| (*from, *to) == (follower, leader);
+    let outdated = loop {
+        if let Some(response) = world.wire.iter().find(is_response) {
+            break response.clone();
+        }
+        assert!(world.deliver());
+    };
+    world.order_large(leader, "second", 10);
+    world.tick(2);
+    world.cut.insert((leader, follower));
+    world.tick(DETECTION);
+
+    world.wire.push_back(outdated);
+    world.run();
+    assert!(!world.lists(leader, follower));
+}
