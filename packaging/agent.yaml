@@ -5,11 +5,11 @@
 # Holds the account key and the agent's own records. Anyone who can read them can spend the funds.
 Folder: /var/lib/ordain-agent
 
-# For applications and commands on this machine.
+# For applications and commands on this machine. Users other than the agent's and root need mutual TLS.
 API:
   ListenAddress: 127.0.0.1:9050
 
-# /healthz, /readyz, /metrics.
+# /healthz, /readyz, /metrics. Prometheus needs a client certificate, because the metrics contain balances.
 Operations:
   ListenAddress: 127.0.0.1:9051
 

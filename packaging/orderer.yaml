@@ -271,7 +271,7 @@ Metrics:
 
 # The REST API for joining, listing, updating and removing channels.
 Admin:
-  # The listen address.
+  # The listen address. On loopback and without TLS, only the node's user and root are served.
   ListenAddress: 127.0.0.1:9443
   TLS:
     # Enables TLS.
@@ -285,13 +285,13 @@ Admin:
     # Must be true if TLS is enabled, because any client of this listener can remove channels.
     # packaged
     ClientAuthRequired: true
-    # CAs of the client certificates.
+    # The certificates of the administrators. A CA in this list admits every certificate that it has issued.
     ClientRootCAs: []
     # Validates certificates with the clock shifted back by this duration.
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
-  # No effect: the API is always enabled, and false causes a warning.
+  # If false, the admin listener responds to every request with status 503, as in Fabric 2.5.
   Enabled: true
   # Maximum size of a request. It must be large enough for a config block.
   MaxRequestBodySize: 100 MB

@@ -193,13 +193,7 @@ pub const KEYS: &[Key] = &[
     key("Admin.TLS.ClientAuthRequired", Kind::Flag, "false"),
     key("Admin.TLS.ClientRootCAs", CWD_FILES, ""),
     key("Admin.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
-    unsupported(
-        "ChannelParticipation.Enabled",
-        Kind::Flag,
-        "true",
-        "the channel participation API is always enabled, so anyone who may call the admin listener can add and remove \
-         channels",
-    ),
+    key("ChannelParticipation.Enabled", Kind::Flag, "true"),
     or_zero(key(
         "ChannelParticipation.MaxRequestBodySize",
         Kind::Size,

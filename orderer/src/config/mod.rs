@@ -250,9 +250,11 @@ pub struct Operations {
     pub tls: Option<ServerTls>,
 }
 
-/// Section `ChannelParticipation`. The API is always on, regardless of `Enabled`.
+/// Section `ChannelParticipation`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelParticipation {
+    /// If false, the admin listener refuses every request.
+    pub is_enabled: bool,
     /// Largest REST request body, in bytes. Default 100 MiB; Fabric's 1 MiB would let one organisation prevent joins.
     pub request_body_bytes_max: usize,
 }
@@ -278,6 +280,12 @@ impl Config {
         config
             .warnings
             .extend(locate::location_warning(file, environment));
+        // The image sets this variable. Only its own settings file has an address that is reachable from outside.
+        if environment.get("ORDAIN_CONTAINER").is_some() && !values.is_set("General.ListenAddress") {
+            let warning = "General.ListenAddress is not set, so the node listens only on the container's loopback \
+                 address; to accept other clients, set it to 0.0.0.0";
+            config.warnings.push(warning.to_owned());
+        }
         if let Err(error) = sdk::connection::dial::Proxy::from_variables(environment) {
             let warning = format!("connections to other orderers ignore HTTPS_PROXY, because {error}");
             config.warnings.push(warning);

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use axum::{Router, middleware};
+use http_server::access::{self, Access};
 use http_server::descriptors::DescriptorShare;
 use http_server::guarded::ClientLimits;
 use http_server::http1;
@@ -238,10 +240,8 @@ pub(super) async fn start_admin(
         &manager.node().metrics,
     );
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
-    let registrar = Arc::new(Participation(Arc::clone(manager)));
-    let router = admin::router(registrar, config.participation.request_body_bytes_max);
-    let router = router.merge(admin::keys::router(keys));
     let address = incoming.local_addr();
+    let router = admin_router(config, address, manager, keys);
     let serving = Task::permanent("admin listener").spawn(http1::serve(incoming, router, stop));
     Ok(RunningListener {
         name: listener,
@@ -250,6 +250,26 @@ pub(super) async fn start_admin(
         connections: None,
         serving,
     })
+}
+
+fn admin_router(
+    config: &Config,
+    address: std::net::SocketAddr,
+    manager: &Arc<Manager>,
+    keys: Arc<KeyRotation>,
+) -> Router {
+    let router = if config.participation.is_enabled {
+        let registrar = Arc::new(Participation(Arc::clone(manager)));
+        admin::router(registrar, config.participation.request_body_bytes_max).merge(admin::keys::router(keys))
+    } else {
+        admin::routes::disabled()
+    };
+    let mut access = Access::new("Admin.TLS", &config.admin.listen);
+    // Fabric's tools rely on a listener that the operator has exposed without TLS.
+    if !address.ip().to_canonical().is_loopback() {
+        access = access.for_any_caller();
+    }
+    router.layer(middleware::from_fn_with_state(access, access::enforce))
 }
 
 fn bounds(listener: &'static str, limits: &Limits, metrics: &Metrics) -> Bounds {

@@ -9,6 +9,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`tls`] | TLS with reloadable files; connections and their peer information |
+//! | [`access`] | who may spend, change the process, or read blocks and balances |
 //! | [`descriptors`] | reserves file descriptors |
 //! | [`reload`] | detects changed files |
 //! | [`http2`] | HTTP/2 connections of gRPC listeners |
@@ -23,8 +24,9 @@
 //! Each listener limits its connections, its handshakes and the time to receive request headers. Comments refer to
 //! these limits by their settings: `General.Limits`, `General.Keepalive`.
 //!
-//! Out of scope: application services and authorisation.
+//! Out of scope: application services, and authorisation by signature.
 
+pub mod access;
 pub mod corked;
 pub mod descriptors;
 pub mod grpc_message;

@@ -8,6 +8,7 @@
 //! | `links` | clusters with partitioned or slow links |
 //! | `deployment` | a deployment folder from Fabric's tools, with three nodes that dial each other by name |
 //! | `consortium` | organisations with separate OS users, from founding to expiry; needs `faketime` |
+//! | `other_user` | listeners without mutual TLS, and clients of another user |
 //! | `owners` | files that root replaces for another user |
 //! | `full_disk` | nearly full and completely full disks |
 //! | `install` | the commands of `docs/operating/install.md`, and the package in isolation |
@@ -17,6 +18,7 @@ mod deployment;
 mod full_disk;
 mod install;
 mod links;
+mod other_user;
 mod owners;
 
 use std::process::ExitCode;
@@ -54,6 +56,7 @@ fn main() -> ExitCode {
         deployment::simultaneous_restarts_of_three_nodes_lose_nothing,
         consortium::raft_loses_nothing_from_founding_to_expiry,
         consortium::bft_loses_nothing_from_founding_to_expiry,
+        other_user::only_the_own_user_and_root_control_a_node_or_an_agent,
         owners::files_renewed_by_root_keep_owner_and_mode,
         full_disk::intake_stops_before_disk_is_full_and_resumes_with_margin,
         full_disk::leader_low_on_space_keeps_ordering_for_the_others,

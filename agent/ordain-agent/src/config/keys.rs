@@ -8,7 +8,7 @@ const FILE: Kind = Kind::Path(Base::ConfigFile);
 const FILES: Kind = Kind::Paths(Base::ConfigFile);
 
 /// Number of per-channel keys. These are the sections `Channel` and `Relay`, which come first.
-const CHANNEL_KEY_COUNT: usize = 49;
+const CHANNEL_KEY_COUNT: usize = 56;
 
 const KEYS: &[Key] = &[
     // The connection file of the ordering channel, which lists the orderers and the agent's signing identity. The file
@@ -106,8 +106,22 @@ const KEYS: &[Key] = &[
     key("Relay.IdleTime", Kind::Duration, "1m"),
     // The service that this member's applications use through the gateway. If unset, no gateway runs.
     key("Relay.Gateway.Service", Kind::Text, ""),
-    // Listen address of the gateway. It must be a loopback address, because any client can spend the account's stake.
+    // Listen address of the gateway. It must be a loopback address.
     key("Relay.Gateway.ListenAddress", Kind::Text, "127.0.0.1:9055"),
+    // Enables TLS on all gateways. Without mutual TLS, they serve only the agent's user and root.
+    key("Relay.Gateway.TLS.Enabled", Kind::Flag, "false"),
+    // PEM file with the private key.
+    key("Relay.Gateway.TLS.PrivateKey", FILE, ""),
+    // PEM file with the certificate.
+    key("Relay.Gateway.TLS.Certificate", FILE, ""),
+    // Not used.
+    key("Relay.Gateway.TLS.RootCAs", FILES, ""),
+    // Requires a client certificate.
+    key("Relay.Gateway.TLS.ClientAuthRequired", Kind::Flag, "true"),
+    // The certificates of the applications that may spend the account's stake, or their CAs.
+    key("Relay.Gateway.TLS.ClientRootCAs", FILES, ""),
+    // Checks certificate validity at a time this far in the past.
+    key("Relay.Gateway.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
     // Accounts of the allowed suppliers. If unset, any supplier of the service is allowed.
     key("Relay.Gateway.Suppliers", Kind::Texts, ""),
     // Maximum price of a request, as `ASSET=AMOUNT`. If unset, any price is accepted.

@@ -336,7 +336,7 @@ fn agent_tls(assembly: &mut Assembly<'_>) -> Option<MemberTls> {
     Some(MemberTls { certificate, key, ca })
 }
 
-/// Listens on loopback by default, because any API client can spend the account's funds.
+/// Without mutual TLS, the API serves no other machine.
 fn api(assembly: &mut Assembly<'_>) -> Listener {
     let tls = assembly.tls("API.TLS");
     let listen = assembly.listen("API.ListenAddress");
@@ -351,8 +351,8 @@ fn api(assembly: &mut Assembly<'_>) -> Listener {
     let is_mutual = tls.as_ref().is_some_and(|tls| tls.client_auth_required);
     if !listen.is_loopback() && !is_mutual {
         let what = format!(
-            "API.ListenAddress is {listen}, a non-loopback address without mutual TLS, so others could spend \
-             the account's funds; set API.TLS.Enabled and API.TLS.ClientAuthRequired to true, or listen on \
+            "API.ListenAddress is {listen}, a non-loopback address, but other machines may use the API only \
+             with mutual TLS; set API.TLS.Enabled and API.TLS.ClientAuthRequired to true, or listen on \
              127.0.0.1"
         );
         assembly.problem("API.ListenAddress", what);
@@ -365,8 +365,8 @@ fn operations(assembly: &mut Assembly<'_>) -> Listener {
     let listen = assembly.listen("Operations.ListenAddress");
     if tls.is_none() && !listen.is_loopback() {
         assembly.warn(format!(
-            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
-             that address can read the account's balances and change the logging spec"
+            "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: other machines can use \
+             only the probes; to let Prometheus read /metrics, enable Operations.TLS and give it a client certificate"
         ));
     }
     Listener { listen, tls }

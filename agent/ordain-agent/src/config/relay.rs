@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use ::settings::{Assembly, Effective, Listen};
+use ::settings::{Assembly, Effective, Listen, ServerTls};
 use relayer::asset::Amount;
 use relayer::gateway::{GatewayAssets, GatewaySettings};
 use relayer::proxy::BackEndSettings;
@@ -30,6 +30,8 @@ pub(crate) struct RelayConfig {
     pub(crate) root_cas: Vec<PathBuf>,
     /// The gateway that starts with the agent.
     pub(crate) gateway: Option<GatewayConfig>,
+    /// TLS for this member's applications. Applies to all gateways.
+    pub(crate) gateway_tls: Option<ServerTls>,
     /// PEM files with CA certificates for suppliers, in addition to the system roots. Applies to all gateways.
     pub(crate) supplier_root_cas: Vec<PathBuf>,
     /// Whether suppliers may have loopback addresses. Applies to all gateways.
@@ -114,6 +116,7 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
         price_assets,
         root_cas: assembly.paths("Relay.TLS.RootCAs"),
         gateway: gateway(assembly),
+        gateway_tls: assembly.tls("Relay.Gateway.TLS"),
         supplier_root_cas: assembly.paths("Relay.Gateway.RootCAs"),
         calls_loopback: assembly.values.flag("Relay.Gateway.CallsLoopback"),
         hosts: assembly.values.list("Relay.Gateway.Hosts").to_vec(),
@@ -225,7 +228,6 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
     }
 }
 
-/// Listens only on loopback, because any client of a gateway can spend the account's stake.
 fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     let listen = assembly.listen("Relay.Gateway.ListenAddress");
     let suppliers = suppliers(assembly);
@@ -243,8 +245,8 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     }
     if !listen.is_loopback() {
         let what = format!(
-            "Relay.Gateway.ListenAddress is {listen}, a non-loopback address, so others could spend the \
-             account's funds; listen on 127.0.0.1, and put an authenticating proxy in front of the gateway \
+            "Relay.Gateway.ListenAddress is {listen}, a non-loopback address, but a gateway serves only this \
+             machine; listen on 127.0.0.1, and put an authenticating proxy in front of the gateway \
              if other machines need the service"
         );
         assembly.problem("Relay.Gateway.ListenAddress", what);
@@ -466,7 +468,7 @@ Relay:
             "invalid entry 'weather=much' in Relay.LowestPrices",
             "Relay.LowestPrices lists tides",
             "Relay.IdleTime must be greater than 0",
-            "others could spend the account's funds",
+            "a gateway serves only this machine",
             "invalid entry 'shop' in Relay.Gateway.Suppliers: invalid account: expected 64 hexadecimal digits",
         ] {
             assert!(report.contains(part), "no {part:?} in {report}");

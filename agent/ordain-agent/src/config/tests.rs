@@ -117,7 +117,7 @@ fn invalid_addresses_are_reported() {
 fn non_loopback_api_requires_mutual_tls() {
     let address = "ListenAddress: '0.0.0.0:9050'";
     let report = problems(&format!("API: {{{address}}}"));
-    assert!(report.contains("spend the account's funds"), "{report}");
+    assert!(report.contains("only with mutual TLS"), "{report}");
     let pair = "Enabled: true, PrivateKey: k, Certificate: c";
     let report = problems(&format!("API: {{{address}, TLS: {{{pair}}}}}"));
     assert!(report.contains("API.TLS.ClientRootCAs is not set"), "{report}");

@@ -183,6 +183,7 @@ fn config(url: &str, highest_difficulty: u64) -> Result<RelayConfig, Failure> {
         services: [(SERVICE.to_owned(), BackEndSettings::new(url))].into(),
         root_cas: Vec::new(),
         gateway: None,
+        gateway_tls: None,
         supplier_root_cas: Vec::new(),
         calls_loopback: true,
         hosts: Vec::new(),

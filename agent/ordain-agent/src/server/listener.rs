@@ -8,6 +8,7 @@ use ::settings::{Keepalive, Limits};
 use cli::Failure;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
+use http_server::access::Access;
 use http_server::grpc_message;
 use http_server::guarded::ClientLimits;
 use http_server::http2::{self, Http2, RequestBody, Serve};
@@ -54,6 +55,9 @@ pub(super) const LIMITS: Limits = Limits {
     header_time: Duration::from_secs(10),
 };
 
+/// The health service is open to every client.
+const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
+
 const KEEPALIVE: Keepalive = Keepalive {
     server_interval_min: Duration::from_secs(10),
     server_interval: Duration::from_mins(5),
@@ -69,6 +73,7 @@ pub(super) struct Api {
 #[derive(Clone)]
 struct Services {
     routes: Routes,
+    access: Access,
     metrics: Arc<Metrics>,
 }
 
@@ -78,11 +83,18 @@ impl Serve for Services {
     fn serve(
         &self,
         request: Request<RequestBody>,
-        _peer: &Peer,
+        peer: &Peer,
     ) -> impl Future<Output = Response<Body>> + Send {
-        let reply = self.routes.clone().oneshot(request);
+        let is_probe = request.uri().path().starts_with(HEALTH_PATH);
+        let refusal = (!is_probe)
+            .then(|| self.access.check(peer, request.headers()).err())
+            .flatten();
+        let routes = self.routes.clone();
         async move {
-            match reply.await {
+            if let Some(refusal) = refusal {
+                return Status::permission_denied(refusal.to_string()).into_http();
+            }
+            match routes.oneshot(request).await {
                 Ok(response) => sanitized(response),
                 Err(never) => match never {},
             }
@@ -145,7 +157,12 @@ pub(super) async fn start(
             slow: Counter::default(),
         },
     };
-    let services = Services { routes, metrics };
+    let access = Access::new("API.TLS", &settings.listen);
+    let services = Services {
+        routes,
+        access,
+        metrics,
+    };
     let serving = http2::serve(incoming, http2, services, TaskTracker::new(), stop);
     Ok(Api {
         address,

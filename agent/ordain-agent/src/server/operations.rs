@@ -57,6 +57,10 @@ impl Program for AgentProbe {
         }
     }
 
+    fn has_balances(&self) -> bool {
+        true
+    }
+
     fn ready(self: Arc<Self>, _query: String, is_known: bool) -> BoxFuture<'static, Response> {
         async move { self.response(is_known) }.boxed()
     }

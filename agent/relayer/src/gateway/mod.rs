@@ -25,14 +25,12 @@
 //! | `numbers` | unique request numbers |
 //! | `pieces` | responses that are paid in pieces |
 //! | `options` | settings |
-//! | `origin` | protection against cross-site requests |
 
 mod exchange;
 mod lost;
 mod maintenance;
 mod numbers;
 mod options;
-mod origin;
 mod pieces;
 mod session;
 mod supplier;
@@ -48,6 +46,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http_server::access::{Access, Refusal};
+use http_server::tls::Peer;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use services::modules::relay::SUPPLIERS_MAX;
@@ -249,6 +249,8 @@ impl Relays {
     pub async fn serve(&self, listener: &ListenerSettings) -> Result<SocketAddr, RelayError> {
         let front = Frontend {
             relays: self.clone(),
+            access: Access::new("Relay.Gateway.TLS", &listener.listen)
+                .with_pages(self.0.settings.hosts.clone()),
             scheme: if listener.tls.is_some() { "https" } else { "http" },
         };
         let listener = Listener::open(listener).await?;
@@ -361,6 +363,7 @@ impl Shared {
 #[derive(Clone)]
 struct Frontend {
     relays: Relays,
+    access: Access,
     scheme: &'static str,
 }
 
@@ -377,10 +380,14 @@ impl Frontend {
 }
 
 impl Handler for Frontend {
-    async fn handle(&self, request: Request<Incoming>, _out: &FlushCallback) -> Response<Body> {
+    async fn handle(&self, request: Request<Incoming>, peer: &Peer, _out: &FlushCallback) -> Response<Body> {
         let settings = &self.relays.0.settings;
-        if let Some(why) = origin::refusal(request.headers(), &settings.hosts) {
-            return text(StatusCode::FORBIDDEN, &why);
+        if let Err(refusal) = self.access.check(peer, request.headers()) {
+            let alternative = match refusal {
+                Refusal::Caller { .. } => "",
+                Refusal::Host(_) | Refusal::Origin => ", or add the host name to Relay.Gateway.Hosts",
+            };
+            return text(StatusCode::FORBIDDEN, &format!("{refusal}{alternative}"));
         }
         let (mut head, body) = request.into_parts();
         self.add_client_address(&mut head.headers);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use http_server::tls::Peer;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -94,7 +95,7 @@ struct RelayHandler {
 }
 
 impl Handler for RelayHandler {
-    async fn handle(&self, request: Request<Incoming>, out: &FlushCallback) -> Response<Body> {
+    async fn handle(&self, request: Request<Incoming>, _peer: &Peer, out: &FlushCallback) -> Response<Body> {
         let responded = self.relay(request, out).await;
         responded.unwrap_or_else(|refusal| self.refuse(&refusal))
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, StatusCode};
-use http_server::tls::{Acceptor, Bounds, Connection, Incoming, bind};
+use http_server::tls::{Acceptor, Bounds, Connection, Incoming, Peer, bind};
 use hyper::body::Incoming as RequestBody;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -52,6 +52,7 @@ pub(crate) trait Handler: Clone + Send + Sync + 'static {
     fn handle(
         &self,
         request: Request<RequestBody>,
+        peer: &Peer,
         out: &FlushCallback,
     ) -> impl Future<Output = Response<Body>> + Send;
 }
@@ -121,14 +122,15 @@ async fn serve_connection(
     stop: &CancellationToken,
 ) {
     let (is_surplus, out) = (connection.is_surplus(), FlushCallback::default());
+    let peer = connection.peer().clone();
     let stream = FlushObserver::new(connection, out.clone());
     let service = service_fn(move |request: Request<RequestBody>| {
-        let (responses, out) = (responses.clone(), out.clone());
+        let (responses, peer, out) = (responses.clone(), peer.clone(), out.clone());
         async move {
             if is_surplus {
                 return Ok::<_, Infallible>(overloaded_response());
             }
-            Ok(responses.handle(request, &out).await)
+            Ok(responses.handle(request, &peer, &out).await)
         }
     });
     http_server::http1::serve_connection(http1, stream, service, stop).await;

@@ -19,7 +19,7 @@
 //!
 //! Unlike in Fabric, an invalid block ID gets a single response, and block ID `-1` is rejected.
 //!
-//! Callers are authorised by the listener's TLS.
+//! The listener authorises callers with `http_server::access`.
 
 mod archive;
 pub mod form;

@@ -80,6 +80,14 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         .with_state(api)
 }
 
+/// Builds the router for `ChannelParticipation.Enabled: false`. The status and the start of the text are Fabric 2.5's.
+pub fn disabled() -> Router {
+    let text = "channel participation API is disabled; next: set ChannelParticipation.Enabled to true, and restart the node";
+    Router::new()
+        .fallback(async || reply::error(StatusCode::SERVICE_UNAVAILABLE, text))
+        .layer(middleware::from_fn(with_request_id))
+}
+
 async fn to_slash() -> Response<Body> {
     reply::redirect(StatusCode::TEMPORARY_REDIRECT, "/participation/v1/")
 }

@@ -34,9 +34,7 @@ pub(super) fn config(file: &Path, values: &Values, is_firewalled: bool) -> Resul
         admin: admin(&mut assembly),
         operations: operations(&mut assembly, is_firewalled),
         metrics: self::metrics::metrics(&mut assembly),
-        participation: ChannelParticipation {
-            request_body_bytes_max: assembly.size("ChannelParticipation.MaxRequestBodySize"),
-        },
+        participation: participation(&mut assembly),
         debug: debug(&assembly),
         effective: Vec::new(),
         warnings: Vec::new(),
@@ -266,7 +264,7 @@ fn admin(assembly: &mut Assembly<'_>) -> Admin {
         assembly.problem("Admin.TLS.ClientAuthRequired", what);
     }
     let listen = assembly.listen("Admin.ListenAddress");
-    if tls.is_none() && !listen.is_loopback() {
+    if tls.is_none() && !listen.is_loopback() && assembly.values.flag("ChannelParticipation.Enabled") {
         assembly.warn(format!(
             "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who can reach that \
              address can add and remove channels"
@@ -275,13 +273,28 @@ fn admin(assembly: &mut Assembly<'_>) -> Admin {
     Admin { listen, tls }
 }
 
+fn participation(assembly: &mut Assembly<'_>) -> ChannelParticipation {
+    let is_enabled = assembly.values.flag("ChannelParticipation.Enabled");
+    if !is_enabled {
+        assembly.warn(
+            "ChannelParticipation.Enabled is false, which Fabric 3 ignores, but this node refuses every admin \
+             request, as Fabric 2.5 does: `osnadmin`, `ordain channel` and `ordain config rotate` will not work; \
+             to keep them, set ChannelParticipation.Enabled to true",
+        );
+    }
+    ChannelParticipation {
+        is_enabled,
+        request_body_bytes_max: assembly.size("ChannelParticipation.MaxRequestBodySize"),
+    }
+}
+
 fn operations(assembly: &mut Assembly<'_>, is_firewalled: bool) -> Operations {
     let tls = assembly.tls("Operations.TLS");
     let listen = assembly.listen("Operations.ListenAddress");
     if tls.is_none() && !is_firewalled && !listen.is_loopback() {
         assembly.warn(format!(
             "Operations.TLS.Enabled is false and Operations.ListenAddress is {listen}: anyone who can reach \
-             that address can read metrics and channel names, and change the logging spec"
+             that address can read metrics and channel names"
         ));
     }
     Operations { listen, tls }

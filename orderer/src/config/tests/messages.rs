@@ -297,3 +297,22 @@ fn shared_log_and_checkpoint_folder_gets_subfolders() {
     assert_eq!(config.consensus.snap_dir, Path::new("/raft/snapshot"));
     assert!(config.warnings.iter().any(|warning| warning.contains("SnapDir")));
 }
+
+#[test]
+fn container_without_listen_address_causes_warning() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("orderer.yaml");
+    let in_image = Environment::from([("ORDAIN_CONTAINER".to_owned(), "true".to_owned())]);
+    for (text, environment, expected) in [
+        ("", &in_image, true),
+        ("General: {ListenAddress: 127.0.0.1}", &in_image, false),
+        ("", &Environment::new(), false),
+    ] {
+        std::fs::write(&file, text).expect("a file");
+        let warnings = Config::read(&file, environment)
+            .expect("a configuration")
+            .warnings
+            .concat();
+        assert_eq!(warnings.contains("set it to 0.0.0.0"), expected, "{warnings}");
+    }
+}

@@ -328,7 +328,11 @@ fn disabled_participation_api_is_a_warning() {
     for (value, warns) in [("false", true), ("true", false), ("", false)] {
         let report = World::good(&format!("ChannelParticipation:\n  Enabled: {value}\n")).check();
         let warnings = texts(&report, Severity::Warning).concat();
-        assert_eq!(warnings.contains("API is always enabled"), warns, "{value}");
+        assert_eq!(
+            warnings.contains("set ChannelParticipation.Enabled to true"),
+            warns,
+            "{value}"
+        );
     }
 }
 

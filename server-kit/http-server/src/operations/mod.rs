@@ -21,7 +21,8 @@
 //! The listener has its own thread and runtime, so that it responds even when the rest of the process is busy or stuck.
 //!
 //! With TLS, `/metrics` and `/logspec` require a client certificate. The other routes do not, because probes have no
-//! certificate. Those routes omit names from responses to clients without a certificate.
+//! certificate. Those routes omit names from responses to clients without a certificate. [`Access`] also applies to
+//! changes of the logging spec, and to the metrics and details of a program that [has balances](Program::has_balances).
 
 pub mod health;
 pub mod probe;
@@ -46,6 +47,7 @@ use supervisor::{Task, TaskFailure};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::Access;
 use crate::http1;
 use crate::tls::{Acceptor, Bounds, Incoming, TlsError, bind};
 use health::{FailedCheck, Health};
@@ -62,8 +64,11 @@ pub type Exposition = Arc<dyn Fn() -> (&'static str, Bytes) + Send + Sync>;
 pub trait Program: Send + Sync + 'static {
     fn version(&self) -> Version;
 
-    /// Handles a `/readyz` request with this query. With TLS, only clients with a certificate (`is_known`) receive
-    /// names and details.
+    /// Whether the metrics and the details of `/readyz` disclose balances.
+    fn has_balances(&self) -> bool;
+
+    /// Handles a `/readyz` request with this query. Only clients that may read the metrics (`is_known`) receive names
+    /// and details.
     fn ready(self: Arc<Self>, query: String, is_known: bool) -> BoxFuture<'static, Response>;
 }
 
@@ -106,7 +111,7 @@ impl Loggers for Logging {
 #[derive(Clone, Debug)]
 pub struct ListenerOptions {
     pub listen: Listen,
-    /// If `None`, the listener uses plaintext without authentication.
+    /// If `None`, the listener uses plaintext.
     pub tls: Option<ServerTls>,
     pub handshake_timeout: Duration,
     pub limits: Limits,
@@ -136,6 +141,7 @@ pub struct Operations {
 /// State shared by the route handlers.
 struct Shared {
     is_tls: bool,
+    access: Access,
     health: Health,
     is_stopping: AtomicBool,
     /// The reason for stopping, if it is a failure.
@@ -187,6 +193,7 @@ impl Operations {
             .map_err(|error| StartError::Tls(Box::new(error)))?;
         let shared = Arc::new(Shared {
             is_tls: acceptor.is_tls(),
+            access: Access::new("Operations.TLS", &options.listen),
             health: Health::watch_runtime(),
             is_stopping: AtomicBool::new(false),
             task_failure: OnceLock::new(),

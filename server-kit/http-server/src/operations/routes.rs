@@ -1,18 +1,20 @@
 //! Route handlers and client authentication.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::{Method, StatusCode};
-use axum::middleware::{self, Next};
-use axum::response::Response;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::middleware;
+use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::{Shared, reply};
+use crate::access::Caller;
 use crate::http1::{no_such_path, with_request_id};
 use crate::tls::Peer;
 
@@ -22,41 +24,29 @@ const SPEC_BYTES_MAX: usize = 64 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 type SharedState = State<Arc<Shared>>;
+type Client = Extension<Peer>;
 
 pub(super) fn router(shared: Arc<Shared>) -> Router {
-    let protected = Router::new()
-        .route("/logspec", any(logspec))
-        .route("/metrics", any(metrics))
-        .layer(middleware::from_fn_with_state(
-            Arc::clone(&shared),
-            require_certificate,
-        ));
     Router::new()
         .route("/healthz", any(healthz))
         .route("/readyz", any(readyz))
         .route("/version", any(version))
-        .merge(protected)
+        .route("/logspec", any(logspec))
+        .route("/metrics", any(metrics))
         .layer(middleware::from_fn(with_request_id))
         .fallback(async || no_such_path())
         .layer(DefaultBodyLimit::max(SPEC_BYTES_MAX))
         .with_state(shared)
 }
 
-/// With TLS, rejects clients that presented no certificate. Presented certificates were verified in the handshake.
-async fn require_certificate(State(shared): SharedState, request: Request, next: Next) -> Response {
-    if is_known(&shared, &request) {
-        next.run(request).await
-    } else {
-        reply::empty(StatusCode::UNAUTHORIZED)
+/// Returns the response for a client that may not read details, or may not use a route that `is_private`. With TLS, both
+/// need a certificate, which the handshake has verified.
+fn refusal(shared: &Shared, peer: &Peer, headers: &HeaderMap, is_private: bool) -> Option<Response> {
+    if shared.is_tls && peer.caller != Caller::Certified {
+        return Some(reply::empty(StatusCode::UNAUTHORIZED));
     }
-}
-
-fn is_known(shared: &Shared, request: &Request) -> bool {
-    !shared.is_tls || peer(request).is_some_and(|peer| peer.certificate().is_some())
-}
-
-fn peer(request: &Request) -> Option<&Peer> {
-    request.extensions().get::<Peer>()
+    let refusal = is_private.then(|| shared.access.check(peer, headers).err())?;
+    refusal.map(IntoResponse::into_response)
 }
 
 async fn healthz(State(shared): SharedState, method: Method) -> Response {
@@ -74,7 +64,10 @@ async fn version(State(shared): SharedState, method: Method) -> Response {
     }
 }
 
-async fn metrics(State(shared): SharedState) -> Response {
+async fn metrics(State(shared): SharedState, Extension(peer): Client, headers: HeaderMap) -> Response {
+    if let Some(refusal) = refusal(&shared, &peer, &headers, shared.program.has_balances()) {
+        return refusal;
+    }
     let Some(exposition) = shared.exposition.get().map(Arc::clone) else {
         return no_such_path();
     };
@@ -87,16 +80,23 @@ async fn metrics(State(shared): SharedState) -> Response {
     }
 }
 
-async fn logspec(State(shared): SharedState, method: Method, request: Request) -> Response {
+async fn logspec(
+    State(shared): SharedState,
+    Extension(peer): Client,
+    method: Method,
+    request: Request,
+) -> Response {
+    if let Some(refusal) = refusal(&shared, &peer, request.headers(), method == Method::PUT) {
+        return refusal;
+    }
     match method {
         Method::GET => reply::spec(&shared.loggers.spec()),
-        Method::PUT => set_logspec(&shared, request).await,
+        Method::PUT => set_logspec(&shared, peer.remote_addr, request).await,
         other => reply::bad_request(&reply::wrong_method(&other)),
     }
 }
 
-async fn set_logspec(shared: &Shared, request: Request) -> Response {
-    let who = peer(&request).map_or_else(|| "unknown".to_owned(), |peer| peer.remote_addr.to_string());
+async fn set_logspec(shared: &Shared, who: SocketAddr, request: Request) -> Response {
     let reading = axum::body::to_bytes(request.into_body(), SPEC_BYTES_MAX);
     let body = match tokio::time::timeout(BODY_TIMEOUT, reading).await {
         Ok(Ok(body)) => body,
@@ -141,12 +141,17 @@ fn parse_spec(body: &Bytes) -> Result<String, String> {
     }
 }
 
-async fn readyz(State(shared): SharedState, method: Method, request: Request) -> Response {
+async fn readyz(
+    State(shared): SharedState,
+    Extension(peer): Client,
+    method: Method,
+    request: Request,
+) -> Response {
     if method != Method::GET {
         return reply::empty(StatusCode::METHOD_NOT_ALLOWED);
     }
     let query = request.uri().query().unwrap_or_default().to_owned();
-    let is_known = is_known(&shared, &request);
+    let is_known = refusal(&shared, &peer, request.headers(), shared.program.has_balances()).is_none();
     Arc::clone(&shared.program).ready(query, is_known).await
 }
 

@@ -195,7 +195,7 @@ impl Acceptor {
         match tokio::time::timeout(self.handshake_timeout, handshake).await {
             Ok(Ok(stream)) => {
                 let organisation = tls.organisation(&stream);
-                Connection::tls(stream, organisation).map_err(HandshakeError::Failed)
+                Connection::tls(stream, tls.clients, organisation).map_err(HandshakeError::Failed)
             }
             Ok(Err(error)) => Err(HandshakeError::Failed(error)),
             Err(_) => Err(HandshakeError::TooSlow(self.handshake_timeout)),

@@ -13,6 +13,8 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::server::TlsStream;
 
+use super::ClientCertificates;
+use crate::access::Caller;
 use crate::window::ReceiveWindow;
 
 /// An accepted connection, after the handshake.
@@ -42,8 +44,9 @@ enum Stream {
 #[derive(Clone, Debug)]
 pub struct Peer {
     pub remote_addr: SocketAddr,
+    pub caller: Caller,
     /// The client's certificate chain in DER, empty if it presented none. Only some listeners verify it
-    /// ([`ClientCertificates`](super::ClientCertificates)).
+    /// ([`ClientCertificates`]).
     pub certificates: Arc<[CertificateDer<'static>]>,
     /// Identifies the client's organisation for quotas. Set only by acceptors that
     /// [identify organisations](super::Acceptor::identifying_organisations), for clients with a certificate.
@@ -63,6 +66,7 @@ impl Connection {
     pub(super) fn plain(stream: TcpStream) -> io::Result<Self> {
         let peer = Peer {
             remote_addr: remote_addr(&stream)?,
+            caller: Caller::from_socket(&stream),
             certificates: Arc::from([]),
             organisation: None,
             session: None,
@@ -75,13 +79,23 @@ impl Connection {
         })
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>, organisation: Option<[u8; 32]>) -> io::Result<Self> {
+    pub(super) fn tls(
+        stream: TlsStream<TcpStream>,
+        clients: ClientCertificates,
+        organisation: Option<[u8; 32]>,
+    ) -> io::Result<Self> {
         let (tcp, session) = stream.get_ref();
         let remote_addr = remote_addr(tcp)?;
         let certificates = Arc::from(session.peer_certificates().unwrap_or_default());
+        let caller = if session.peer_certificates().is_some() && clients != ClientCertificates::Unverified {
+            Caller::Certified
+        } else {
+            Caller::from_socket(tcp)
+        };
         let stream = SharedStream::new(stream);
         let peer = Peer {
             remote_addr,
+            caller,
             certificates,
             organisation,
             session: Some(stream.session()),

@@ -89,6 +89,11 @@ async fn grpc_listener_accepts_and_exposes_any_certificate() {
             .expect("any certificate is fine");
         let peer = server.peers.recv().await.expect("a peer");
         assert_eq!(peer.certificate(), Some(pair.der().as_ref()));
+        assert_ne!(
+            peer.caller,
+            crate::access::Caller::Certified,
+            "it was not verified"
+        );
     }
 }
 

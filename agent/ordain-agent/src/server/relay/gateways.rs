@@ -125,12 +125,17 @@ impl Gateways {
         let known = self.running.lock().get(&service).and_then(|known| known.address);
         if let Some(address) = known {
             return Err(format!(
-                "a gateway for {service} is already running at http://{address}"
+                "a gateway for {service} is already running at {}",
+                self.url(address)
             ));
         }
         self.end(&service).await;
         let relays = self.start(gateway.settings, gateway.stake, gateway.asset)?;
-        let served = relays.serve(&ListenerSettings::new(gateway.listen)).await;
+        let listener = ListenerSettings {
+            tls: self.config.gateway_tls.clone(),
+            ..ListenerSettings::new(gateway.listen)
+        };
+        let served = relays.serve(&listener).await;
         match served {
             Ok(address) => {
                 self.insert(service, relays, Some(address));
@@ -141,6 +146,15 @@ impl Gateways {
                 Err(error.to_string())
             }
         }
+    }
+
+    pub(super) fn url(&self, address: SocketAddr) -> String {
+        let scheme = if self.config.gateway_tls.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        format!("{scheme}://{address}")
     }
 
     /// Starts a gateway that stops when the returned guard is dropped, or if the caller is cancelled first.

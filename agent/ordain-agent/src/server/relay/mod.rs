@@ -93,7 +93,9 @@ impl Relay {
         if let Some(gateway) = &config.gateway {
             let service = &gateway.settings.service;
             match gateways.open(gateway.clone()).await {
-                Ok(address) => tracing::info!("serving {service} to applications at http://{address}"),
+                Ok(address) => {
+                    tracing::info!("serving {service} to applications at {}", gateways.url(address));
+                }
                 Err(reason) => errors.push(format!("cannot start the gateway for {service}: {reason}")),
             }
         }

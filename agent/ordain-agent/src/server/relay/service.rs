@@ -196,7 +196,7 @@ impl Relay for Service {
         let opened = gateways.open_while_held(gateway).await;
         let (address, guard) = opened.map_err(failed)?;
         let running = RunGatewayResponse {
-            url: format!("http://{address}"),
+            url: gateways.url(address),
         };
         // The gateway runs until the caller cancels the call.
         let holding = async move {
@@ -274,7 +274,7 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
     let listen = Listen::parse(text).filter(Listen::is_loopback).ok_or_else(|| {
         invalid(format!(
             "invalid listen address '{text}': expected a loopback address such as 127.0.0.1:9055, because \
-             anyone who can reach a gateway can spend the account's funds"
+             a gateway serves only this machine"
         ))
     })?;
     let account = |text: &String| {
@@ -338,7 +338,7 @@ mod tests {
             });
             let refused = refused.unwrap_err();
             assert!(
-                refused.message().contains("can spend the account's funds"),
+                refused.message().contains("a gateway serves only this machine"),
                 "{refused}"
             );
         }

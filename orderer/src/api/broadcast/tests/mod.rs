@@ -165,6 +165,7 @@ fn peer() -> Peer {
         certificates: Arc::from([]),
         organisation: None,
         session: None,
+        caller: http_server::access::Caller::Remote,
         window: http_server::window::ReceiveWindow::default(),
     }
 }

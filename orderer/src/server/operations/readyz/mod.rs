@@ -35,6 +35,10 @@ impl Program for NodeProgram {
         }
     }
 
+    fn has_balances(&self) -> bool {
+        false
+    }
+
     fn ready(self: Arc<Self>, query: String, is_known: bool) -> BoxFuture<'static, Response> {
         async move {
             let query = match ReadyzQuery::parse(&query) {

@@ -1,4 +1,3 @@
-use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 
@@ -9,10 +8,11 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use logging::spec::Spec;
 use parking_lot::Mutex;
-use rustls::pki_types::CertificateDer;
+use settings::Listen;
 use tower::ServiceExt as _;
 
 use super::*;
+use crate::access::Access;
 use crate::operations::health::Health;
 use crate::operations::{Exposition, Loggers, Program, Version};
 
@@ -31,7 +31,9 @@ impl Loggers for StubLoggers {
 }
 
 /// A program that is never ready and returns details only to authenticated clients.
-struct Unready;
+struct Unready {
+    has_balances: bool,
+}
 
 impl Program for Unready {
     fn version(&self) -> Version {
@@ -39,6 +41,10 @@ impl Program for Unready {
             version: "1.2.3",
             commit: "abc",
         }
+    }
+
+    fn has_balances(&self) -> bool {
+        self.has_balances
     }
 
     fn ready(self: Arc<Self>, query: String, is_known: bool) -> BoxFuture<'static, Response> {
@@ -56,6 +62,8 @@ impl Program for Unready {
 struct Fixture {
     router: Router,
     shared: Arc<Shared>,
+    /// The caller of requests without a certificate.
+    caller: Caller,
 }
 
 struct TestResponse {
@@ -66,12 +74,17 @@ struct TestResponse {
 
 impl Fixture {
     fn new(is_tls: bool, exposition: Option<Exposition>) -> Self {
+        Self::with_program(is_tls, exposition, Unready { has_balances: false })
+    }
+
+    fn with_program(is_tls: bool, exposition: Option<Exposition>, program: Unready) -> Self {
         let shared = Shared {
             is_tls,
+            access: Access::new("Operations.TLS", &Listen::parse(":0").unwrap()),
             health: Health::watch_runtime(),
             is_stopping: AtomicBool::new(false),
             task_failure: OnceLock::new(),
-            program: Arc::new(Unready),
+            program: Arc::new(program),
             loggers: Arc::new(StubLoggers(Mutex::new(Spec::parse("").unwrap()))),
             exposition: OnceLock::new(),
         };
@@ -82,6 +95,7 @@ impl Fixture {
         Self {
             router: router(Arc::clone(&shared)),
             shared,
+            caller: Caller::Owner,
         }
     }
 
@@ -92,20 +106,15 @@ impl Fixture {
         body: &str,
         certificates: &[&'static [u8]],
     ) -> TestResponse {
-        let peer = Peer {
-            remote_addr: SocketAddr::from(([127, 0, 0, 1], 1)),
-            certificates: certificates
-                .iter()
-                .map(|der| CertificateDer::from(*der))
-                .collect(),
-            organisation: None,
-            session: None,
-            window: crate::window::ReceiveWindow::default(),
+        let caller = if certificates.is_empty() {
+            self.caller.clone()
+        } else {
+            Caller::Certified
         };
         let request = Request::builder()
             .method(method)
             .uri(path)
-            .extension(peer)
+            .extension(peer(caller))
             .body(Body::from(body.to_owned()))
             .unwrap();
         let reply = self.router.clone().oneshot(request).await.unwrap();
@@ -126,6 +135,21 @@ impl Fixture {
         let response = self.request(method, path, body, &[]).await;
         (response.status, response.body)
     }
+}
+
+fn peer(caller: Caller) -> Peer {
+    Peer {
+        remote_addr: SocketAddr::from(([127, 0, 0, 1], 1)),
+        caller,
+        certificates: [].into(),
+        organisation: None,
+        session: None,
+        window: crate::window::ReceiveWindow::default(),
+    }
+}
+
+fn put_logspec() -> http::request::Builder {
+    Request::put("/logspec").extension(peer(Caller::Owner))
 }
 
 fn response(status: u16, body: &str) -> (u16, String) {
@@ -227,10 +251,10 @@ async fn invalid_logging_spec_is_rejected_and_old_spec_kept() {
 
 #[tokio::test]
 async fn oversized_logging_spec_is_refused_with_the_limit() {
-    let request = Request::builder().method("PUT").uri("/logspec");
+    let request = put_logspec();
     let request = request.body(Body::from(" ".repeat(65_537))).unwrap();
     let fixture = Fixture::new(false, None);
-    let largest = Request::put("/logspec").body(Body::from(" ".repeat(65_536 - 15) + r#"{"spec":"warn"}"#));
+    let largest = put_logspec().body(Body::from(" ".repeat(65_536 - 15) + r#"{"spec":"warn"}"#));
     assert_eq!(
         fixture
             .router
@@ -250,7 +274,7 @@ async fn oversized_logging_spec_is_refused_with_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn stalled_logging_spec_body_times_out() {
     let never = futures::stream::pending::<Result<Bytes, std::io::Error>>();
-    let request = Request::builder().method("PUT").uri("/logspec");
+    let request = put_logspec();
     let request = request.body(Body::from_stream(never)).unwrap();
     let fixture = Fixture::new(false, None);
     let reply = fixture.router.oneshot(request).await.unwrap();
@@ -312,4 +336,31 @@ async fn failed_background_task_fails_healthz_during_shutdown() {
         body.contains(r#""component":"repair""#) && !body.contains("secret"),
         "{body}"
     );
+}
+
+#[tokio::test]
+async fn other_callers_change_nothing_and_read_no_balances() {
+    for caller in [Caller::OtherUser, Caller::Remote, Caller::Unknown(String::new())] {
+        for (has_balances, metrics, details) in [(false, 200, 503), (true, 403, 401)] {
+            let exposition: Exposition = Arc::new(|| ("text/plain", Bytes::new()));
+            let mut fixture = Fixture::with_program(false, Some(exposition), Unready { has_balances });
+            assert_eq!(fixture.plain("GET", "/metrics", "").await.0, 200);
+            fixture.caller = caller.clone();
+            let (status, body) = fixture.plain("PUT", "/logspec", r#"{"spec":"fatal"}"#).await;
+            assert!(
+                status == 403 && body.contains("mutual TLS in Operations.TLS"),
+                "{body}"
+            );
+            assert_eq!(fixture.shared.loggers.spec(), "info");
+            for (path, expected) in [
+                ("/healthz", 200),
+                ("/version", 200),
+                ("/readyz", 503),
+                ("/readyz?verbose", details),
+                ("/metrics", metrics),
+            ] {
+                assert_eq!(fixture.plain("GET", path, "").await.0, expected, "{path}");
+            }
+        }
+    }
 }

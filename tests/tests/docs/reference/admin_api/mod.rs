@@ -82,10 +82,16 @@ impl Operation {
             success["content"] = json!({"application/octet-stream": {"schema": binary()}});
         }
         let error = |cause: &str| json!({"description": cause, "content": json_content("Error")});
-        let mut responses = json!({"default": error("An invalid request or an internal error.")});
+        let mut responses = json!({
+            "default": error("An invalid request or an internal error."),
+            "403": error("The client is another user without a certificate, or a web page of another origin."),
+            "503": error("`ChannelParticipation.Enabled` is false."),
+        });
         responses[self.status.to_string()] = success;
         for (status, cause) in &self.errors {
-            responses[status] = error(cause);
+            let general = responses[status]["description"].as_str();
+            let cause = general.map_or_else(|| cause.clone(), |general| format!("{cause} Or: {general}"));
+            responses[status] = error(&cause);
         }
         responses
     }
