@@ -27,10 +27,12 @@ COPY packaging/agent.yaml /etc/ordain/agent.yaml
 COPY --from=toolchain /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # Like Fabric's image, this one runs as root so that it can read mounted keys. Any other user that can read them also works
 # (`user:` in a compose file, `--user`) and can write here. The node's files are accessible only to its user.
-RUN install --directory --mode=1777 /var/hyperledger/production/orderer /var/lib/ordain-agent
+# The listen address is in the file and not in a variable, so that a mounted file decides.
+RUN install --directory --mode=1777 /var/hyperledger/production/orderer /var/lib/ordain-agent \
+    && sed -i 's/^  ListenAddress: 127.0.0.1$/  ListenAddress: 0.0.0.0/' /etc/hyperledger/fabric/orderer.yaml
 
 ENV FABRIC_CFG_PATH=/etc/hyperledger/fabric \
-    ORDERER_GENERAL_LISTENADDRESS=0.0.0.0 \
+    ORDAIN_CONTAINER=true \
     ORDAIN_AGENT_FOLDER=/var/lib/ordain-agent
 WORKDIR /etc/hyperledger/fabric
 # 7050: clients and orderers. 9052: other members' agents. By default, other listeners are reachable only inside the container.

@@ -44,7 +44,7 @@ def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | 
 
 
 class Image:
-    """The variables, volumes and command of a target of the Dockerfile; by default, of the last one."""
+    """The variables, settings file, volumes and command of a target of the Dockerfile; by default, of the last one."""
 
     def __init__(self, target: str | None = None) -> None:
         text = (PACKAGING / "Dockerfile").read_text().replace("\\\n", " ")
@@ -58,6 +58,8 @@ class Image:
             return [word for line in stages[target] if line.startswith(instruction) for word in line.split()[1:]]
 
         self.env = dict(word.split("=", 1) for word in words("ENV "))
+        (script,) = re.findall(r"sed -i '(.*)' /etc/hyperledger/fabric/orderer.yaml", "\n".join(stages[target]))
+        self.settings = run("sed", script, PACKAGING / "orderer.yaml").stdout
         self.volumes = words("VOLUME ")
         self.command = [word.strip('[]",') for word in words("ENTRYPOINT ") + words("CMD ")]
 
@@ -70,7 +72,7 @@ class Container:
         self.host = host
         self.image = Image()
         self.env: dict[str, str] = {}
-        self.files = {"/etc/hyperledger/fabric/orderer.yaml": (PACKAGING / "orderer.yaml").read_text()}
+        self.files = {"/etc/hyperledger/fabric/orderer.yaml": self.image.settings}
         self.volumes: list[str] = []
         self.log = root.with_suffix(".log")
         self.process: subprocess.Popen[bytes] | None = None

@@ -70,15 +70,20 @@ class Objects(unittest.TestCase):
         keys = ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]
         self.assertEqual(spread, {key: {"matchLabels": SELECTOR} for key in keys})
 
-    def test_list_of_administrators_replaces_the_tls_ca(self) -> None:
-        listed = render("--set=secrets.identity.admins=admins.crt")
-        for objects, name in ((self.default, "ca.crt"), (listed, "admins.crt")):
+    def test_admin_listener_admits_only_the_listed_administrators(self) -> None:
+        reused, renamed = (render(f"--set=secrets.identity.admins={value}") for value in ("", "staff.pem"))
+        for objects, entry in ((self.default, "admins.crt"), (reused, "admins.crt"), (renamed, "staff.pem")):
             pod = pod_of(objects["StatefulSet/ordain"])
-            setting = {"name": "ORDERER_ADMIN_TLS_CLIENTROOTCAS", "value": f"[/etc/ordain/$(POD)/tls/{name}]"}
+            setting = {"name": "ORDERER_ADMIN_TLS_CLIENTROOTCAS", "value": "[/etc/ordain/$(POD)/tls/admins.crt]"}
             self.assertIn(setting, pod["containers"][0]["env"])
             (keys,) = (volume for volume in pod["volumes"] if volume["name"] == "keys")
             items = [item for source in keys["projected"]["sources"] for item in source["secret"]["items"]]
-            self.assertIn({"key": name, "path": f"ordain-0/tls/{name}"}, items)
+            self.assertIn({"key": entry, "path": "ordain-0/tls/admins.crt"}, items)
+
+    def test_external_services_publish_only_the_client_port(self) -> None:
+        for kind, ports in (("ClusterIP", [7050, 7053, 7054]), ("NodePort", [7050]), ("LoadBalancer", [7050])):
+            service = render(f"--set=service.type={kind}")["Service/ordain-0"]
+            self.assertEqual([port["port"] for port in service["spec"]["ports"]], ports)
 
     def test_numbers_in_settings_have_no_exponent(self) -> None:
         env = pod_of(self.full["StatefulSet/ordain"])["containers"][0]["env"]
@@ -135,6 +140,7 @@ class Nodes(NetworkTest):
             secrets[f"ordain-{index}"] = {
                 "cert.pem": self.pem(index, "msp/signcerts/*"),
                 "key.pem": self.pem(index, "msp/keystore/*"),
+                "admins.crt": self.pem(index, "tls/admins.crt"),
                 "ca.crt": ca,
                 "server.crt": certificate,
                 "server.key": key,

@@ -105,6 +105,16 @@ class DeploymentTools(NetworkTest):
         self.order("after")
         self.wait_for(lambda: "before" in self.ordain("deliver", "--format", "table").stdout, "the earlier block")
 
+    def test_settings_file_decides_the_listen_address(self) -> None:
+        def listen_address() -> str:
+            self.node.create()
+            lines = self.node.execute("orderer", "config", "check").stdout.splitlines()
+            return next(line for line in lines if "General.ListenAddress" in line)
+
+        self.assertIn(self.node.host, listen_address())
+        self.node.files["/etc/hyperledger/fabric/orderer.yaml"] = "General: {ListenAddress: localhost}"
+        self.assertIn("localhost", listen_address())
+
     def test_test_network_keeps_volume_of_earlier_image(self) -> None:
         self.configure_compose()
         self.node.volumes = [LEDGER]

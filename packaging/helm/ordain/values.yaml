@@ -37,8 +37,8 @@ secrets:
     certificate: cert.pem
     # May be absent if the key is in an HSM.
     key: key.pem
-    # The clients of the admin listener, such as admins.crt. If empty, it admits every certificate of the TLS CA.
-    admins: ""
+    # The TLS certificates of the administrators and of the node. The admin listener admits only these.
+    admins: admins.crt
   tls:
     # For cert-manager: -tls, tls.crt, tls.key.
     suffix: ""
@@ -85,7 +85,7 @@ resources:
 
 # Each node has its own Service, because clients select nodes themselves.
 service:
-  # Use LoadBalancer or NodePort for clients outside the cluster.
+  # Use LoadBalancer or NodePort for clients outside the cluster. These types publish only the client port.
   type: ClusterIP
   annotations: {}
 

@@ -100,9 +100,7 @@ volumeMounts:
           items:
             - { key: {{ dig "identity" "certificate" "cert.pem" $secrets | quote }}, path: {{ $pod }}/msp/signcerts/cert.pem }
             - { key: {{ dig "identity" "key" "key.pem" $secrets | quote }}, path: {{ $pod }}/msp/keystore/key.pem }
-            {{- with dig "identity" "admins" "" $secrets }}
-            - { key: {{ quote . }}, path: {{ $pod }}/tls/admins.crt }
-            {{- end }}
+            - { key: {{ include "ordain.admins" $ | quote }}, path: {{ $pod }}/tls/admins.crt }
       - secret:
           name: {{ $pod }}{{ dig "tls" "suffix" "" $secrets }}
           optional: true

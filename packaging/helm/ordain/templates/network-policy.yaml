@@ -1,4 +1,4 @@
-# Any client that reaches the operations listener can read metrics and change log levels. The other listeners require
+# Any client that reaches the operations listener can read metrics and channel names. The other listeners require
 # certificates.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -30,8 +30,8 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ $name }}-{{ . }}
   ports:
     - { name: grpc, port: 7050, targetPort: grpc }
-    - { name: admin, port: 7053, targetPort: admin }
     {{- if eq $.Values.service.type "ClusterIP" }}
+    - { name: admin, port: 7053, targetPort: admin }
     - { name: operations, port: 7054, targetPort: operations }
     {{- end }}
 {{- end }}

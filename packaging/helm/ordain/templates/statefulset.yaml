@@ -1,3 +1,4 @@
+{{- include "ordain.requireAdmins" . }}
 {{- $name := .Release.Name }}
 apiVersion: apps/v1
 kind: StatefulSet
