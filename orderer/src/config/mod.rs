@@ -281,7 +281,9 @@ impl Config {
             .warnings
             .extend(locate::location_warning(file, environment));
         // The image sets this variable. Only its own settings file has an address that is reachable from outside.
-        if environment.get("ORDAIN_CONTAINER").is_some() && !values.is_set("General.ListenAddress") {
+        if environment.get("ORDAIN_CONTAINER").is_some()
+            && values.origin("General.ListenAddress") == Origin::Default
+        {
             let warning = "General.ListenAddress is not set, so the node listens only on the container's loopback \
                  address; to accept other clients, set it to 0.0.0.0";
             config.warnings.push(warning.to_owned());

@@ -124,7 +124,7 @@ fn non_loopback_api_requires_mutual_tls() {
     let report = problems(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientAuthRequired: false}}}}"
     ));
-    assert!(report.contains("spend the account's funds"), "{report}");
+    assert!(report.contains("only with mutual TLS"), "{report}");
     let config = parse(&format!(
         "API: {{{address}, TLS: {{{pair}, ClientRootCAs: [ca]}}}}"
     ));

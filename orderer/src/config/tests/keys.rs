@@ -91,6 +91,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("Admin.TLS.ClientAuthRequired", "false"),
     ("Admin.TLS.ClientRootCAs", "[]"),
     ("Admin.TLS.TLSHandshakeTimeShift", "0s"),
+    ("ChannelParticipation.Enabled", "true"),
     ("ChannelParticipation.MaxRequestBodySize", "104857600"),
     ("Consensus.WALDir", "\"/etc/node/etcdraft/wal\""),
     ("Consensus.SnapDir", "\"/etc/node/etcdraft/snapshot\""),
