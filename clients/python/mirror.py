@@ -6,18 +6,24 @@ from contextlib import closing
 
 from ordain_client import Client
 
+# Anyone can copy an ID. A transaction without a valid signer has no msp_id, and only excludes others with its data.
+SCHEMA = """
+CREATE TABLE IF NOT EXISTS transactions
+    (id INTEGER PRIMARY KEY, position TEXT, block INTEGER, tx_id TEXT, msp_id TEXT, data BLOB);
+CREATE UNIQUE INDEX IF NOT EXISTS signed ON transactions (tx_id, msp_id) WHERE msp_id != '';
+CREATE UNIQUE INDEX IF NOT EXISTS unsigned ON transactions (tx_id, data) WHERE msp_id = '';
+"""
+
 
 def main(connection_file: str, path: str) -> None:
     with Client(connection_file) as client, closing(sqlite3.connect(path)) as database:
-        database.execute(
-            "CREATE TABLE IF NOT EXISTS transactions"
-            " (id INTEGER PRIMARY KEY, position TEXT UNIQUE, block INTEGER, msp_id TEXT, data BLOB)"
-        )
+        database.executescript(SCHEMA)
         last = database.execute("SELECT position FROM transactions ORDER BY id DESC LIMIT 1").fetchone()
-        for transaction in client.follow(last[0] if last else 0):
-            row = (transaction.position, transaction.block, transaction.msp_id, transaction.data)
+        # The indexes reject repeats of any age, so the client need not look for them.
+        for one in client.follow(last[0] if last else 0, drop_repeats=False):
+            row = (one.position, one.block, one.tx_id, one.msp_id, one.data)
             with database:  # commits the data and the position together
-                database.execute("INSERT INTO transactions VALUES (NULL, ?, ?, ?, ?)", row)
+                database.execute("INSERT OR IGNORE INTO transactions VALUES (NULL, ?, ?, ?, ?, ?)", row)
 
 
 if __name__ == "__main__":

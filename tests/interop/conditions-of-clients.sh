@@ -8,7 +8,7 @@ NODE_PATH=$(dirname "$(lib/build.sh node)")/node_modules
 INTEROP_SDK=$(dirname "$(lib/build.sh rust)")/conditions
 export NODE_PATH INTEROP_SDK
 
-raft=(no_channel maintenance expired cancelled positions saved_restored follower_killed follower_restored)
+raft=(no_channel maintenance expired cancelled positions saved_restored follower_killed follower_restored follower_replayed)
 bft=(closed_connection saved_revoked follower_restored)
 [[ -z ${INTEROP_ALL_CONDITIONS:-} ]] || raft=() bft=()
 works "failover on Raft" "$python" -B lib/conditions/failover.py etcdraft

@@ -6,7 +6,7 @@ const { ConfigFile } = require('./config-file.js');
 const { faultyMax } = require('./config.js');
 const { Deadline, PAUSE, logFailure } = require('./deadline.js');
 const { Discovery } = require('./discovery.js');
-const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
 const { Block, Status } = require('./messages.js');
 const { CONNECT, IdleError, SILENCE, seek } = require('./orderer.js');
@@ -16,6 +16,7 @@ const { Trust } = require('./trust.js');
 /**
  * @typedef {object} ReadOptions
  * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
+ * @property {boolean} [untilPruned] Whether to end at a block that an orderer has pruned and no other delivers.
  * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
  */
 
@@ -121,7 +122,7 @@ class Chain {
    * @param {ReadOptions} [options]
    * @returns {AsyncGenerator<Block, void>}
    */
-  async *blocks(number, until, patience, { mustExist, signal } = {}) {
+  async *blocks(number, until, patience, { mustExist, untilPruned, signal } = {}) {
     /** @type {Block | undefined} */
     let previous;
     let config;
@@ -155,6 +156,7 @@ class Chain {
           if (number === until) return;
         }
       } catch (error) {
+        if (untilPruned && error instanceof ClientError && isNotFound(error.cause)) return;
         if (error instanceof RefusedError && (await this.discovery.hasRenewed(signer))) continue;
         if (!(error instanceof UnavailableError) || (!isWaiting && performance.now() - heard >= patience)) throw error;
         if (!isWaiting && loggedAt < heard && !signal?.aborted) {
@@ -224,8 +226,9 @@ class Chain {
     }
     const causes = [...errors.values()];
     const Kind = causes.every((error) => error instanceof RefusedError) ? RefusedError : UnavailableError;
-    const pruned = causes.some(isNotFound) ? ', which may be pruned' : '';
-    throw new Kind(`no orderer delivers block ${first}${pruned}: ${causes.map((error) => error.message).join('; ')}`);
+    const [cause, reasons] = [causes.find(isNotFound), causes.map((error) => error.message).join('; ')];
+    const message = `no orderer delivers block ${first}${cause ? ', which may be pruned' : ''}: ${reasons}`;
+    throw new Kind(message, cause && { cause });
   }
 
   /**

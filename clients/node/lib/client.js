@@ -5,21 +5,19 @@ const { inspect, types } = require('node:util');
 const { Call } = require('./call.js');
 const { Chain } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
-const { Cursor, parsePosition, positionLost } = require('./cursor.js');
-const { RefusedError, UntrustedError } = require('./errors.js');
-const { sha256 } = require('./messages.js');
+const { Cursor, formatPosition, keepWindow, parsePosition, positionLost, readRecords } = require('./cursor.js');
+const { ClosedError, RefusedError, UntrustedError } = require('./errors.js');
 const { fetchProof } = require('./prover.js');
+const { Repeats } = require('./repeats.js');
 const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
 const { stoppable } = require('./stoppable.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
 const { Window } = require('./window.js');
 
+/** @typedef {import('./cursor.js').Place} Place */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
-
-/** How many transaction IDs `dropRepeats` remembers. */
-const REPEATS_WINDOW = 200_000;
 
 class Client {
   #chain;
@@ -27,6 +25,8 @@ class Client {
   #patience;
   #submissions = new Window();
   #reads = new Window();
+  /** Lets a stream continue after an earlier one without reading the blocks before its position again. */
+  #lastWindow = new Repeats();
 
   /**
    * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -142,7 +142,7 @@ class Client {
   }
 
   /**
-   * Yields transactions in order and exactly once, from a block or after a `position` or cursor.
+   * Yields transactions in order, each once, from a block or after a `position` or cursor.
    *
    * Waits for new transactions. Throws PositionLostError if another block has replaced the position's block.
    *
@@ -152,8 +152,8 @@ class Client {
    * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
    * block below that height. If the client is closed earlier, it throws ClosedError.
    *
-   * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
-   * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
+   * A transaction that repeats one of the previous 200,000 is skipped, unless `dropRepeats` is false. They include the
+   * transactions before a position, which are read again, and before a cursor, which saves them.
    *
    * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
    * @param {number | string | Cursor} [start]
@@ -170,24 +170,56 @@ class Client {
   async *#follow(start, options, signal) {
     const untilType = options?.until === 'end' ? 'string' : 'number';
     checkOptions(options, { until: untilType, dropRepeats: 'boolean', signal: 'object' });
-    const [{ channel }, isNew] = [this.#chain.signer, options.dropRepeats ? repeatFilter() : () => true];
+    const { channel } = this.#chain.signer;
     const { first, place } = readStart(start, channel);
     if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
-    let config;
-    for await (const block of await this.#blocks(first, options.until, {
-      mustExist: typeof start === 'string',
-      signal,
-    })) {
+    const blocks = await this.#blocks(first, options.until, { mustExist: typeof start === 'string', signal });
+    let window;
+    for await (const { block, found } of this.#withTransactions(blocks)) {
       const isResumed = place?.block === block.number;
       if (isResumed && block.hash().toString('hex') !== place.hash) {
         throw positionLost(`block ${block.number} has another hash`);
       }
-      if (!config || block.isConfig()) config = this.#chain.trust.configOf(block);
-      for (const transaction of transactions(channel, block, config?.organisations)) {
+      try {
+        if (options.dropRepeats !== false) window ??= await this.#openWindow(start, place, signal);
+      } catch (error) {
+        if (error instanceof ClosedError && options.until === undefined) return;
+        throw error;
+      }
+      for (const transaction of found) {
         const { index } = transaction.place;
-        if (isNew(transaction, block) && (!isResumed || index > place.index)) yield transaction;
+        if (!window?.isRepeat(transaction, block) && (!isResumed || index > place.index)) yield transaction;
       }
     }
+  }
+
+  /** @param {AsyncIterable<import('./messages.js').Block>} blocks */
+  async *#withTransactions(blocks) {
+    let config;
+    for await (const block of blocks) {
+      if (!config || block.isConfig()) config = this.#chain.trust.configOf(block);
+      yield { block, found: transactions(this.#chain.signer.channel, block, config?.organisations) };
+    }
+  }
+
+  /** @param {number | string | Cursor} start @param {Place | undefined} place @param {AbortSignal} signal */
+  async #openWindow(start, place, signal) {
+    const cursor = start instanceof Cursor ? start : undefined;
+    const window = place ? await this.#windowAt(place, cursor, signal) : new Repeats();
+    if (cursor) keepWindow(cursor, window);
+    // A stream from a later block does not know the transactions before that block.
+    if (place || cursor || start === 0) this.#lastWindow = window;
+    return window;
+  }
+
+  /** @param {Place} place @param {Cursor | undefined} cursor @param {AbortSignal} signal */
+  async #windowAt(place, cursor, signal) {
+    /** @type {import('./repeats.js').Read} */
+    const read = (first, end) =>
+      this.#withTransactions(this.#chain.blocks(first, end, this.#patience, { untilPruned: true, signal }));
+    const position = formatPosition(place);
+    const saved = cursor && Repeats.at(position, readRecords(cursor));
+    return saved ?? Repeats.at(position, this.#lastWindow.records) ?? Repeats.before(place.block, read);
   }
 
   /** @param {number} first @param {FollowOptions['until']} until @param {import('./chain.js').ReadOptions} options */
@@ -213,19 +245,6 @@ class Client {
     const start = checkNumber('fromConfig', options.fromConfig ?? 0);
     return this.#read((deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline));
   }
-}
-
-/** @returns {(transaction: import('./transaction.js').Transaction, block: import('./messages.js').Block) => boolean} */
-function repeatFilter() {
-  const seen = new Set();
-  const oldest = seen.values();
-  return ({ txId, mspId, place }, { entries }) => {
-    // Anyone can copy an ID, so a transaction without a valid signer must not hide the real one.
-    const key = mspId ? txId : sha256(entries[place.index] ?? Buffer.alloc(0)).toString('base64');
-    const isNew = !seen.has(key);
-    if (seen.add(key).size > REPEATS_WINDOW) seen.delete(oldest.next().value);
-    return isNew;
-  };
 }
 
 /** @param {number | string | Cursor} start @param {string} channel */

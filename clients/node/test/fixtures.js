@@ -5,8 +5,8 @@ const { sign } = require('node:crypto');
 const { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
-const { Client } = require('../lib/index.js');
-const { Block, HeaderType, Message, encode } = require('../lib/messages.js');
+const { Client, RefusedError, UnavailableError } = require('../lib/index.js');
+const { Block, HeaderType, Message, encode, sha256 } = require('../lib/messages.js');
 const { ChannelConfig } = require('../lib/config.js');
 const { readConnectionFile } = require('../lib/connection-file.js');
 const { Deadline } = require('../lib/deadline.js');
@@ -102,7 +102,32 @@ function members(answers, isOld = false) {
   return { client: clientWith(answers.length), copies };
 }
 
+const NODE = 'orderers/o1.ord.vec.test/msp';
+
+function extended(blocks, entries, lastConfig = 0, signer = NODE) {
+  const header = { number: blocks.length, previousHash: blocks.at(-1).hash(), dataHash: sha256(...entries) };
+  return [...blocks, signed(altered(raft[1], { ...header, entries, lastConfig }), signer)];
+}
+
+/** A node with an empty chain is down. `alone` replaces its block in requests for only that block. */
+function serving(chains, alone) {
+  Orderer.prototype.ping = async () => {};
+  Orderer.prototype.deliver = function (request) {
+    const [blocks, seek] = [chains[this.address.at(-1)], new Message(request).message(1).message(2)];
+    if (!blocks.length) throw new UnavailableError('down');
+    const number = (at) => (at.all(1).length ? blocks.length - 1 : at.message(3).number(1));
+    const [first, last] = [seek.message(1), seek.message(2)].map(number);
+    if (!blocks[first] || blocks.slice(first, last + 1).includes(null))
+      throw new RefusedError('not found', { status: 404 });
+    return first === last && first === alone?.number ? [alone] : blocks.slice(first, last + 1);
+  };
+  return clientWith(chains.length, { channel: 'raft-three' }, 0);
+}
+
 module.exports = {
+  NODE,
+  extended,
+  serving,
   bft,
   raft,
   trust,

@@ -3,38 +3,17 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Cursor, PositionLostError, RefusedError, UnavailableError } = require('../lib/index.js');
-const { Message, sha256 } = require('../lib/messages.js');
-const { Orderer } = require('../lib/orderer.js');
-const { altered, clientWith, raft, signed } = require('./fixtures.js');
+const { Cursor, PositionLostError } = require('../lib/index.js');
+const { NODE, altered, extended, raft, serving } = require('./fixtures.js');
 
-const [NODE, ADMIN] = ['orderers/o1.ord.vec.test/msp', 'users/Admin@ord.vec.test/msp'];
+const ADMIN = 'users/Admin@ord.vec.test/msp';
 const [DATA, OPEN] = [raft[1].entries[0], raft[0].entries[0]];
 /** A config under which ADMIN can no longer sign blocks. */
 const CLOSED = Buffer.from(OPEN.toString('latin1').replaceAll('BlockValidation', 'BlockValidatioN'), 'latin1');
 
-function extended(blocks, entries, lastConfig = 0, signer = NODE) {
-  const header = { number: blocks.length, previousHash: blocks.at(-1).hash(), dataHash: sha256(...entries) };
-  return [...blocks, signed(altered(raft[1], { ...header, entries, lastConfig }), signer)];
-}
-
-/** A node with an empty chain is down. `alone` replaces its block in requests for only that block. */
-function serving(chains, alone) {
-  Orderer.prototype.ping = async () => {};
-  Orderer.prototype.deliver = function (request) {
-    const [blocks, seek] = [chains[this.address.at(-1)], new Message(request).message(1).message(2)];
-    if (!blocks.length) throw new UnavailableError('down');
-    const number = (at) => (at.all(1).length ? blocks.length - 1 : at.message(3).number(1));
-    const [first, last] = [seek.message(1), seek.message(2)].map(number);
-    if (!blocks[first]) throw new RefusedError('not found', { status: 404 });
-    return first === last && first === alone?.number ? [alone] : blocks.slice(first, last + 1);
-  };
-  return clientWith(chains.length, { channel: 'raft-three' }, 0);
-}
-
 async function positions(client, start = 0) {
   const found = [];
-  for await (const { position } of client.follow(start, { until: 'end' })) found.push(position);
+  for await (const { position } of client.follow(start, { until: 'end', dropRepeats: false })) found.push(position);
   return found;
 }
 

@@ -38,7 +38,7 @@ test('follow returns signer and time, and drops repeats', async (context) => {
   entries.unshift(encode({ 1: new Message(envelope).bytes(1), 2: 'forged' }));
   context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
   context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
-  for await (const transaction of client.follow(0, { dropRepeats: true })) found.push(transaction);
+  for await (const transaction of client.follow(0)) found.push(transaction);
   const forged = found.shift();
   assert.deepEqual([forged.mspId, forged.signer, forged.claimedMspId], ['', '', 'Org1MSP']);
   assert.equal(found.length, 1);

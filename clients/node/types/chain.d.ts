@@ -5,6 +5,10 @@ export type ReadOptions = {
      */
     mustExist?: boolean | undefined;
     /**
+     * Whether to end at a block that an orderer has pruned and no other delivers.
+     */
+    untilPruned?: boolean | undefined;
+    /**
      * Cancels the stream, and prevents further attempts.
      */
     signal?: AbortSignal | undefined;
@@ -44,7 +48,7 @@ export class Chain {
      * @param {ReadOptions} [options]
      * @returns {AsyncGenerator<Block, void>}
      */
-    blocks(number: number, until: number, patience: number, { mustExist, signal }?: ReadOptions): AsyncGenerator<Block, void>;
+    blocks(number: number, until: number, patience: number, { mustExist, untilPruned, signal }?: ReadOptions): AsyncGenerator<Block, void>;
     /**
      * Returns a verified block.
      * @param {number} number
@@ -56,6 +60,7 @@ export class Chain {
 /**
  * @typedef {object} ReadOptions
  * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
+ * @property {boolean} [untilPruned] Whether to end at a block that an orderer has pruned and no other delivers.
  * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
  */
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */

@@ -1,9 +1,13 @@
+export type Place = import("./cursor.js").Place;
 export type SignedTransaction = import("./transaction.js").SignedTransaction;
 export type FollowOptions = {
     until?: number | "end";
     dropRepeats?: boolean;
     signal?: AbortSignal;
 };
+/** @typedef {import('./cursor.js').Place} Place */
+/** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
+/** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
 export class Client {
     /**
      * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -43,7 +47,7 @@ export class Client {
         signal?: AbortSignal;
     }): Promise<import("./transaction.js").Receipt>;
     /**
-     * Yields transactions in order and exactly once, from a block or after a `position` or cursor.
+     * Yields transactions in order, each once, from a block or after a `position` or cursor.
      *
      * Waits for new transactions. Throws PositionLostError if another block has replaced the position's block.
      *
@@ -53,8 +57,8 @@ export class Client {
      * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
      * block below that height. If the client is closed earlier, it throws ClosedError.
      *
-     * `dropRepeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume from
-     * a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
+     * A transaction that repeats one of the previous 200,000 is skipped, unless `dropRepeats` is false. They include the
+     * transactions before a position, which are read again, and before a cursor, which saves them.
      *
      * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
      * @param {number | string | Cursor} [start]

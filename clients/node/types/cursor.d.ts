@@ -7,7 +7,11 @@ export type Place = {
     hash: string;
     index: number;
 };
-/** A file that stores the last transaction that an application processed. Compatible with the `sdk` crate. */
+/**
+ * A file that stores the last transaction that an application processed. Compatible with the `sdk` crate.
+ *
+ * A second file, with `.seen` added to the name, stores the recent transactions that `follow` must not repeat.
+ */
 export class Cursor {
     /**
      * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
@@ -29,8 +33,12 @@ export class Cursor {
 export function copyOwner(original: string, file: number): void;
 /** @param {Place} place */
 export function formatPosition({ channel, block, index, hash }: Place): string;
+/** @param {Cursor} cursor @param {import('./repeats.js').Repeats} window */
+export function keepWindow(cursor: Cursor, window: import("./repeats.js").Repeats): void;
 /** @param {string} text @param {string} channel @returns {Place} */
 export function parsePosition(text: string, channel: string): Place;
 /** @param {string} reason */
 export function positionLost(reason: string): PositionLostError;
+/** @param {Cursor} cursor */
+export function readRecords(cursor: Cursor): Buffer<ArrayBuffer>;
 import { PositionLostError } from "./errors.js";

@@ -60,7 +60,7 @@ class AsyncClient:
         return await self._client._proof_job(position, from_config).run_async()
 
     async def follow(
-        self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
+        self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = True
     ) -> AsyncGenerator[Transaction, None]:
         """Yields transactions as `Client.follow` does.
 
@@ -72,10 +72,12 @@ class AsyncClient:
             return
         # Closing a separate client stops the thread that waits for a block.
         with Client(self._file, patience=self._patience) as reader:
+            reader._last_window = self._client._last_window
             batches = reader._batches(start, until, drop_repeats)
             self._open.add(reader)
             try:
                 while (batch := await asyncio.wrap_future(spawn(lambda: next(batches, None)))) is not None:
+                    self._client._last_window = reader._last_window
                     for transaction in batch:
                         yield transaction
             finally:

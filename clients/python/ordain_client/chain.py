@@ -106,10 +106,13 @@ class Chain:
         with suppress(ClosedError):
             yield from self.blocks(number, FOR_EVER, patience, must_exist)
 
-    def blocks(self, number: int, until: int, patience: float, must_exist: bool = False) -> Iterator[Block]:
+    def blocks(
+        self, number: int, until: int, patience: float, must_exist: bool = False, until_pruned: bool = False
+    ) -> Iterator[Block]:
         """Yields every block from `number` to below `until`, or raises an error. Waits for blocks that are missing.
 
-        With `must_exist`, the wait for the first block ends after `patience`.
+        With `must_exist`, the wait for the first block ends after `patience`. With `until_pruned`, the iteration ends
+        at a block that an orderer has pruned and no other delivers.
         """
         previous: Block | None = None
         config: ChannelConfig | None = None
@@ -139,10 +142,14 @@ class Chain:
                     previous, number, heard = block, number + 1, time.monotonic()
                     if number == until:
                         return
-            except RefusedError:
+            except RefusedError as error:
+                if until_pruned and _is_not_found(error.__cause__):
+                    return
                 if not self.discovery.has_renewed(signer):
                     raise
             except UnavailableError as error:
+                if until_pruned and _is_not_found(error.__cause__):
+                    return
                 if isinstance(error, IdleError):
                     heard = time.monotonic()
                 elif not is_waiting and time.monotonic() - heard >= patience:
@@ -181,8 +188,11 @@ class Chain:
                     raise
                 errors[source] = error
         kind = RefusedError if all(isinstance(error, RefusedError) for error in errors.values()) else UnavailableError
-        pruned = ", which may be pruned" if any(map(_is_not_found, errors.values())) else ""
-        raise kind(f"no orderer delivers block {first}{pruned}: {'; '.join(map(str, errors.values()))}")
+        pruned = next(filter(_is_not_found, errors.values()), None)
+        reasons = "; ".join(map(str, errors.values()))
+        raise kind(
+            f"no orderer delivers block {first}{', which may be pruned' if pruned else ''}: {reasons}"
+        ) from pruned
 
     def _check(
         self, previous: Block | None, block: Block, number: int, source: Orderer, config: ChannelConfig | None = None
@@ -268,5 +278,5 @@ def _denies(result: object) -> bool:
     return isinstance(result, RefusedError) and not _is_not_found(result)
 
 
-def _is_not_found(error: ClientError) -> bool:
+def _is_not_found(error: object) -> bool:
     return isinstance(error, RefusedError) and error.status == Status.NOT_FOUND

@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import atexit
 import operator
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator
-from hashlib import sha256
 from pathlib import Path
 from typing import Literal, SupportsIndex, TypeVar
 
 from .call import Call
 from .chain import FOR_EVER, Chain
 from .connection_file import ConnectionFile
-from .cursor import Cursor, Place, parse_position, position_lost
+from .cursor import Cursor, Place, format_position, parse_position, position_lost
 from .deadline import Deadline
-from .errors import RefusedError, UntrustedError
+from .errors import ClosedError, RefusedError, UntrustedError
 from .loop import on_thread
 from .messages import Block
 from .prover import Proof, fetch_proof
+from .repeats import Repeats
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
 from .threads import PerProcess
@@ -26,9 +25,6 @@ from .transaction import Receipt, SignedTransaction, Transaction, transactions
 from .window import Job, Window
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
-
-REPEATS_WINDOW = 200_000
-"""How many transaction IDs `drop_repeats` remembers."""
 
 Result = TypeVar("Result")
 AnyClient = TypeVar("AnyClient", bound="Client")
@@ -59,6 +55,8 @@ class Client:
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
+        self._last_window = Repeats()
+        """Lets a stream continue after an earlier one without reading the blocks before its position again."""
         self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
         # gRPC can deadlock if a channel is still open when the interpreter shuts down.
         atexit.register(self.close)
@@ -137,9 +135,9 @@ class Client:
         return await self._submitter.submit(call)
 
     def follow(
-        self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = False
+        self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = True
     ) -> Iterator[Transaction]:
-        """Yields transactions in order and exactly once, from a block or after a `position` or cursor.
+        """Yields transactions in order, each once, from a block or after a `position` or cursor.
 
         Waits for new transactions. Raises PositionLostError if another block has replaced the position's block.
 
@@ -149,8 +147,8 @@ class Client:
         `until` is a height, or "end" for the channel's height when reading starts. The iteration then ends after the
         last block below that height. If the client is closed earlier, it raises ClosedError.
 
-        `drop_repeats` skips a transaction that repeats one of the last 200,000 that this call has read. After a resume
-        from a cursor, it remembers the transactions of the cursor's block, but none of earlier blocks.
+        A transaction that repeats one of the previous 200,000 is skipped, unless `drop_repeats` is false. They include
+        the transactions before a position, which are read again, and before a cursor, which saves them.
         """
         return (transaction for batch in self._batches(start, until, drop_repeats) for transaction in batch)
 
@@ -177,33 +175,64 @@ class Client:
         if until is not None and until != "end":
             until = _block_number(until, 'until, unless it is "end",')
         if isinstance(start, str):
-            place = parse_position(start, self._channel)
-            return self._read(place.block, place, until, drop_repeats, must_exist=True)
-        if isinstance(start, Cursor):
-            return self._read(start.place.block if start.place else 0, start.place, until, drop_repeats)
-        return self._read(_block_number(start, "start, unless it is a position or Cursor,"), None, until, drop_repeats)
+            place: Place | None = parse_position(start, self._channel)
+        elif isinstance(start, Cursor):
+            place = start.place
+        else:
+            first = _block_number(start, "start, unless it is a position or Cursor,")
+            return self._read(start, first, None, until, drop_repeats)
+        return self._read(start, place.block if place else 0, place, until, drop_repeats)
 
     def _read(
-        self, first: int, place: Place | None, until: Until, drop_repeats: bool, must_exist: bool = False
+        self, start: int | str | Cursor, first: int, place: Place | None, until: Until, drop_repeats: bool
     ) -> Iterator[list[Transaction]]:
         if place and place.channel != self._channel:
             raise UntrustedError(f"the cursor belongs to channel {place.channel}")
+        must_exist = isinstance(start, str)
         if until == "end":
             until = max(self.height(), first + 1 if must_exist else 0)
         if until is None:
             blocks = self._chain.follow(first, self._patience, must_exist)
         else:
             blocks = self._chain.blocks(first, until, self._patience, must_exist)
-        seen: OrderedDict[bytes, None] = OrderedDict()
-        config = None
-        for block in blocks:
+        window = None
+        for block, found in self._with_transactions(blocks):
             if place and block.number == place.block and block.hash().hex() != place.hash:
                 raise position_lost(f"block {block.number} has another hash")
+            if drop_repeats and not window:
+                try:
+                    window = self._open_window(start, place)
+                except ClosedError:
+                    if until is None:
+                        return
+                    raise
+            done = place.index if place and block.number == place.block else -1
+            yield [one for one in found if not (window and window.is_repeat(one, block)) and one.place.index > done]
+
+    def _with_transactions(self, blocks: Iterator[Block]) -> Iterator[tuple[Block, list[Transaction]]]:
+        config = None
+        for block in blocks:
             if not config or block.is_config():
                 config = self._chain.trust.config_of(block)
-            done = place.index if place and block.number == place.block else -1
-            found = transactions(self._channel, block, config.organisations if config else None)
-            yield [one for one in found if (not drop_repeats or _is_new(one, block, seen)) and one.place.index > done]
+            yield block, list(transactions(self._channel, block, config.organisations if config else None))
+
+    def _open_window(self, start: int | str | Cursor, place: Place | None) -> Repeats:
+        cursor = start if isinstance(start, Cursor) else None
+        window = self._window_at(place, cursor) if place else Repeats()
+        if cursor:
+            cursor._window = window
+        # A stream from a later block does not know the transactions before that block.
+        if place or cursor or start == 0:
+            self._last_window = window
+        return window
+
+    def _window_at(self, place: Place, cursor: Cursor | None) -> Repeats:
+        def read(first: int, end: int) -> Iterator[tuple[Block, list[Transaction]]]:
+            return self._with_transactions(self._chain.blocks(first, end, self._patience, until_pruned=True))
+
+        position = format_position(place)
+        saved = Repeats.at(position, cursor._read_records()) if cursor else None
+        return saved or Repeats.at(position, self._last_window.records) or Repeats.before(place.block, read)
 
 
 def _block_number(value: object, name: str) -> int:
@@ -212,13 +241,3 @@ def _block_number(value: object, name: str) -> int:
     if not 0 <= operator.index(value) < FOR_EVER:
         raise ValueError(f"{name} must be a number from 0, not {value}; height() returns the number of the next block")
     return operator.index(value)
-
-
-def _is_new(transaction: Transaction, block: Block, seen: OrderedDict[bytes, None]) -> bool:
-    # Anyone can copy an ID, so a transaction without a valid signer must not hide the real one.
-    key = sha256(transaction.tx_id.encode() if transaction.msp_id else block.entries[transaction.place.index]).digest()
-    is_new = key not in seen
-    seen[key] = None
-    if len(seen) > REPEATS_WINDOW:
-        seen.popitem(last=False)
-    return is_new

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .errors import FileError, PositionLostError
+from .repeats import KEPT_MAX, RECORD, WINDOW, Repeats, end_of
 
 if TYPE_CHECKING:
     from .transaction import Transaction
@@ -57,12 +58,50 @@ def copy_owner(original: Path, file: int) -> None:
         os.fchown(file, old.st_uid, old.st_gid)
 
 
+def _replace(path: Path, content: bytes | bytearray, original: Path) -> None:
+    """Durably replaces a file with one that has the owner of `original`."""
+    aside = path.with_name(path.name + ".new")
+    with aside.open("wb") as file:
+        file.write(content)
+        copy_owner(original, file.fileno())
+        file.flush()
+        os.fsync(file.fileno())
+    aside.replace(path)
+    # The rename is durable once the directory is synced.
+    with suppress(PermissionError):  # Windows cannot open a directory
+        folder = os.open(path.parent, os.O_RDONLY)
+        try:
+            os.fsync(folder)
+        finally:
+            os.close(folder)
+
+
+def _append(path: Path, last: bytes | bytearray, records: bytes | bytearray) -> bool:
+    """Durably appends to a file of records, unless it is full or does not end with the record `last`."""
+    # A file that is missing, or that another user has created, can still be replaced.
+    with suppress(FileNotFoundError, PermissionError), path.open("r+b") as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(size - RECORD, 0))
+        if size % RECORD == 0 and size + len(records) <= KEPT_MAX and file.read() == last:
+            file.write(records)
+            file.flush()
+            os.fsync(file.fileno())
+            return True
+    return False
+
+
 class Cursor:
-    """A file that stores the last transaction that an application processed. Compatible with the `sdk` crate."""
+    """A file that stores the last transaction that an application processed. Compatible with the `sdk` crate.
+
+    A second file, with `.seen` added to the name, stores the recent transactions that `follow` must not repeat.
+    """
 
     def __init__(self, path: str | Path) -> None:
         """Reads the file. If it does not exist, the cursor starts at the channel's first transaction."""
         self._path = Path(path)
+        self._seen = Path(f"{self._path}.seen")
+        self._window = Repeats()
+        """The window of the last stream that has started at this cursor."""
         self.place: Place | None = None
         try:
             fields = json.loads(self._path.read_text(encoding="utf-8"))
@@ -79,18 +118,22 @@ class Cursor:
         """Marks this transaction as processed. Blocks until the file is synced to disk."""
         if not isinstance(getattr(transaction, "place", None), Place):
             raise TypeError(f"a cursor saves a Transaction from follow(), not {type(transaction).__name__}")
-        aside = self._path.with_name(self._path.name + ".new")
-        with aside.open("w", encoding="utf-8") as file:
-            json.dump(asdict(transaction.place), file)
-            copy_owner(self._path, file.fileno())
-            file.flush()
-            os.fsync(file.fileno())
-        aside.replace(self._path)
-        # The rename is durable once the directory is synced.
-        with suppress(PermissionError):  # Windows cannot open a directory
-            folder = os.open(self._path.parent, os.O_RDONLY)
-            try:
-                os.fsync(folder)
-            finally:
-                os.close(folder)
+        # The window comes first, so that it includes the cursor's position after any crash.
+        self._save_window(format_position(transaction.place))
+        _replace(self._path, json.dumps(asdict(transaction.place)).encode(), self._path)
         self.place = transaction.place
+
+    def _save_window(self, position: str) -> None:
+        records = self._window.records
+        end, saved = end_of(records, position), end_of(records, format_position(self.place)) if self.place else 0
+        if end and not (0 < saved <= end and _append(self._seen, records[saved - RECORD : saved], records[saved:end])):
+            _replace(self._seen, records[max(end - WINDOW, 0) : end], self._path)
+
+    def _read_records(self) -> bytes:
+        try:
+            with self._seen.open("rb") as file:
+                return file.read(KEPT_MAX)
+        except FileNotFoundError:
+            return b""
+        except OSError as error:
+            raise FileError(f"cursor {self._seen}: {error!r}; to rebuild it from the channel, delete it") from error

@@ -38,7 +38,7 @@ def serving(*chains: list[Block], alone: Block | None = None) -> Iterator[Client
         if not blocks:
             raise UnavailableError("down")
         first, last = (len(blocks) - 1 if at.all(1) else at.message(3).number(1) for at in map(seek.message, (1, 2)))
-        if blocks[first] is MISSING:
+        if any(block is MISSING for block in blocks[first : last + 1]):
             raise RefusedError("not found", status=404)
         return iter([alone] if alone and first == last == alone.number else blocks[first : last + 1])
 
@@ -51,7 +51,7 @@ def serving(*chains: list[Block], alone: Block | None = None) -> Iterator[Client
 
 
 def positions(client: Client, start: int | str | Cursor = 0) -> list[str]:
-    return [transaction.position for transaction in client.follow(start, until="end")]
+    return [transaction.position for transaction in client.follow(start, until="end", drop_repeats=False)]
 
 
 class PositionTest(unittest.TestCase):

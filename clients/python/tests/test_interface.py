@@ -39,8 +39,8 @@ class InterfaceTest(unittest.TestCase):
                 patch.object(Chain, "follow", lambda *_: iter(blocks)),
                 patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
             ):
-                self.assertEqual(len(list(client.follow())), 3)
-                forged, only = client.follow(drop_repeats=True)
+                self.assertEqual(len(list(client.follow(drop_repeats=False))), 3)
+                forged, only = client.follow()
         self.assertEqual((forged.msp_id, forged.signer, forged.claimed_msp_id), ("", "", "Org1MSP"))
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)

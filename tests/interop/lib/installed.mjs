@@ -74,6 +74,8 @@ test('rejected envelopes fail no other call of their stream', async () => {
   const invalid = () => assert.rejects(client.submit({ ...forged }), RefusedError);
   const calls = Array.from({ length: 100 }, (_, number) => (number % 10 === 3 ? invalid() : client.submit('valid')));
   const [submitted, ordered] = [(await Promise.all(calls)).filter(Boolean), []];
-  for await (const { txId } of open('connection').follow(start, { until: 'end' })) ordered.push(txId);
+  for await (const { txId } of open('connection').follow(start, { until: 'end', dropRepeats: false })) {
+    ordered.push(txId);
+  }
   assert.deepEqual([submitted.length, submitted.sort()], [90, ordered.sort()]);
 });

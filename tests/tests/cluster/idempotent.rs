@@ -101,7 +101,8 @@ async fn assert_chain_is(cluster: &Cluster, mut receipts: Vec<Receipt>) {
     let mut transactions = client(cluster, 0)
         .follow(Start::Oldest)
         .await
-        .expect("transactions");
+        .expect("transactions")
+        .keep_repeats();
     for Receipt { tx_id, block, index } in receipts {
         let found = transactions
             .next()

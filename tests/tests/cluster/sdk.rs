@@ -44,7 +44,7 @@ async fn keep_submitting(client: Client, receipts: Receipts, stop: Arc<AtomicBoo
 async fn follow(connection: &Path, cursor: &Path, count: usize, seen: &mut Seen) {
     let client = Client::open(connection).expect("a client");
     let start = Start::from_cursor(cursor).expect("a cursor");
-    let mut transactions = client.follow(start).await.expect("transactions");
+    let mut transactions = client.follow(start).await.expect("transactions").keep_repeats();
     for _ in 0..count {
         let transaction = transactions.next().await.expect("a transaction");
         let transaction = transaction.expect("one more transaction");

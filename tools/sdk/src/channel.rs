@@ -201,6 +201,8 @@ impl Channel {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StaleReads {
     Allowed,
+    /// Also gives up a block that an orderer has pruned and no other delivers, without waiting for unavailable ones.
+    AllowedUntilPruned,
     Never,
 }
 
@@ -214,6 +216,8 @@ pub(crate) struct Rotation {
     best_effort: bool,
     /// Whether an orderer in this round responded but is not ordering the channel.
     has_idle: bool,
+    /// Whether an orderer lacked the block since the last success.
+    has_pruned: bool,
     /// Whether maintenance mode caused the last denial of read access.
     was_in_maintenance: bool,
     node: usize,
@@ -231,6 +235,7 @@ impl Rotation {
             stale_reads,
             best_effort: false,
             has_idle: false,
+            has_pruned: false,
             was_in_maintenance: false,
             node: channel.preferred.load(Ordering::Relaxed),
             failures: 0,
@@ -251,7 +256,7 @@ impl Rotation {
     /// Records a success, so that other requests start with this orderer.
     pub(crate) fn succeeded(&mut self, channel: &Channel) {
         channel.preferred.store(self.node, Ordering::Relaxed);
-        (self.failures, self.refusals, self.has_idle) = (0, 0, false);
+        (self.failures, self.refusals, self.has_idle, self.has_pruned) = (0, 0, false, false);
     }
 
     pub(crate) fn switch_to(&mut self, node: usize, best_effort: bool) {
@@ -274,11 +279,19 @@ impl Rotation {
         let is_refusal = matches!(error, NodeError::Refused { .. } | NodeError::Untrusted(_));
         self.refusals += usize::from(is_refusal);
         self.has_idle |= matches!(error, NodeError::NotOrdering(_));
+        self.has_pruned |=
+            matches!(error, NodeError::Refused { status, .. } if status == Status::NotFound as i32);
         *channel.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error.to_string();
         let is_round = self.failures.is_multiple_of(count);
         if is_round && self.may_query_idle() {
             (self.best_effort, self.has_idle, self.refusals) = (true, false, 0);
             return Ok(());
+        }
+        if is_round && self.has_pruned && self.stale_reads == StaleReads::AllowedUntilPruned {
+            return Err(Error::Refused {
+                status: Status::NotFound.as_str_name().to_owned(),
+                reason: "the block is pruned".to_owned(),
+            });
         }
         let is_permanent = is_round && self.refusals == count;
         if is_permanent || self.since.elapsed() >= channel.options.patience {
@@ -307,6 +320,6 @@ impl Rotation {
     }
 
     fn may_query_idle(&self) -> bool {
-        self.stale_reads == StaleReads::Allowed && self.has_idle && !self.best_effort
+        self.stale_reads != StaleReads::Never && self.has_idle && !self.best_effort
     }
 }

@@ -1,7 +1,9 @@
 //! An application's position in the chain, as a string or in a crash-safe file.
 
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::{fmt, io};
 
 use hex::FromHex as _;
 use protos::block::Hash;
@@ -9,7 +11,11 @@ use protos::{ChannelId, SealedBlock};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::atomic_file::AtomicFile;
+use crate::atomic_file::{AtomicFile, copy_owner};
+use crate::repeats::{self, KEPT_MAX, Record, Repeats};
+
+const RECORD_BYTES: u64 = size_of::<Record>() as u64;
+const SEEN_BYTES_MAX: u64 = KEPT_MAX as u64 * RECORD_BYTES;
 
 /// The last transaction that an application has processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +64,8 @@ impl fmt::Display for CursorPosition {
     }
 }
 
-/// The last transaction that an application has processed, and the file that records it, if any.
+/// The last transaction that an application has processed, and the file that records it, if any. A second file, with
+/// `.seen` added to the name, stores the recent transactions that a stream must not repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     path: Option<PathBuf>,
@@ -97,14 +104,43 @@ impl Cursor {
         self.position.as_ref()
     }
 
-    /// Saves `position` durably: writes a new file, syncs it, and renames it.
-    pub(crate) fn save(&mut self, position: Option<CursorPosition>) -> Result<(), Error> {
+    /// Returns the saved window, if it includes the cursor's position.
+    pub(crate) fn window(&self) -> Result<Option<Repeats>, Error> {
+        let (Some(path), Some(position)) = (self.path.as_deref().map(seen_path), &self.position) else {
+            return Ok(None);
+        };
+        let mut bytes = Vec::new();
+        match File::open(&path).and_then(|file| file.take(SEEN_BYTES_MAX).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(invalid_cursor(&path, &error)),
+            _ => Ok(repeats::until(bytes.as_chunks().0.as_chunks().0, position).map(Repeats::new)),
+        }
+    }
+
+    /// Durably saves `position`, and the `records` of its window.
+    pub(crate) fn save(&mut self, position: Option<CursorPosition>, records: &[Record]) -> Result<(), Error> {
         let path = self.path.as_ref().ok_or_else(no_file)?;
         if let Some(position) = position.filter(|position| self.position.as_ref() != Some(position)) {
+            // The window comes first, so that it includes the cursor's position after any crash.
+            if let Some(records) = repeats::until(records, &position) {
+                let saved = self.save_window(path, records);
+                saved.map_err(|error| invalid_cursor(&seen_path(path), &error))?;
+            }
             write(path, &position).map_err(|error| invalid_cursor(path, &error))?;
             self.position = Some(position);
         }
         Ok(())
+    }
+
+    fn save_window(&self, path: &Path, records: &[Record]) -> io::Result<()> {
+        let seen = seen_path(path);
+        if let Some(saved @ [.., last]) = self.position().and_then(|saved| repeats::until(records, saved))
+            && append(&seen, last, &records[saved.len()..])?
+        {
+            return Ok(());
+        }
+        let file = AtomicFile::create(&seen, ".new", 0o666)?;
+        copy_owner(path, file.file());
+        file.write(repeats::newest(records).as_flattened().as_flattened())
     }
 
     /// Checks that the cursor belongs to `channel`.
@@ -151,6 +187,28 @@ fn write(path: &Path, position: &CursorPosition) -> io::Result<()> {
     AtomicFile::create(path, ".new", 0o666)?.write(&serde_json::to_vec(position)?)
 }
 
+fn seen_path(path: &Path) -> PathBuf {
+    path.with_added_extension("seen")
+}
+
+/// Durably appends to a file of records, unless it is full or does not end with the record `last`.
+fn append(path: &Path, last: &Record, records: &[Record]) -> io::Result<bool> {
+    // A file that is missing, or that another user has created, can still be replaced.
+    let Ok(mut file) = File::options().read(true).append(true).open(path) else {
+        return Ok(false);
+    };
+    let (size, added) = (file.metadata()?.len(), records.as_flattened().as_flattened());
+    let mut tail = Vec::new();
+    file.seek(SeekFrom::Start(size.saturating_sub(RECORD_BYTES)))?;
+    file.read_to_end(&mut tail)?;
+    let fits = size.is_multiple_of(RECORD_BYTES) && size + added.len() as u64 <= SEEN_BYTES_MAX;
+    if !fits || tail != last.as_flattened() {
+        return Ok(false);
+    }
+    file.write_all(added)?;
+    file.sync_data().map(|()| true)
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -172,14 +230,62 @@ mod tests {
         let path = folder.path().join("seen.cursor");
         let mut cursor = Cursor::read(&path).unwrap();
         assert_eq!(cursor.position(), None);
-        cursor.save(Some(position(1))).unwrap();
-        cursor.save(Some(position(2))).unwrap();
+        cursor.save(Some(position(1)), &[]).unwrap();
+        cursor.save(Some(position(2)), &[]).unwrap();
         assert_eq!(Cursor::read(&path).unwrap().position(), Some(&position(2)));
         assert_eq!(
             fs::read_dir(folder.path()).unwrap().count(),
             1,
             "nothing is left beside it"
         );
+    }
+
+    fn records(count: usize) -> Vec<Record> {
+        let record = |index: usize| {
+            [
+                (index as u128).to_be_bytes(),
+                repeats::position_digest(&position(index)),
+            ]
+        };
+        (0..count).map(record).collect()
+    }
+
+    #[test]
+    fn window_is_appended_until_its_file_is_full() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, records) = (folder.path().join("cursor"), records(KEPT_MAX + 1));
+        let mut cursor = Cursor::read(&path).unwrap();
+        for (count, kept) in [
+            (1, 1),
+            (3, 3),
+            (KEPT_MAX, KEPT_MAX),
+            (KEPT_MAX + 1, repeats::WINDOW),
+        ] {
+            cursor.save(Some(position(count - 1)), &records).unwrap();
+            assert_eq!(
+                fs::metadata(seen_path(&path)).unwrap().len(),
+                kept as u64 * RECORD_BYTES
+            );
+            let window = Cursor::read(&path).unwrap().window().unwrap().unwrap();
+            assert!(window.records() == repeats::newest(&records[..count]));
+        }
+    }
+
+    #[test]
+    fn window_ends_at_the_position_after_a_crash() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, records) = (folder.path().join("cursor"), records(4));
+        let bytes = records.as_flattened().as_flattened();
+        let mut cursor = Cursor::read(&path).unwrap();
+        for length in [64, 70, 96] {
+            cursor.save(Some(position(1)), &records).unwrap();
+            fs::write(seen_path(&path), &bytes[..length]).unwrap();
+            assert_eq!(cursor.window().unwrap().unwrap().records(), &records[..2]);
+            cursor.save(Some(position(3)), &records).unwrap();
+            assert_eq!(fs::read(seen_path(&path)).unwrap(), bytes);
+        }
+        fs::write(seen_path(&path), &bytes[..96]).unwrap();
+        assert!(cursor.window().unwrap().is_none(), "the file lacks the position");
     }
 
     #[test]
@@ -216,6 +322,6 @@ mod tests {
     fn missing_directory_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let mut cursor = Cursor::read(&folder.path().join("none/seen.cursor")).unwrap();
-        assert!(cursor.save(Some(position(1))).is_err());
+        assert!(cursor.save(Some(position(1)), &[]).is_err());
     }
 }

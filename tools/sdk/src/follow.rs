@@ -8,6 +8,7 @@ use std::vec::IntoIter;
 use bytes::Bytes;
 use protos::envelope::Opened;
 use protos::{BlockNumber, ChannelId, SealedBlock, TxId, block};
+use tokio::task::JoinSet;
 
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, Signers};
@@ -15,6 +16,7 @@ use crate::channel::{Channel, StaleReads};
 use crate::cursor::{Cursor, CursorPosition, error_for, no_file};
 use crate::proof::Signer;
 use crate::repeats::Repeats;
+use crate::reread::window_before;
 
 /// The first transaction to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +74,10 @@ pub struct TransactionDetails {
     pub time: Option<SystemTime>,
 }
 
-/// A stream that yields each of a channel's transactions exactly once, in order.
+/// A stream that yields each of a channel's transactions once, in order.
+///
+/// It skips a transaction that repeats one of the previous 200,000. They include the transactions before a position,
+/// which are read again, and before a cursor, which saves them.
 #[derive(Debug)]
 pub struct Transactions {
     channel: ChannelId,
@@ -88,7 +93,11 @@ pub struct Transactions {
     processed: usize,
     /// The block and index of the last delivered transaction.
     last: Option<(SealedBlock, usize)>,
-    repeats: Option<Repeats>,
+    drops_repeats: bool,
+    /// Opened with the first block, if repeats are dropped.
+    window: Option<Repeats>,
+    /// Rebuilds the window in a task, so that a cancelled call loses no progress.
+    reread: JoinSet<Result<Repeats, Error>>,
 }
 
 impl Transactions {
@@ -124,18 +133,24 @@ impl Transactions {
             block: None,
             entries: Vec::new().into_iter(),
             last: None,
-            repeats: None,
+            drops_repeats: true,
+            window: None,
+            reread: JoinSet::new(),
         })
     }
 
-    /// Skips a transaction if one of the previous 200,000 in this stream has the same creator and nonce. A faulty BFT
-    /// leader, or a client that resends a plain envelope, can cause such repeats.
-    ///
-    /// After a resume from a cursor, the stream remembers the transactions of the cursor's block, but none of earlier
-    /// blocks.
+    /// Also delivers transactions that repeat an earlier one, for a caller that detects them itself. The stream then
+    /// reads no blocks before its position.
+    #[must_use]
+    pub fn keep_repeats(mut self) -> Self {
+        (self.drops_repeats, self.window) = (false, None);
+        self
+    }
+
+    /// Skips repeated transactions, which is the default.
     #[must_use]
     pub fn drop_repeats(mut self) -> Self {
-        self.repeats.get_or_insert_default();
+        self.drops_repeats = true;
         self
     }
 
@@ -162,6 +177,12 @@ impl Transactions {
             let Some(block) = self.received.clone() else {
                 return Ok(None);
             };
+            if self.drops_repeats && self.window.is_none() {
+                let Some(window) = self.open_window().await? else {
+                    return Ok(None);
+                };
+                self.window = Some(window);
+            }
             self.signers.enter(&block).await?;
             self.received = None;
             self.enter(block)?;
@@ -189,19 +210,31 @@ impl Transactions {
     /// until the file is synced to disk.
     pub fn save_cursor(&mut self) -> Result<(), Error> {
         let position = self.last_position();
-        self.cursor.as_mut().ok_or_else(no_file)?.save(position)
+        let records = self.window.as_ref().map_or(&[][..], Repeats::records);
+        self.cursor.as_mut().ok_or_else(no_file)?.save(position, records)
+    }
+
+    /// Returns `None` if the runtime is shutting down.
+    async fn open_window(&mut self) -> Result<Option<Repeats>, Error> {
+        let cursor = self.cursor.as_ref();
+        let Some((cursor, position)) = cursor.zip(cursor.and_then(Cursor::position)) else {
+            return Ok(Some(Repeats::default()));
+        };
+        if self.reread.is_empty() {
+            if let Some(saved) = cursor.window()? {
+                return Ok(Some(saved));
+            }
+            let channel = Arc::clone(self.blocks.channel());
+            self.reread.spawn(window_before(channel, position.block));
+        }
+        self.reread.join_next().await.and_then(Result::ok).transpose()
     }
 
     fn enter(&mut self, block: SealedBlock) -> Result<(), Error> {
-        let decoded = block.decode().map_err(|error| Error::Untrusted {
-            reason: error.to_string(),
-        })?;
-        let is_config = block.number() == BlockNumber::GENESIS || block::is_config_block(&decoded);
-        let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
+        self.entries = entries(&block)?.into_iter();
         let position = self.cursor.as_ref().and_then(Cursor::position);
         let done = position.filter(|position| position.block == block.number().0);
         self.processed = done.map_or(0, |position| position.index.saturating_add(1));
-        self.entries = entries.into_iter().enumerate().collect::<Vec<_>>().into_iter();
         self.block = Some(block);
         Ok(())
     }
@@ -211,8 +244,9 @@ impl Transactions {
         let opened = Opened::open(entry).ok()?;
         let header = opened.signature_header().ok()?;
         let signer = self.signers.signer(&opened).as_ref().map(Signer::new);
-        let repeats = self.repeats.as_mut();
-        let is_repeat = repeats.is_some_and(|repeats| repeats.is_repeat(&opened, signer.is_some()));
+        let position = CursorPosition::new(&self.channel, self.block.as_ref()?, index);
+        let window = self.window.as_mut();
+        let is_repeat = window.is_some_and(|window| window.is_repeat(&opened, signer.is_some(), &position));
         if is_repeat || index < self.processed {
             return None;
         }
@@ -223,7 +257,7 @@ impl Transactions {
                 .as_ref()
                 .map(|signer| signer.msp_id.clone())
                 .unwrap_or_default(),
-            block: self.block.as_ref()?.number().0,
+            block: position.block,
             index,
         };
         let time = opened
@@ -232,4 +266,14 @@ impl Transactions {
             .and_then(|time| time.try_into().ok());
         Some((transaction, TransactionDetails { signer, time }))
     }
+}
+
+/// Returns the entries of a block with their indexes, or none for a config block.
+pub(crate) fn entries(block: &SealedBlock) -> Result<Vec<(usize, Bytes)>, Error> {
+    let decoded = block.decode().map_err(|error| Error::Untrusted {
+        reason: error.to_string(),
+    })?;
+    let is_config = block.number() == BlockNumber::GENESIS || block::is_config_block(&decoded);
+    let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
+    Ok(entries.into_iter().enumerate().collect())
 }

@@ -78,6 +78,7 @@ pub mod proof;
 #[cfg(feature = "admin")]
 pub mod readiness;
 mod repeats;
+mod reread;
 mod saved_file;
 #[cfg(feature = "admin")]
 mod string_enum;

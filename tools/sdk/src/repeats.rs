@@ -1,49 +1,158 @@
-//! Detects transactions that a channel contains more than once.
+//! Detects transactions that a channel contains more than once (`docs/spec/clients.md`, "Repeated transactions").
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 
-use protos::TxId;
 use protos::envelope::Opened;
-use protos::hash::{Hash, Sha256};
+use sha2::{Digest as _, Sha256};
 
-/// As many as the orderers remember. They take about 20 MB.
-const REMEMBERED_MAX: usize = 200_000;
+use crate::cursor::CursorPosition;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Key {
-    /// A transaction id and the length of its nonce. The id alone does not identify the creator, because it hashes the
-    /// nonce and the creator without a separator.
-    Signed(TxId, usize),
-    /// The hash of a payload without a valid signer. Anyone can copy an id, which must not hide the real transaction.
-    Unsigned(Hash),
+/// As many transactions as the orderers remember. They take about 25 MB.
+pub(crate) const WINDOW: usize = 200_000;
+/// Old records are deleted in bulk, from memory and from a cursor's file.
+pub(crate) const KEPT_MAX: usize = 2 * WINDOW;
+
+type Digest = [u8; 16];
+/// The digest of a transaction, and the digest of its position.
+pub(crate) type Record = [Digest; 2];
+
+fn digest(parts: &[&[u8]]) -> Digest {
+    let hash = parts.iter().fold(Sha256::new(), Sha256::chain_update).finalize();
+    std::array::from_fn(|index| hash[index])
 }
 
+pub(crate) fn position_digest(position: &CursorPosition) -> Digest {
+    digest(&[position.to_string().as_bytes()])
+}
+
+/// Returns the records up to and including that of `position`, if there is one.
+pub(crate) fn until<'a>(records: &'a [Record], position: &CursorPosition) -> Option<&'a [Record]> {
+    let wanted = position_digest(position);
+    let last = records.iter().rposition(|[_, position]| *position == wanted)?;
+    Some(&records[..=last])
+}
+
+/// Returns the records that a window holds.
+pub(crate) fn newest(records: &[Record]) -> &[Record] {
+    &records[records.len().saturating_sub(WINDOW)..]
+}
+
+/// The window of a stream: the transactions that it remembers.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
-    known: HashSet<Key>,
-    /// Oldest first.
-    order: VecDeque<Key>,
+    keys: HashSet<Digest>,
+    records: Vec<Record>,
 }
 
 impl Repeats {
-    /// Remembers an envelope. Returns true if a remembered one has the same valid signer and nonce, or if both have no
-    /// valid signer and the same payload.
-    pub(crate) fn is_repeat(&mut self, envelope: &Opened, is_signed: bool) -> bool {
-        let key = match envelope.signature_header() {
-            Ok(header) if is_signed => {
-                Key::Signed(TxId::compute(&header.nonce, &header.creator), header.nonce.len())
-            }
-            _ => Key::Unsigned(Sha256::digest(&envelope.payload)),
+    pub(crate) fn new(records: &[Record]) -> Self {
+        let records = newest(records).to_vec();
+        let keys = records.iter().map(|[key, _]| *key).collect();
+        Self { keys, records }
+    }
+
+    /// Oldest first.
+    pub(crate) fn records(&self) -> &[Record] {
+        &self.records
+    }
+
+    /// Remembers an envelope, unless it repeats a remembered one.
+    pub(crate) fn is_repeat(
+        &mut self,
+        envelope: &Opened,
+        is_signed: bool,
+        position: &CursorPosition,
+    ) -> bool {
+        let header = envelope.signature_header().unwrap_or_default();
+        let signed = digest(&[&[1], &Sha256::digest(&header.nonce), &header.creator]);
+        // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
+        let key = if is_signed {
+            signed
+        } else {
+            digest(&[&[0], &envelope.payload])
         };
-        if !self.known.insert(key) {
+        if self.keys.contains(&signed) || !self.keys.insert(key) {
             return true;
         }
-        self.order.push_back(key);
-        if self.order.len() > REMEMBERED_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.known.remove(&oldest);
+        self.records.push([key, position_digest(position)]);
+        if let Some(oldest) = self.records.len().checked_sub(WINDOW + 1) {
+            self.keys.remove(&self.records[oldest][0]);
+        }
+        if self.records.len() >= KEPT_MAX {
+            self.records.drain(..KEPT_MAX - WINDOW);
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use protos::wire::common::{Envelope, Header, Payload, SignatureHeader};
+
+    use super::*;
+
+    fn is_repeat(window: &mut Repeats, [nonce, creator, data]: [&str; 3], is_signed: bool) -> bool {
+        let signature_header = SignatureHeader {
+            creator: creator.to_owned().into(),
+            nonce: nonce.to_owned().into(),
+        };
+        let header = Header {
+            channel_header: vec![8, 3].into(),
+            signature_header: signature_header.encode_to_vec().into(),
+        };
+        let payload = Payload {
+            header: Some(header),
+            data: data.to_owned().into(),
+        };
+        let envelope = Envelope {
+            payload: payload.encode_to_vec().into(),
+            ..Envelope::default()
+        };
+        let position = CursorPosition {
+            channel: "test".to_owned(),
+            block: 7,
+            hash: "00".repeat(32),
+            index: 0,
+        };
+        let opened = Opened::open(envelope.encode_to_vec().into()).unwrap();
+        window.is_repeat(&opened, is_signed, &position)
+    }
+
+    #[test]
+    fn forged_copies_do_not_hide_the_real_transaction() {
+        let window = &mut Repeats::default();
+        assert!(!is_repeat(window, ["no", "nce", "real"], false));
+        assert!(is_repeat(window, ["no", "nce", "real"], false));
+        assert!(!is_repeat(window, ["no", "nce", "other"], false));
+        assert!(!is_repeat(window, ["n", "once", "same ID"], true));
+        assert!(!is_repeat(window, ["no", "nce", "real"], true));
+        assert!(is_repeat(window, ["no", "nce", "signed again"], true));
+        assert!(is_repeat(window, ["no", "nce", "forged later"], false));
+    }
+
+    #[test]
+    fn records_match_the_specification() {
+        let window = &mut Repeats::default();
+        is_repeat(window, ["nonce", "creator", "x"], false);
+        is_repeat(window, ["nonce", "creator", "x"], true);
+        assert_eq!(
+            hex::encode(window.records().as_flattened().as_flattened()),
+            concat!(
+                "276d2f7061d6edea4bec37e0448ee6263f6f9b5f08234a5d72b5ced62d286ac4",
+                "38274652ca3514443f6bfc1e1e5b2dc03f6f9b5f08234a5d72b5ced62d286ac4"
+            )
+        );
+    }
+
+    #[test]
+    fn window_forgets_only_beyond_its_size() {
+        let window = &mut Repeats::default();
+        for nonce in 0..=KEPT_MAX {
+            assert!(!is_repeat(window, [&nonce.to_string(), "", ""], true));
+        }
+        assert_eq!((window.keys.len(), window.records.len()), (WINDOW, WINDOW + 1));
+        assert!(is_repeat(window, [&(WINDOW + 1).to_string(), "", ""], true));
+        assert!(!is_repeat(window, [&WINDOW.to_string(), "", ""], true));
     }
 }

@@ -3,7 +3,7 @@
 mod common;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -55,7 +55,11 @@ async fn ordered(orderer: &FakeOrderer, address: SocketAddr) -> Vec<Bytes> {
         .iter()
         .map(|block| block.decode().unwrap().data.map_or(0, |data| data.data.len()))
         .sum();
-    let mut transactions = client(&[address]).follow(Start::Oldest).await.unwrap();
+    let mut transactions = client(&[address])
+        .follow(Start::Oldest)
+        .await
+        .unwrap()
+        .keep_repeats();
     let mut found = Vec::new();
     while found.len() < count {
         found.push(transactions.next().await.unwrap().unwrap().data);
@@ -238,7 +242,7 @@ async fn leaderless_orderer_is_skipped() {
 }
 
 #[tokio::test]
-async fn repeats_are_dropped_only_on_request() {
+async fn repeats_are_kept_only_on_request() {
     let faults = Faults {
         duplicate: Some(0),
         ..Faults::default()
@@ -246,13 +250,79 @@ async fn repeats_are_dropped_only_on_request() {
     let (orderer, address) = FakeOrderer::start(faults, 1, None).await;
     submit(address, 2).await;
     assert_eq!(ordered(&orderer, address).await, ["0", "0", "1"]);
-    let mut transactions = client(&[address])
-        .follow(Start::Oldest)
-        .await
-        .unwrap()
-        .drop_repeats();
+    let mut transactions = client(&[address]).follow(Start::Oldest).await.unwrap();
     for block in [1, 3] {
         assert_eq!(transactions.next().await.unwrap().unwrap().block, block);
+    }
+}
+
+/// Orders "0" to "59", the repeats of "0" and "30", and "new". Returns the position of "59", which `cursor` also has.
+async fn with_repeats(orderer: &FakeOrderer, address: SocketAddr, cursor: &Path) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    let signer = file(folder.path(), &[address]).signer().unwrap();
+    let sign = |data: String| signer.transaction(data.into()).bytes;
+    let mut entries: Vec<_> = (0..60).map(|number| sign(number.to_string())).collect();
+    entries.extend([entries[0].clone(), entries[30].clone(), sign("new".to_owned())]);
+    for entry in entries {
+        orderer.append(vec![entry]);
+    }
+    let start = Start::from_cursor(cursor).unwrap();
+    let mut transactions = client_without_silence_timeout(&[address])
+        .follow(start)
+        .await
+        .unwrap();
+    for _ in 0..60 {
+        transactions.next().await.unwrap();
+    }
+    transactions.save_cursor().unwrap();
+    transactions.position().unwrap()
+}
+
+#[tokio::test]
+async fn repeats_are_dropped_after_a_position_or_a_cursor_without_its_window() {
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    let folder = tempfile::tempdir().unwrap();
+    let cursor = folder.path().join("cursor");
+    let position = with_repeats(&orderer, address, &cursor).await;
+    std::fs::remove_file(folder.path().join("cursor.seen")).unwrap();
+    for start in [Start::after(&position), Start::from_cursor(&cursor)] {
+        let mut transactions = client_without_silence_timeout(&[address])
+            .follow(start.unwrap())
+            .await
+            .unwrap();
+        let next = loop {
+            // A cancelled call must not restart the reading.
+            if let Ok(next) = tokio::time::timeout(Duration::from_millis(1), transactions.next()).await {
+                break next;
+            }
+        };
+        assert_eq!(next.unwrap().unwrap().data, "new");
+    }
+}
+
+#[tokio::test]
+async fn only_a_cursor_remembers_pruned_transactions() {
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    let folder = tempfile::tempdir().unwrap();
+    let cursor = folder.path().join("cursor");
+    let position = with_repeats(&orderer, address, &cursor).await;
+    let faults = Faults {
+        pruned_below: Some(31),
+        ..Faults::default()
+    };
+    let (_replica, pruned) = orderer.start_replica(faults).await;
+    let orderers = [pruned, unused_address()];
+    let (data, _) = first_from(&orderers, Start::from_cursor(&cursor).unwrap())
+        .await
+        .unwrap();
+    assert_eq!(data, "new");
+    let start = Start::after(&position).unwrap();
+    let mut transactions = client_without_silence_timeout(&orderers)
+        .follow(start)
+        .await
+        .unwrap();
+    for data in ["0", "new"] {
+        assert_eq!(transactions.next().await.unwrap().unwrap().data, data);
     }
 }
 

@@ -4,6 +4,7 @@
 const { createInterface } = require('node:readline');
 const {
   Client,
+  Cursor,
   PositionLostError,
   RefusedError,
   UnknownOutcomeError,
@@ -31,8 +32,16 @@ async function nextPosition(client, position) {
   }
 }
 
+async function advance(client, cursor) {
+  for await (const transaction of client.follow(cursor)) {
+    cursor.save(transaction);
+    return transaction.position;
+  }
+}
+
 async function handle(client, role, line) {
   if (role === 'next') return nextPosition(client, line);
+  if (role === 'cursor') return advance(client, new Cursor(line));
   if (role === 'prepare') return saveTransaction(await client.prepare(line)).toString('hex');
   if (role === 'resubmit') return resubmit(client, Buffer.from(line, 'hex'));
   if (line !== 'abandoned') return client.submit(line);
@@ -43,7 +52,7 @@ async function handle(client, role, line) {
 async function main([role, connectionFile]) {
   const client = new Client(connectionFile);
   if (role === 'follow') {
-    for await (const { txId } of client.follow()) console.log(txId);
+    for await (const { txId } of client.follow(0, { dropRepeats: false })) console.log(txId);
   } else {
     for await (const line of createInterface(process.stdin)) console.log(await handle(client, role, line));
   }

@@ -2,6 +2,7 @@
 
 `submit` prints the ID, and cancels the line "abandoned" after a second. `prepare` prints a saved transaction in hex.
 `resubmit` reads such lines, and prints the outcome. `next` reads a position, and prints the next one or "lost".
+`cursor` reads the name of a cursor file, saves the next transaction in it, and prints that transaction's position.
 """
 
 import asyncio
@@ -9,6 +10,7 @@ import sys
 
 from ordain_client import (
     AsyncClient,
+    Cursor,
     PositionLostError,
     RefusedError,
     SignedTransaction,
@@ -36,6 +38,10 @@ async def next_position(client: AsyncClient, position: str) -> str:
 async def handle(client: AsyncClient, role: str, line: str) -> str:
     if role == "next":
         return await next_position(client, line)
+    if role == "cursor":
+        cursor = Cursor(line)
+        cursor.save(transaction := await anext(client.follow(cursor)))
+        return transaction.position
     if role == "prepare":
         return (await client.prepare(line)).to_bytes().hex()
     if role == "resubmit":
@@ -49,7 +55,7 @@ async def handle(client: AsyncClient, role: str, line: str) -> str:
 async def main(role: str, connection_file: str) -> None:
     async with AsyncClient(connection_file) as client:
         if role == "follow":
-            async for transaction in client.follow():
+            async for transaction in client.follow(drop_repeats=False):
                 print(transaction.tx_id, flush=True)
         for line in sys.stdin:
             print(await handle(client, role, line.rstrip("\n")), flush=True)

@@ -17,6 +17,12 @@ async fn handle(client: &Client, role: &str, line: String) -> Result<String, Box
             Err(sdk::Error::PositionLost { .. }) => "lost".to_owned(),
             position => position?.ok_or("the stream has ended")?,
         },
+        "cursor" => {
+            let mut transactions = client.follow(Start::from_cursor(line)?).await?;
+            transactions.next().await?;
+            transactions.save_cursor()?;
+            transactions.position().ok_or("the stream has ended")?
+        }
         "prepare" => hex::encode(client.prepare(line).await?.to_bytes()),
         "resubmit" => match client
             .submit_prepared(&Prepared::from_bytes(&hex::decode(line)?)?)
@@ -47,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
         return Ok(());
     }
-    let mut transactions = client.follow(Start::Oldest).await?;
+    let mut transactions = client.follow(Start::Oldest).await?.keep_repeats();
     while let Some(transaction) = transactions.next().await? {
         println!("{}", transaction.tx_id);
     }

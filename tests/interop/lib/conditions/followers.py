@@ -1,10 +1,13 @@
 """The rows of the table of conditions that concern a follower's position."""
 
+import json
 import sqlite3
 import sys
 from contextlib import closing
 
+import grpc
 from network import Network, Process, wait
+from ordain_client import Client
 from saved import HERE, chain, drivers, restore
 
 KILLS = 10
@@ -91,4 +94,51 @@ def follower_restored(network: Network) -> None:
     assert_next(network, kept[-1:], [mirror.complete()[len(kept)]])
 
 
+def replay(network: Network, envelope: bytes) -> None:
+    """Submits a plain copy, as anyone can who reads the envelope in a block."""
+    tls = json.loads((network.folder / "connection.json").read_text())["tls"]
+    roots = grpc.ssl_channel_credentials((network.folder / tls["ca"]).read_bytes())
+    with grpc.secure_channel(f"127.0.0.1:{network.ports[0]}", roots) as connection:
+        list(connection.stream_stream("/orderer.AtomicBroadcast/Broadcast")(iter([envelope]), timeout=30))
+
+
+def assert_cursor(network: Network, expected: list[str]) -> None:
+    """The languages take turns with one cursor."""
+    processes = drivers(network, "cursor")
+    for turn, position in enumerate(expected):
+        driver, count = processes[turn % len(processes)], turn // len(processes) + 1
+        driver.send("shared.cursor")
+        assert driver.expect("^(mychannel:.*)\n", count)[-1] == position, driver
+
+
+def follower_replayed(network: Network) -> None:
+    mirror, filler = Mirror(network), bytes(5000)
+    with Client(network.folder / "connection.json") as client:
+        client.submit(filler)
+        invoice = client.prepare("invoice")
+        for data in (invoice, *[filler] * 5):
+            client.submit(data)
+        before = [one.position for one in client.follow(until="end")]
+        assert_cursor(network, before)
+        mirror.complete()
+        for copies in (2, 3, 4):
+            replay(network, invoice.envelope)
+            wait(lambda count=copies: [data for data, _ in chain(network)].count(b"invoice") == count, lambda: "a copy")
+            client.submit("after the copy")
+        after = [one.position for one in client.follow(until="end")][len(before) :]
+    assert len(after) == 3, after
+    assert_next(network, [before[-1], *after[:-1]], after)
+    mirror.kill_at(len(before) + len(after))
+    assert [position for _, position in mirror.rows()] == before + after
+    network.succeed("channel prune mychannel --older-than 0s --last-copy")
+    block = before[-6].split(":")[1]
+    assert network.ordain(f"block {block} --orderer 127.0.0.1:{network.ports[0]}").status() == 1, "nothing was pruned"
+    network.nodes[2].kill()
+    assert_cursor(network, after)
+    # The first copy is now the oldest one that a position can find.
+    assert_next(network, after[:-1], after[1:])
+
+
 ROWS = [follower_killed, follower_restored]
+# BFT members reject a recent copy themselves.
+RAFT_ROWS = [follower_replayed]

@@ -222,7 +222,7 @@ ROWS += [*saved.ROWS, *followers.ROWS]
 
 
 def main(consensus: str, *names: str) -> int:
-    rows, failures = {row.__name__: row for row in ROWS}, 0
+    rows, failures = {row.__name__: row for row in ROWS + (followers.RAFT_ROWS if consensus != "bft" else [])}, 0
     for name in names or rows:
         try:
             with ExitStack() as cleanup:

@@ -134,6 +134,10 @@ impl Blocks {
         Signers::new(Arc::clone(&self.channel), self.first_config.clone())
     }
 
+    pub(crate) fn channel(&self) -> &Arc<Channel> {
+        &self.channel
+    }
+
     /// The orderer that the client used last.
     pub fn orderer(&self) -> &Address {
         &self.channel.targets[self.channel.preferred.load(Ordering::Relaxed)].address

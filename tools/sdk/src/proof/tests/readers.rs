@@ -66,7 +66,7 @@ async fn follow_names_only_validated_signers() {
     ] {
         for first in [0, 1, 4] {
             let client = client(&chain.blocks, genesis).await;
-            let mut transactions = client.follow(Start::Block(first)).await.unwrap().drop_repeats();
+            let mut transactions = client.follow(Start::Block(first)).await.unwrap();
             let range = first..chain.blocks.len() as u64;
             for (block, msp_id) in named.into_iter().filter(|(block, _)| range.contains(block)) {
                 let (mut found, mut details) = transactions.next_with_details().await.unwrap().unwrap();

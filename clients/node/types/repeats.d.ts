@@ -1,0 +1,47 @@
+export type Block = import("./messages.js").Block;
+export type Transaction = import("./transaction.js").Transaction;
+/**
+ * Returns the blocks from `first` to below `end`, with their transactions. Ends early at a pruned block.
+ */
+export type Read = (first: number, end: number) => AsyncIterable<{
+    block: Block;
+    found: Iterable<Transaction>;
+}>;
+/** Old records are deleted in bulk, from memory and from a cursor's file. */
+export const KEPT_MAX: number;
+/** A record is the digest of a transaction, followed by the digest of its position. */
+export const RECORD: number;
+/** The window of a stream: the transactions that it remembers. */
+export class Repeats {
+    /**
+     * Returns the window at a position, if `records` include that position.
+     * @param {string} position
+     * @param {Buffer} records
+     */
+    static at(position: string, records: Buffer): Repeats | undefined;
+    /**
+     * Rebuilds the window before block `end` from the newest blocks, as far as they are not pruned.
+     * @param {number} end
+     * @param {Read} read
+     */
+    static before(end: number, read: Read): Promise<Repeats>;
+    /** @param {Buffer} [records] */
+    constructor(records?: Buffer);
+    /** Oldest first. */
+    get records(): Buffer<ArrayBuffer>;
+    /**
+     * Remembers the transaction, unless it repeats a remembered one.
+     * @param {Transaction} transaction
+     * @param {Block} block
+     */
+    isRepeat({ mspId, place, position }: Transaction, { entries }: Block): boolean;
+    #private;
+}
+/** The records of as many transactions as the orderers remember. */
+export const WINDOW: number;
+/**
+ * Returns the offset after the record of a position, or 0 if there is no such record.
+ * @param {Buffer} records
+ * @param {string} position
+ */
+export function endOf(records: Buffer, position: string): number;

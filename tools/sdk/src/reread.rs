@@ -1,0 +1,60 @@
+//! Rebuilds the window of a stream from the blocks before its position.
+
+use std::sync::Arc;
+
+use protos::BlockNumber;
+use protos::envelope::Opened;
+use protos::wire::common::Status;
+
+use crate::Error;
+use crate::blocks::{Blocks, FirstBlock};
+use crate::channel::{Channel, StaleReads};
+use crate::cursor::CursorPosition;
+use crate::follow::entries;
+use crate::repeats::{Repeats, WINDOW};
+
+/// Bounds the time to rebuild a window of large transactions.
+const REREAD_BYTES_MAX: usize = 1 << 30;
+/// Blocks per request. The last request may read more than the window needs.
+const STEP_MIN: u64 = 16;
+const STEP_MAX: u64 = 1024;
+
+/// Returns the window before block `end`, from the newest blocks as far as they are not pruned.
+pub(crate) async fn window_before(channel: Arc<Channel>, mut end: u64) -> Result<Repeats, Error> {
+    let (mut records, mut bytes, mut step, mut step_max) = (Vec::new(), 0, STEP_MIN, STEP_MAX);
+    while end > 1 && step_max > 0 && records.len() < WINDOW && bytes < REREAD_BYTES_MAX {
+        step = step.min(step_max).min(end - 1);
+        match read(&channel, end - step, end, &mut bytes).await {
+            Ok(part) => {
+                records = [part.records(), &records].concat();
+                (end, step) = (end - step, 2 * step);
+            }
+            Err(Error::Refused { status, .. }) if status == Status::NotFound.as_str_name() => {
+                step_max = step / 2
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Repeats::new(&records))
+}
+
+/// Returns the window of the blocks from `first` to below `end`, and adds their size to `bytes`.
+async fn read(channel: &Arc<Channel>, first: u64, end: u64, bytes: &mut usize) -> Result<Repeats, Error> {
+    let start = FirstBlock::Number(BlockNumber(first));
+    let mut blocks = Blocks::open(Arc::clone(channel), start, StaleReads::AllowedUntilPruned).await?;
+    let (mut signers, mut part) = (blocks.signers(), Repeats::default());
+    for _ in first..end {
+        let Some(block) = blocks.next().await? else {
+            break;
+        };
+        signers.enter(&block).await?;
+        for (index, entry) in entries(&block)? {
+            *bytes += entry.len();
+            if let Ok(opened) = Opened::open(entry) {
+                let position = CursorPosition::new(channel.signer.channel(), &block, index);
+                part.is_repeat(&opened, signers.signer(&opened).is_some(), &position);
+            }
+        }
+    }
+    Ok(part)
+}
