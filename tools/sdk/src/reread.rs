@@ -30,7 +30,7 @@ pub(crate) async fn window_before(channel: Arc<Channel>, mut end: u64) -> Result
                 (end, step) = (end - step, 2 * step);
             }
             Err(Error::Refused { status, .. }) if status == Status::NotFound.as_str_name() => {
-                step_max = step / 2
+                step_max = step / 2;
             }
             Err(error) => return Err(error),
         }
