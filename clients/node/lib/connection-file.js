@@ -117,7 +117,8 @@ function validate(value, schema, name) {
   } else if (typeof value === 'object') {
     const [fields, prefix] = [Object.keys(schema).map((key) => key.replace('?', '')), name && `${name}.`];
     const unknown = Object.keys(value).find((key) => !fields.includes(key));
-    if (unknown) process.emitWarning(`ignoring unknown field ${prefix}${unknown} in the connection file`);
+    // A misspelt `genesis` or `tls` must not turn off a verification.
+    if (unknown) throw new Error(`unknown field ${prefix}${unknown}; delete it, or use one of ${fields.join(', ')}`);
     for (const key of fields.filter((field) => field in schema || (value[field] ?? null) !== null)) {
       validate(value[key], schema[key] ?? schema[`${key}?`], prefix + key);
     }

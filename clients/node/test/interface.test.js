@@ -86,10 +86,11 @@ test('an invalid connection file names the field', () => {
   }
 });
 
-test('an unknown field causes only a warning', (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {});
-  clientWith(1, { TLS: {} }).close();
-  assert.match(warn.mock.calls[0].arguments[0], /unknown field TLS/);
+test('a misspelt field is rejected', () => {
+  assert.throws(
+    () => clientWith(1, { Genesis: 'block' }),
+    /FileError: .*unknown field Genesis; delete it, .* genesis,/,
+  );
 });
 
 test('status texts are those of the nodes', () => {

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
@@ -125,8 +124,9 @@ def _validate(value: Any, schema: Any, name: str) -> None:
             _validate(element, schema[0], f"{name}[{index}]")
     if isinstance(value, dict):
         fields, prefix = {key.rstrip("?"): inner for key, inner in schema.items()}, name and f"{name}."
+        # A misspelt `genesis` or `tls` must not turn off a verification.
         if unknown := value.keys() - fields.keys():
-            warnings.warn(f"ignoring unknown field {prefix}{min(unknown)} in the connection file", stacklevel=1)
+            raise ValueError(f"unknown field {prefix}{min(unknown)}; delete it, or use one of {', '.join(fields)}")
         for key, inner in fields.items():
             if key in schema or value.get(key) is not None:
                 _validate(value.get(key), inner, prefix + key)

@@ -90,9 +90,8 @@ class InterfaceTest(unittest.TestCase):
         for changes, expected in cases:
             self.assertRaisesRegex(FileError, expected, client_with, **changes)
 
-    def test_unknown_field_causes_only_a_warning(self) -> None:
-        with self.assertWarnsRegex(UserWarning, "unknown field TLS"):
-            client_with(TLS={}).close()
+    def test_misspelt_field_is_rejected(self) -> None:
+        self.assertRaisesRegex(FileError, "unknown field Genesis; delete it, .* genesis,", client_with, Genesis="block")
 
     def test_submissions_cause_no_warning(self) -> None:
         with members(ordered(5)) as (client, _), warnings.catch_warnings():
