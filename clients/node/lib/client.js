@@ -27,6 +27,8 @@ class Client {
   #reads = new Window();
   /** Lets a stream continue after an earlier one without reading the blocks before its position again. */
   #lastWindow = new Repeats();
+  /** @type {{ position: string, window: Promise<Repeats> } | undefined} */
+  #reread;
 
   /**
    * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -205,21 +207,36 @@ class Client {
   /** @param {number | string | Cursor} start @param {Place | undefined} place @param {AbortSignal} signal */
   async #openWindow(start, place, signal) {
     const cursor = start instanceof Cursor ? start : undefined;
-    const window = place ? await this.#windowAt(place, cursor, signal) : new Repeats();
+    const window = place ? await this.#windowAt(place, cursor) : new Repeats();
+    signal.throwIfAborted();
     if (cursor) keepWindow(cursor, window);
     // A stream from a later block does not know the transactions before that block.
     if (place || cursor || start === 0) this.#lastWindow = window;
     return window;
   }
 
-  /** @param {Place} place @param {Cursor | undefined} cursor @param {AbortSignal} signal */
-  async #windowAt(place, cursor, signal) {
-    /** @type {import('./repeats.js').Read} */
-    const read = (first, end) =>
-      this.#withTransactions(this.#chain.blocks(first, end, this.#patience, { untilPruned: true, signal }));
+  /** @param {Place} place @param {Cursor | undefined} cursor */
+  async #windowAt(place, cursor) {
     const position = formatPosition(place);
     const saved = cursor && Repeats.at(position, readRecords(cursor));
-    return saved ?? Repeats.at(position, this.#lastWindow.records) ?? Repeats.before(place.block, read);
+    return saved ?? Repeats.at(position, this.#lastWindow.records) ?? this.#rebuild(position, place.block);
+  }
+
+  /**
+   * A rebuild outlasts its stream. Otherwise, a program that follows with a timeout might never finish one.
+   * @param {string} position @param {number} block
+   */
+  async #rebuild(position, block) {
+    /** @type {import('./repeats.js').Read} */
+    const read = (first, end) =>
+      this.#withTransactions(this.#chain.blocks(first, end, this.#patience, { untilPruned: true }));
+    if (this.#reread?.position !== position) this.#reread = { position, window: Repeats.before(block, read) };
+    try {
+      return new Repeats((await this.#reread.window).records);
+    } catch (error) {
+      this.#reread = undefined;
+      throw error;
+    }
   }
 
   /** @param {number} first @param {FollowOptions['until']} until @param {import('./chain.js').ReadOptions} options */

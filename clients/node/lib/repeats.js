@@ -52,13 +52,13 @@ class Repeats {
   }
 
   /**
-   * Returns the window at a position, if `records` include that position.
+   * Returns the window at a position, unless `records` lack it or may have lost the start of its window.
    * @param {string} position
    * @param {Buffer} records
    */
   static at(position, records) {
     const end = endOf(records, position);
-    return end ? new Repeats(records.subarray(0, end)) : undefined;
+    return end >= WINDOW || (end && records.length < WINDOW) ? new Repeats(records.subarray(0, end)) : undefined;
   }
 
   /**
@@ -94,7 +94,8 @@ class Repeats {
   isRepeat({ mspId, place, position }, { entries }) {
     const payload = new Message(entries[place.index] ?? Buffer.alloc(0)).bytes(1);
     const header = new Message(payload).embedded(1).message(2);
-    const signed = digest(Buffer.of(1), sha256(header.bytes(2)), header.bytes(1));
+    // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
+    const signed = digest(Buffer.of(1), sha256(header.bytes(2).length ? header.bytes(2) : payload), header.bytes(1));
     // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
     const key = mspId ? signed : digest(Buffer.of(0), payload);
     if (this.#keys.has(signed) || this.#keys.has(key)) return true;

@@ -7,7 +7,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
 const { formatPosition, keepWindow } = require('../lib/cursor.js');
-const { Cursor } = require('../lib/index.js');
+const { AbortError, Cursor, UnavailableError } = require('../lib/index.js');
 const { encode } = require('../lib/messages.js');
 const { KEPT_MAX, RECORD, Repeats, WINDOW } = require('../lib/repeats.js');
 const { extended, raft, serving } = require('./fixtures.js');
@@ -63,6 +63,15 @@ test('forged copies do not hide the real transaction', () => {
   assert.ok(isRepeat(window, ['no', 'nce', 'forged later'], false));
 });
 
+test('transactions without a nonce differ by their payload', () => {
+  const window = new Repeats();
+  assert.ok(!isRepeat(window, ['', 'creator', 'first'], false));
+  assert.ok(!isRepeat(window, ['', 'creator', 'first'], true));
+  assert.ok(!isRepeat(window, ['', 'creator', 'second'], true));
+  assert.ok(isRepeat(window, ['', 'creator', 'second'], true));
+  assert.ok(isRepeat(window, ['', 'creator', 'second'], false));
+});
+
 test('records match the specification', () => {
   const window = new Repeats();
   for (const isSigned of [false, true]) isRepeat(window, ['nonce', 'creator', 'x'], isSigned);
@@ -81,6 +90,9 @@ test('the window and its file stay bounded, and forget only beyond their size', 
   }
   assert.deepEqual(sizes, [RECORD, 3 * RECORD, WINDOW, KEPT_MAX, WINDOW]);
   assert.ok(window.records.length <= KEPT_MAX);
+  const windowAt = (count) => Repeats.at(formatPosition(placeIn(count)), readFileSync(`${path}.seen`));
+  assert.ok(windowAt(full + 1));
+  assert.ok(!windowAt(full / 2 + 9), 'the file has moved on, and lacks the window of an earlier position');
   assert.ok(isRepeat(window, [String(full / 2 + 2)], true));
   assert.ok(!isRepeat(window, [String(full / 2 + 1)], true));
 });
@@ -91,6 +103,19 @@ test('a position rereads the earlier blocks, once for each client', async (conte
   assert.deepEqual(await texts(client, POSITION), ['new']);
   context.mock.method(Repeats, 'before', assert.fail);
   assert.deepEqual(await texts(client, POSITION), ['new']);
+});
+
+test('aborted streams do not restart the rereading, but errors do', async (context) => {
+  const [client, abort, { before }] = [serving([BLOCKS]), new AbortController(), Repeats];
+  const { mock } = context.mock.method(Repeats, 'before', async (end, read) => {
+    if (!mock.callCount()) throw new UnavailableError('down');
+    abort.abort();
+    return before(end, read);
+  });
+  await assert.rejects(texts(client, POSITION), UnavailableError);
+  await assert.rejects(client.follow(POSITION, { signal: abort.signal }).next(), AbortError);
+  assert.deepEqual(await texts(client, POSITION), ['new']);
+  assert.equal(mock.callCount(), 2);
 });
 
 test('a position rereads up to a pruned block while a node is down', async () => {

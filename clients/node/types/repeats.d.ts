@@ -14,7 +14,7 @@ export const RECORD: number;
 /** The window of a stream: the transactions that it remembers. */
 export class Repeats {
     /**
-     * Returns the window at a position, if `records` include that position.
+     * Returns the window at a position, unless `records` lack it or may have lost the start of its window.
      * @param {string} position
      * @param {Buffer} records
      */

@@ -72,12 +72,11 @@ class AsyncClient:
             return
         # Closing a separate client stops the thread that waits for a block.
         with Client(self._file, patience=self._patience) as reader:
-            reader._last_window = self._client._last_window
+            reader._windows = self._client._windows
             batches = reader._batches(start, until, drop_repeats)
             self._open.add(reader)
             try:
                 while (batch := await asyncio.wrap_future(spawn(lambda: next(batches, None)))) is not None:
-                    self._client._last_window = reader._last_window
                     for transaction in batch:
                         yield transaction
             finally:

@@ -17,7 +17,7 @@ from .errors import ClosedError, RefusedError, UntrustedError
 from .loop import on_thread
 from .messages import Block
 from .prover import Proof, fetch_proof
-from .repeats import Repeats
+from .repeats import Repeats, Windows
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
 from .threads import PerProcess
@@ -55,8 +55,7 @@ class Client:
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
-        self._last_window = Repeats()
-        """Lets a stream continue after an earlier one without reading the blocks before its position again."""
+        self._windows = Windows(self._reread)
         self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
         # gRPC can deadlock if a channel is still open when the interpreter shuts down.
         atexit.register(self.close)
@@ -199,13 +198,14 @@ class Client:
         for block, found in self._with_transactions(blocks):
             if place and block.number == place.block and block.hash().hex() != place.hash:
                 raise position_lost(f"block {block.number} has another hash")
-            if drop_repeats and not window:
+            if drop_repeats:
                 try:
-                    window = self._open_window(start, place)
+                    window = window or (self._window_at(start, place) if place else Repeats())
                 except ClosedError:
                     if until is None:
                         return
                     raise
+                self._share(window, start)
             done = place.index if place and block.number == place.block else -1
             yield [one for one in found if not (window and window.is_repeat(one, block)) and one.place.index > done]
 
@@ -216,23 +216,21 @@ class Client:
                 config = self._chain.trust.config_of(block)
             yield block, list(transactions(self._channel, block, config.organisations if config else None))
 
-    def _open_window(self, start: int | str | Cursor, place: Place | None) -> Repeats:
-        cursor = start if isinstance(start, Cursor) else None
-        window = self._window_at(place, cursor) if place else Repeats()
-        if cursor:
-            cursor._window = window
-        # A stream from a later block does not know the transactions before that block.
-        if place or cursor or start == 0:
-            self._last_window = window
-        return window
+    def _reread(self, first: int, end: int) -> Iterator[tuple[Block, list[Transaction]]]:
+        return self._with_transactions(self._chain.blocks(first, end, self._patience, until_pruned=True))
 
-    def _window_at(self, place: Place, cursor: Cursor | None) -> Repeats:
-        def read(first: int, end: int) -> Iterator[tuple[Block, list[Transaction]]]:
-            return self._with_transactions(self._chain.blocks(first, end, self._patience, until_pruned=True))
-
+    def _window_at(self, start: int | str | Cursor, place: Place) -> Repeats:
         position = format_position(place)
-        saved = Repeats.at(position, cursor._read_records()) if cursor else None
-        return saved or Repeats.at(position, self._last_window.records) or Repeats.before(place.block, read)
+        saved = Repeats.at(position, start._read_records()) if isinstance(start, Cursor) else None
+        return saved or self._windows.window_at(position, place.block)
+
+    def _share(self, window: Repeats, start: int | str | Cursor) -> None:
+        """Runs for each block, because an abandoned stream may still share its own window once."""
+        if isinstance(start, Cursor):
+            start._window = window
+        # A stream from a later block does not know the transactions before that block.
+        if isinstance(start, str | Cursor) or start == 0:
+            self._windows.last = window
 
 
 def _block_number(value: object, name: str) -> int:

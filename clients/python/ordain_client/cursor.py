@@ -101,7 +101,7 @@ class Cursor:
         self._path = Path(path)
         self._seen = Path(f"{self._path}.seen")
         self._window = Repeats()
-        """The window of the last stream that has started at this cursor."""
+        """The window of the most recent stream from this cursor."""
         self.place: Place | None = None
         try:
             fields = json.loads(self._path.read_text(encoding="utf-8"))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from .messages import Block, Message
+from .threads import PerProcess
 
 if TYPE_CHECKING:
     from .transaction import Transaction
@@ -47,9 +49,9 @@ class Repeats:
 
     @classmethod
     def at(cls, position: str, records: bytes | bytearray) -> Repeats | None:
-        """Returns the window at a position, if `records` include that position."""
+        """Returns the window at a position, unless `records` lack it or may have lost the start of its window."""
         end = end_of(records, position)
-        return cls(records[:end]) if end else None
+        return cls(records[:end]) if end >= WINDOW or (end and len(records) < WINDOW) else None
 
     @classmethod
     def before(cls, end: int, read: Read) -> Repeats:
@@ -71,7 +73,8 @@ class Repeats:
         """Remembers the transaction, unless it repeats a remembered one."""
         payload = Message(block.entries[transaction.place.index]).bytes(1)
         header = Message(payload).embedded(1).message(2)
-        signed = _digest(b"\1" + sha256(header.bytes(2)).digest() + header.bytes(1))
+        # Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
+        signed = _digest(b"\1" + sha256(header.bytes(2) or payload).digest() + header.bytes(1))
         # Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
         key = signed if transaction.msp_id else _digest(b"\0" + payload)
         if signed in self._keys or key in self._keys:
@@ -83,3 +86,22 @@ class Repeats:
         if len(self.records) >= KEPT_MAX:
             self.records = self.records[-WINDOW:]
         return False
+
+
+class Windows:
+    """Lets a stream continue after an earlier one without reading the blocks before its position again."""
+
+    def __init__(self, read: Read) -> None:
+        self.last = Repeats()
+        """The window of the most recent stream."""
+        self._read, self._lock = read, PerProcess(threading.Lock)
+        self._reread = ("", bytearray())
+
+    def window_at(self, position: str, block: int) -> Repeats:
+        """A rebuild outlasts its stream. Otherwise, a program that follows with a timeout might never finish one."""
+        if window := Repeats.at(position, self.last.records):
+            return window
+        with self._lock():
+            if self._reread[0] != position:
+                self._reread = (position, Repeats.before(block, self._read).records)
+            return Repeats(self._reread[1])

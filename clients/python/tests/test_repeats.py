@@ -1,16 +1,20 @@
 """The window in which `follow` detects repeated transactions."""
 
 import asyncio
+import sqlite3
+import threading
 import unittest
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+import mirror
 from ordain_client import Client, Cursor, Transaction
 from ordain_client.cursor import Place
 from ordain_client.messages import Block, encode
-from ordain_client.repeats import RECORD, Repeats
+from ordain_client.repeats import RECORD, Read, Repeats
 
 from .fixtures import RAFT, asynchronous
 from .test_follow import MISSING, extended, serving
@@ -52,6 +56,14 @@ class RuleTest(unittest.TestCase):
         self.assertFalse(is_repeat(window, "no", "nce", "real", True))
         self.assertTrue(is_repeat(window, "no", "nce", "signed again", True))
         self.assertTrue(is_repeat(window, "no", "nce", "forged later", False))
+
+    def test_transactions_without_a_nonce_differ_by_their_payload(self) -> None:
+        window = Repeats()
+        self.assertFalse(is_repeat(window, "", "creator", "first", False))
+        self.assertFalse(is_repeat(window, "", "creator", "first", True))
+        self.assertFalse(is_repeat(window, "", "creator", "second", True))
+        self.assertTrue(is_repeat(window, "", "creator", "second", True))
+        self.assertTrue(is_repeat(window, "", "creator", "second", False))
 
     def test_records_match_the_specification(self) -> None:
         window = Repeats()
@@ -113,6 +125,34 @@ class ResumeTest(unittest.TestCase):
             texts(client, 0)
             self.assertEqual(texts(client, self.POSITION), ["new"])
 
+    def test_timeouts_do_not_restart_the_rereading(self) -> None:
+        before, may_end = Repeats.before, threading.Event()
+
+        def slow(end: int, read: Read) -> Repeats:
+            may_end.wait()
+            return before(end, read)
+
+        async def follow_with_timeouts(client: Client) -> bytes:
+            wrapper = asynchronous(client)
+            wrapper._file, wrapper._patience, wrapper._open = client._chain.discovery.file, 0, {client}
+            attempt = asyncio.ensure_future(anext(wrapper.follow(self.POSITION)))
+            while not rereads.called:
+                await asyncio.sleep(0.01)
+            attempt.cancel()
+            await asyncio.wait([attempt])
+            asyncio.get_running_loop().call_later(0.5, may_end.set)
+            return (await anext(wrapper.follow(self.POSITION))).data
+
+        with serving(self.BLOCKS) as client, patch.object(Repeats, "before", side_effect=slow) as rereads:
+            self.assertEqual(asyncio.run(follow_with_timeouts(client)), b"new")
+        self.assertEqual(rereads.call_count, 1)
+
+    def test_earlier_position_rereads_a_window_that_has_moved_on(self) -> None:
+        blocks = chain_of(*range(5), 2, *range(5, 8))
+        with patch.multiple("ordain_client.repeats", WINDOW=4 * RECORD, KEPT_MAX=8 * RECORD), serving(blocks) as client:
+            texts(client, 0)
+            self.assertEqual(texts(client, f"raft-three:5:0:{blocks[5].hash().hex()}"), ["5", "6", "7"])
+
     def test_cursor_remembers_pruned_transactions(self) -> None:
         self.save_until(61)
         with serving(list(self.PRUNED)) as client:
@@ -143,3 +183,15 @@ class ResumeTest(unittest.TestCase):
             for end, kept in ((3, 2), (9, 8), (10, 4), (11, 5)):
                 self.save_until(end)
                 self.assertEqual(self.seen.stat().st_size, kept * RECORD)
+
+
+class MirrorTest(unittest.TestCase):
+    def test_each_transaction_is_stored_once_despite_forged_copies(self) -> None:
+        place = Place("test", 7, "00" * 32, 0)
+        forged, real = (Transaction(b"pay", "id", msp_id, place) for msp_id in ("", "Org1MSP"))
+        for ordered, stored in (([forged, forged, real, real], ["", "Org1MSP"]), ([real, forged], ["Org1MSP"])):
+            with TemporaryDirectory() as folder, patch("mirror.Client") as client:
+                client().__enter__().follow.return_value = ordered
+                mirror.main("", f"{folder}/mirror.db")
+                with closing(sqlite3.connect(f"{folder}/mirror.db")) as database:
+                    self.assertEqual([row[0] for row in database.execute("SELECT msp_id FROM transactions")], stored)

@@ -104,7 +104,7 @@ impl Cursor {
         self.position.as_ref()
     }
 
-    /// Returns the saved window, if it includes the cursor's position.
+    /// Returns the window at the cursor's position, if it is saved.
     pub(crate) fn window(&self) -> Result<Option<Repeats>, Error> {
         let (Some(path), Some(position)) = (self.path.as_deref().map(seen_path), &self.position) else {
             return Ok(None);
@@ -112,7 +112,7 @@ impl Cursor {
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(SEEN_BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(invalid_cursor(&path, &error)),
-            _ => Ok(repeats::until(bytes.as_chunks().0.as_chunks().0, position).map(Repeats::new)),
+            _ => Ok(Repeats::at(position, bytes.as_chunks().0.as_chunks().0)),
         }
     }
 
@@ -286,6 +286,16 @@ mod tests {
         }
         fs::write(seen_path(&path), &bytes[..96]).unwrap();
         assert!(cursor.window().unwrap().is_none(), "the file lacks the position");
+    }
+
+    #[test]
+    fn rolled_back_cursor_rejects_a_window_that_has_moved_on() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, records) = (folder.path().join("cursor"), records(repeats::WINDOW + 9));
+        let mut cursor = Cursor::read(&path).unwrap();
+        cursor.save(Some(position(records.len() - 1)), &records).unwrap();
+        write(&path, &position(10)).unwrap();
+        assert!(Cursor::read(&path).unwrap().window().unwrap().is_none());
     }
 
     #[test]

@@ -51,6 +51,12 @@ impl Repeats {
         Self { keys, records }
     }
 
+    /// Returns the window at `position`, unless `records` lack that position or may have lost the start of its window.
+    pub(crate) fn at(position: &CursorPosition, records: &[Record]) -> Option<Self> {
+        let earlier = until(records, position)?;
+        (earlier.len() >= WINDOW || records.len() < WINDOW).then(|| Self::new(earlier))
+    }
+
     /// Oldest first.
     pub(crate) fn records(&self) -> &[Record] {
         &self.records
@@ -64,7 +70,10 @@ impl Repeats {
         position: &CursorPosition,
     ) -> bool {
         let header = envelope.signature_header().unwrap_or_default();
-        let signed = digest(&[&[1], &Sha256::digest(&header.nonce), &header.creator]);
+        // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
+        let nonce = Some(&header.nonce).filter(|nonce| !nonce.is_empty());
+        let nonce = Sha256::digest(nonce.unwrap_or(&envelope.payload));
+        let signed = digest(&[&[1], &nonce, &header.creator]);
         // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
         let key = if is_signed {
             signed
@@ -129,6 +138,16 @@ mod tests {
         assert!(!is_repeat(window, ["no", "nce", "real"], true));
         assert!(is_repeat(window, ["no", "nce", "signed again"], true));
         assert!(is_repeat(window, ["no", "nce", "forged later"], false));
+    }
+
+    #[test]
+    fn transactions_without_a_nonce_differ_by_their_payload() {
+        let window = &mut Repeats::default();
+        assert!(!is_repeat(window, ["", "creator", "first"], false));
+        assert!(!is_repeat(window, ["", "creator", "first"], true));
+        assert!(!is_repeat(window, ["", "creator", "second"], true));
+        assert!(is_repeat(window, ["", "creator", "second"], true));
+        assert!(is_repeat(window, ["", "creator", "second"], false));
     }
 
     #[test]
