@@ -344,4 +344,4 @@ function isNotFound(error) {
   return error instanceof RefusedError && error.status === Status.NOT_FOUND;
 }
 
-module.exports = { Chain, STREAM, ordererFault };
+module.exports = { Chain, STREAM, isNotFound, ordererFault };

@@ -2,10 +2,10 @@
 // Builds a proof from the blocks of one orderer and the statements of all (docs/spec/proofs.md).
 
 const { unpadded } = require('./certificate.js');
-const { STREAM, ordererFault } = require('./chain.js');
+const { STREAM, isNotFound, ordererFault } = require('./chain.js');
 const { ChannelConfig } = require('./config.js');
 const { Deadline } = require('./deadline.js');
-const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { ClientError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
 const { History, SEARCH_TIME_MAX } = require('./history.js');
 const { HeaderType, Message, Status, encode } = require('./messages.js');
@@ -198,7 +198,7 @@ class Prover {
   }
 
   /**
-   * Encodes enough valid signatures. Returns none if the orderers do not sign statements.
+   * Encodes enough valid signatures. Returns none if too few orderers can ever sign.
    * @param {Message} file @param {Block} genesis @param {VerifiedConfig} last
    */
   async #statements(file, genesis, last) {
@@ -211,7 +211,7 @@ class Prover {
       const response = await orderer.signStatement(request);
       if (!response) return 'unsupported';
       const signer = unlessMalformed(() => last.statementSigner(statement, response.signer, response.signature));
-      if (!signer) throw new UntrustedError(`the signature of ${orderer.address} is invalid`);
+      if (!signer) return new RangeError(`the signature of ${orderer.address} is invalid`);
       valid.set(signer.certificate.key, encode({ 5: encode({ 1: response.signer, 2: response.signature }) }));
       return 'signed';
     };
@@ -220,8 +220,10 @@ class Prover {
     const rules = { isEnough: () => valid.size >= needed };
     const results = [...(await gather(orderers, (orderer) => ask(orderer).catch(ordererFault), rules)).values()];
     if (valid.size >= needed) return [...valid.values()];
-    // Faulty members must not be able to force the disclosure of the block while others are down.
-    if (results.filter((result) => result === 'unsupported').length >= Math.min(needed, orderers.length)) return [];
+    // Neither an outage nor faulty members may force the disclosure of the block.
+    const undecided = results.filter((result) => result instanceof ClientError && !isNotFound(result)).length;
+    const unsupported = results.filter((result) => result === 'unsupported').length;
+    if (valid.size + undecided < needed && unsupported >= Math.min(needed, orderers.length)) return [];
     const errors = results.map((result) => (result instanceof Error ? `; ${result.message}` : '')).join('');
     throw new UnavailableError(`a proof needs the signatures of ${needed} orderers, but ${valid.size} signed${errors}`);
   }

@@ -65,6 +65,8 @@ export class Chain {
  */
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
 export const STREAM: 60000;
+/** @param {unknown} error */
+export function isNotFound(error: unknown): boolean;
 /**
  * Returns an error that concerns one orderer, and throws any other.
  * @param {unknown} error

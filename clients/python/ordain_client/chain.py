@@ -143,12 +143,12 @@ class Chain:
                     if number == until:
                         return
             except RefusedError as error:
-                if until_pruned and _is_not_found(error.__cause__):
+                if until_pruned and is_not_found(error.__cause__):
                     return
                 if not self.discovery.has_renewed(signer):
                     raise
             except UnavailableError as error:
-                if until_pruned and _is_not_found(error.__cause__):
+                if until_pruned and is_not_found(error.__cause__):
                     return
                 if isinstance(error, IdleError):
                     heard = time.monotonic()
@@ -188,7 +188,7 @@ class Chain:
                     raise
                 errors[source] = error
         kind = RefusedError if all(isinstance(error, RefusedError) for error in errors.values()) else UnavailableError
-        pruned = next(filter(_is_not_found, errors.values()), None)
+        pruned = next(filter(is_not_found, errors.values()), None)
         reasons = "; ".join(map(str, errors.values()))
         raise kind(
             f"no orderer delivers block {first}{', which may be pruned' if pruned else ''}: {reasons}"
@@ -256,7 +256,7 @@ class Chain:
         if not found:
             raise next((error for error in errors if isinstance(error, UnavailableError)), errors[0])
         # An orderer that forbids reading still counts as a member: all correct ones do so during a migration.
-        members = listed - sum(map(_is_not_found, errors))
+        members = listed - sum(map(is_not_found, errors))
         self.trust.learn(found, members)
         usable = [item for item in found.items() if not self._is_avoided(item[0])] or list(found.items())
         usable.sort(key=lambda item: -item[1].number)
@@ -275,8 +275,8 @@ class Chain:
 
 
 def _denies(result: object) -> bool:
-    return isinstance(result, RefusedError) and not _is_not_found(result)
+    return isinstance(result, RefusedError) and not is_not_found(result)
 
 
-def _is_not_found(error: object) -> bool:
+def is_not_found(error: object) -> bool:
     return isinstance(error, RefusedError) and error.status == Status.NOT_FOUND

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from .certificate import unpadded
-from .chain import STREAM, Chain
+from .chain import STREAM, Chain, is_not_found
 from .config import ChannelConfig
 from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
@@ -25,6 +25,8 @@ from .proof import HASH_BYTES, INVALID, PROOF_BYTES_MAX, Proven, VerifiedConfig,
 from .transaction import Receipt
 
 NODE_ERRORS = (RefusedError, UnavailableError, UntrustedError)
+Response = dict[bytes, bytes] | str | ClientError | None
+"""A signature by its key, the reason why it is invalid, an error, or None if the orderer lacks the method."""
 
 
 @dataclass(frozen=True)
@@ -159,22 +161,22 @@ class _Prover:
         return b"".join(encode({1: record}) for record in records), last
 
     def _statements(self, file: Message, genesis: Block, last: VerifiedConfig) -> bytes:
-        """Encodes enough valid signatures. Empty if the orderers do not sign statements."""
+        """Encodes enough valid signatures. Empty if too few orderers can ever sign."""
         statement, needed = last.statement(file, genesis.hash()), last.statements_needed
         data = encode({1: file.number(2), 2: file.number(3), 3: last.block.number})
         request = self._chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, secrets.token_bytes(24))
 
-        def ask(orderer: Orderer) -> dict[bytes, bytes] | str | None:
+        def ask(orderer: Orderer) -> Response:
             try:
                 response = orderer.sign_statement(request)
             except NODE_ERRORS as error:
-                return str(error)
+                return error
             with suppress(ValueError):
                 if response and (signer := last.statement_signer(statement, *response)):
                     return {signer.certificate.key: encode({5: encode({1: response[0], 2: response[1]})})}
             return f"the signature of {orderer.address} is invalid" if response else None
 
-        def signatures(results: list[dict[bytes, bytes] | str | None]) -> dict[bytes, bytes]:
+        def signatures(results: list[Response]) -> dict[bytes, bytes]:
             return {key: value for result in results if isinstance(result, dict) for key, value in result.items()}
 
         orderers = list(self._chain.orderers)
@@ -182,10 +184,11 @@ class _Prover:
         results = list(responses.values())
         if len(valid := signatures(results)) >= needed:
             return b"".join(valid.values())
-        # Faulty members must not be able to force the disclosure of the block while others are down.
-        if results.count(None) >= min(needed, len(orderers)):
+        # Neither an outage nor faulty members may force the disclosure of the block.
+        undecided = sum(isinstance(result, ClientError) and not is_not_found(result) for result in results)
+        if len(valid) + undecided < needed and results.count(None) >= min(needed, len(orderers)):
             return b""
-        errors = "".join(f"; {result}" for result in results if isinstance(result, str))
+        errors = "".join(f"; {result}" for result in results if isinstance(result, str | ClientError))
         raise UnavailableError(f"a proof needs the signatures of {needed} orderers, but {len(valid)} signed{errors}")
 
     def _whole_block(self, block: Block, index: int, start: Block, end: int, last: VerifiedConfig) -> bytes:

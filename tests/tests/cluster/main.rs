@@ -126,6 +126,7 @@ fn main() -> ExitCode {
     ];
     let mixed = mixed.map(|case| case.in_group("mixed"));
     let fabric_only = cases![
+        proofs::outage_among_other_orderers_discloses_no_block,
         proofs::proofs_of_other_orderers_contain_the_whole_block,
         idempotent::mixed_raft_group_gives_receipts_under_either_leader,
         idempotent::mixed_bft_group_gives_receipts_under_either_leader,

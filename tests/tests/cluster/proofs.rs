@@ -148,6 +148,18 @@ fn claiming_the_id(cluster: &Cluster, envelope: &bytes::Bytes) -> bytes::Bytes {
     envelope.encode_to_vec().into()
 }
 
+pub(crate) async fn outage_among_other_orderers_discloses_no_block() {
+    let mut cluster = start_as(raft_cluster(), &[0, 1, 2]).await;
+    let id = commit(&cluster, "private").await;
+    assert_eq!(proven(&cluster, &[&id])["discloses_block"], false);
+    cluster.stop(&[3]);
+    assert_has(
+        &prove(&cluster, 1, &cluster.all(), &[&id]),
+        "needs the signatures of 1",
+    );
+    assert_has(&prove(&cluster, 0, &[0, 1, 2], &[&id]), "whole block");
+}
+
 pub(crate) async fn proofs_of_other_orderers_contain_the_whole_block() {
     for (spec, others, is_whole) in [
         (raft_cluster(), &[0, 1, 2, 3][..], true),

@@ -78,7 +78,7 @@ impl Args {
         Output::to(Some(path.clone())).write(&proof.bytes)?;
         if proven.discloses_block {
             output::warn(&[format!(
-                "too few of the reachable orderers can sign statements, so the proof contains the whole block {block} \
+                "too few orderers can sign statements, so the proof contains the whole block {block} \
                  and discloses its other transactions"
             )]);
         }

@@ -71,6 +71,12 @@ impl From<ConnectError> for NodeError {
     }
 }
 
+impl NodeError {
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if *status == Status::NotFound as i32)
+    }
+}
+
 impl From<DeliverError> for NodeError {
     fn from(error: DeliverError) -> Self {
         match error {
@@ -279,8 +285,7 @@ impl Rotation {
         let is_refusal = matches!(error, NodeError::Refused { .. } | NodeError::Untrusted(_));
         self.refusals += usize::from(is_refusal);
         self.has_idle |= matches!(error, NodeError::NotOrdering(_));
-        self.has_pruned |=
-            matches!(error, NodeError::Refused { status, .. } if status == Status::NotFound as i32);
+        self.has_pruned |= error.is_not_found();
         *channel.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error.to_string();
         let is_round = self.failures.is_multiple_of(count);
         if is_round && self.may_query_idle() {

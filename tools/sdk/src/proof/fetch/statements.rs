@@ -22,7 +22,7 @@ const GRACE: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 impl Channel {
-    /// Returns enough valid signatures, or `None` if the orderers do not sign statements.
+    /// Returns enough valid signatures, or `None` if too few orderers can ever sign.
     pub(super) async fn statements(
         &self,
         statement: &Statement,
@@ -37,7 +37,7 @@ impl Channel {
         let mut requests: FuturesUnordered<_> = self.distinct_nodes().map(ask).collect();
         let (listed, needed) = (requests.len(), config.statements_needed());
         let (mut signatures, mut keys) = (Vec::new(), SeenKeys::default());
-        let (mut unsupported, mut errors) = (0, Vec::new());
+        let (mut unsupported, mut undecided, mut errors) = (0, 0, Vec::new());
         let mut deadline = Instant::now() + self.options.silence;
         while let Ok(Some((node, response))) = timeout_at(deadline, requests.next()).await {
             let address = &self.targets[node].address;
@@ -47,7 +47,10 @@ impl Channel {
                     None => errors.push(format!("; {address}: the signature is invalid")),
                 },
                 Ok(None) => unsupported += 1,
-                Err(error) => errors.push(format!("; {address}: {error}")),
+                Err(error) => {
+                    undecided += usize::from(!error.is_not_found());
+                    errors.push(format!("; {address}: {error}"));
+                }
             }
             if signatures.len() >= needed {
                 deadline = deadline.min(Instant::now() + GRACE);
@@ -56,8 +59,9 @@ impl Channel {
         if signatures.len() >= needed {
             return Ok(Some(signatures));
         }
-        // Faulty members must not be able to force the disclosure of the block while others are down.
-        if unsupported >= needed.min(listed) {
+        // Neither an outage nor faulty members may force the disclosure of the block.
+        let possible = signatures.len() + undecided + requests.len();
+        if possible < needed && unsupported >= needed.min(listed) {
             return Ok(None);
         }
         Err(NodeError::Temporary(format!(

@@ -1,5 +1,6 @@
 //! Follows and proves transactions through an orderer that serves a signed chain.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
@@ -13,9 +14,22 @@ use crate::connection_file::{IdentityFiles, OrdererAddresses};
 use crate::proof::verify;
 use crate::{Client, ConnectionFile, Error, Options, Start};
 
+/// Starts an orderer that, like Fabric's, signs no statements.
+async fn orderer(blocks: &[SealedBlock]) -> SocketAddr {
+    FakeOrderer::start_with_blocks(Faults::default(), SignedChain::CHANNEL, blocks.to_vec())
+        .await
+        .1
+}
+
 async fn client(blocks: &[SealedBlock], genesis: Option<&Path>) -> Client {
-    let (_, address) =
-        FakeOrderer::start_with_blocks(Faults::default(), SignedChain::CHANNEL, blocks.to_vec()).await;
+    client_of(&[orderer(blocks).await], genesis)
+}
+
+fn client_of(addresses: &[SocketAddr], genesis: Option<&Path>) -> Client {
+    let listed = |address: &SocketAddr| OrdererAddresses {
+        address: address.to_string(),
+        ..OrdererAddresses::default()
+    };
     let file = ConnectionFile {
         channel: SignedChain::CHANNEL.to_owned(),
         genesis: genesis.map(Path::to_owned),
@@ -27,10 +41,7 @@ async fn client(blocks: &[SealedBlock], genesis: Option<&Path>) -> Client {
         tls: None,
         admin_tls: None,
         operations_tls: None,
-        orderers: vec![OrdererAddresses {
-            address: address.to_string(),
-            ..OrdererAddresses::default()
-        }],
+        orderers: addresses.iter().map(listed).collect(),
     };
     Client::new(&file, Options::default())
         .unwrap()
@@ -97,4 +108,18 @@ async fn proof_from_a_later_config_covers_earlier_and_later_blocks() {
         let refused = client.proof_from_config(config, 1, 0).await;
         assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
     }
+}
+
+#[tokio::test]
+async fn unreachable_orderer_does_not_disclose_the_block() {
+    let chain = with(raft(1), hello());
+    let (first, second) = (orderer(&chain.blocks).await, orderer(&chain.blocks).await);
+    let proof = client_of(&[first, second], None).proof(1, 0).await.unwrap();
+    assert!(proof.proven.discloses_block);
+    // Reserves a port that refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let client = client_of(&[first, second, socket.local_addr().unwrap()], None);
+    let error = client.proof(1, 0).await.err();
+    assert!(matches!(error, Some(Error::Unavailable { .. })), "{error:?}");
 }
