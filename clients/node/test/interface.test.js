@@ -38,7 +38,7 @@ test('follow returns signer and time, and drops repeats', async (context) => {
   entries.unshift(encode({ 1: new Message(envelope).bytes(1), 2: 'forged' }));
   context.mock.method(Chain.prototype, 'follow', () => [altered(bft[1], { entries })]);
   context.mock.method(Trust.prototype, 'configOf', () => new ChannelConfig(bft[0]));
-  for await (const transaction of client.follow(0, { dropRepeats: true })) found.push(transaction);
+  for await (const transaction of client.follow(0)) found.push(transaction);
   const forged = found.shift();
   assert.deepEqual([forged.mspId, forged.signer, forged.claimedMspId], ['', '', 'Org1MSP']);
   assert.equal(found.length, 1);
@@ -86,10 +86,11 @@ test('an invalid connection file names the field', () => {
   }
 });
 
-test('an unknown field causes only a warning', (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {});
-  clientWith(1, { TLS: {} }).close();
-  assert.match(warn.mock.calls[0].arguments[0], /unknown field TLS/);
+test('a misspelt field is rejected', () => {
+  assert.throws(
+    () => clientWith(1, { Genesis: 'block' }),
+    /FileError: .*unknown field Genesis; delete it, .* genesis,/,
+  );
 });
 
 test('status texts are those of the nodes', () => {

@@ -39,8 +39,8 @@ class InterfaceTest(unittest.TestCase):
                 patch.object(Chain, "follow", lambda *_: iter(blocks)),
                 patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
             ):
-                self.assertEqual(len(list(client.follow())), 3)
-                forged, only = client.follow(drop_repeats=True)
+                self.assertEqual(len(list(client.follow(drop_repeats=False))), 3)
+                forged, only = client.follow()
         self.assertEqual((forged.msp_id, forged.signer, forged.claimed_msp_id), ("", "", "Org1MSP"))
         self.assertIn("CN=User1@org1.vec.test", only.signer)
         self.assertTrue(only.time and only.time.year > 2020)
@@ -90,9 +90,8 @@ class InterfaceTest(unittest.TestCase):
         for changes, expected in cases:
             self.assertRaisesRegex(FileError, expected, client_with, **changes)
 
-    def test_unknown_field_causes_only_a_warning(self) -> None:
-        with self.assertWarnsRegex(UserWarning, "unknown field TLS"):
-            client_with(TLS={}).close()
+    def test_misspelt_field_is_rejected(self) -> None:
+        self.assertRaisesRegex(FileError, "unknown field Genesis; delete it, .* genesis,", client_with, Genesis="block")
 
     def test_submissions_cause_no_warning(self) -> None:
         with members(ordered(5)) as (client, _), warnings.catch_warnings():
