@@ -14,7 +14,7 @@ use super::{BlockSummary, IndexError, IndexedBlock, TransactionIndex};
 use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
 /// The file format version. Files with other versions are left unchanged.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 /// Maximum number of transactions and blocks per write.
 const BATCH_MAX: usize = 50_000;
 /// Maximum delay before a block is written.

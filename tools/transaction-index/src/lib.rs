@@ -41,8 +41,8 @@ const FOLDER_MODE: u32 = 0o700;
 /// Size in bytes of the database page cache.
 const CACHE_BYTES: usize = 24 << 20;
 
-/// A prefix of a transaction id or block hash, long enough that a matching id cannot be forged.
-type Id = [u8; 16];
+/// A transaction id or block hash.
+type Id = [u8; 32];
 
 /// Maps an id to a block number and a 1-based envelope index, or 0 for the block itself.
 const LOCATIONS: TableDefinition<'_, &Id, (u64, u32)> = TableDefinition::new("places");
@@ -167,10 +167,6 @@ pub struct Selection {
     pub next: Option<u64>,
 }
 
-fn id(bytes: &[u8; 32]) -> Id {
-    std::array::from_fn(|at| bytes[at])
-}
-
 fn location((block, envelope): (u64, u32)) -> Location {
     Location {
         block,
@@ -244,12 +240,11 @@ impl TransactionIndex {
                 }
                 known.insert(summary.number, &summary.encode_to_vec()[..])?;
                 new_locations
-                    .extend(Hash::try_from(&summary.hash[..]).map(|hash| (id(&hash), (summary.number, 0))));
-                new_locations.extend(
-                    ids.iter().map(|(index, tx_id)| {
-                        (id(tx_id.as_bytes()), (summary.number, index.saturating_add(1)))
-                    }),
-                );
+                    .extend(Hash::try_from(&summary.hash[..]).map(|hash| (hash, (summary.number, 0))));
+                new_locations
+                    .extend(ids.iter().map(|(index, tx_id)| {
+                        (*tx_id.as_bytes(), (summary.number, index.saturating_add(1)))
+                    }));
                 tip = Some((summary.number, summary.hash.clone()));
             }
             // Insert in key order, because adjacent keys share a database page.
@@ -280,7 +275,7 @@ impl TransactionIndex {
     /// Finds a transaction by its id, or a block by its hash.
     pub fn find(&self, wanted: &[u8; 32]) -> Result<Option<Location>, IndexError> {
         let locations = self.database.begin_read()?.open_table(LOCATIONS)?;
-        let found = locations.get(&id(wanted))?;
+        let found = locations.get(wanted)?;
         Ok(found.map(|stored| location(stored.value())))
     }
 

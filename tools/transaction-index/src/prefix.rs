@@ -73,8 +73,8 @@ impl IdPrefix {
     pub(crate) fn keys(&self) -> RangeInclusive<Id> {
         let padded = |padding| {
             let mut digits = self.0.chars().filter_map(|digit| digit.to_digit(16));
-            let mut next = || u128::from(digits.next().unwrap_or(padding));
-            (0..32).fold(0, |key: u128, _| key << 4 | next()).to_be_bytes()
+            let mut next = || u8::try_from(digits.next().unwrap_or(padding)).unwrap_or_default();
+            std::array::from_fn(|_| next() << 4 | next())
         };
         padded(0)..=padded(0xf)
     }

@@ -271,6 +271,24 @@ fn prefix_lookup_needs_exactly_one_match_below_the_height() {
     assert_eq!(find("abcd3", 2), Lookup::Missing);
 }
 
+#[test]
+fn id_with_any_wrong_digit_is_missing() {
+    let (_folder, index) = new_index();
+    let blocks = indexed(&recorded());
+    index.append(&blocks).unwrap();
+    let (_, tx_id) = blocks.iter().flat_map(|block| &block.ids).next().unwrap();
+    let find = |text: &str| index.find_prefix(&text.parse().unwrap(), u64::MAX).unwrap();
+    for id in [hex::encode(&blocks[1].summary.hash), tx_id.to_string()] {
+        assert!(matches!(find(&id), Lookup::Unique(_)));
+        for at in 0..id.len() {
+            let mut wrong = id.clone();
+            wrong.replace_range(at..=at, if &id[at..=at] == "0" { "1" } else { "0" });
+            assert_eq!(find(&wrong), Lookup::Missing, "digit {at}");
+            assert_eq!(find(&wrong[..=at.max(15)]), Lookup::Missing, "digit {at}");
+        }
+    }
+}
+
 /// Creates a chain of `height` blocks. All such chains have the same genesis block.
 fn chain(data: &'static str, height: u64) -> Vec<SealedBlock> {
     let seal = |number, previous: &[u8; 32], entries| {

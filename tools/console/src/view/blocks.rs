@@ -187,6 +187,13 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
                 live.index.to.saturating_sub(1)
             ),
         ),
+        (.., Ok(_)) if live.is_stale => Refusal::not_found(
+            format!(
+                "id not found in blocks {} to {newest}, but there may be newer blocks",
+                live.index.from
+            ),
+            "search again when a node is ordering the channel",
+        ),
         (.., Ok(_)) => Refusal::not_found(
             format!("id not found in blocks {} to {newest}", live.index.from),
             "check the id and the channel",
