@@ -15,6 +15,8 @@ pub(crate) const VERSION_VARIABLE: &str = "ORDERER_FILELEDGER_FABRICVERSION";
 
 /// Holds Ordain's files below each of Fabric's directories. No channel can have this name.
 pub(crate) const OWN_FOLDER: &str = "_ordain";
+/// Holds Ordain's blocks while it owns the volume.
+pub(crate) const OWNED_BLOCKS: &str = "chains/_ordain";
 /// A false channel that Fabric fails to open. It sorts first, and Fabric prints its name.
 pub(crate) const FENCE: &str = "chains/!Ordain-owns-this-directory--hand-it-back-first";
 

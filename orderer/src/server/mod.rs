@@ -222,7 +222,7 @@ async fn convert_volume(
     convert: Convert,
     signals: &mut Signals,
 ) -> Result<Option<Conversion>, RunError> {
-    let Some(conversion) = config.fabric.as_ref().and_then(|fabric| fabric.conversion) else {
+    let Some(conversion) = config.fabric.as_ref().map(|fabric| fabric.conversion) else {
         return Ok(None);
     };
     let config = config.clone();
@@ -230,7 +230,7 @@ async fn convert_volume(
         converted = supervisor::run_blocking(move || convert(&config)) => converted.map_err(RunError::Conversion)?,
         () = signals.ended() => return Err(RunError::ConversionInterrupted),
     }
-    Ok(Some(conversion))
+    Ok(conversion)
 }
 
 /// Waits for an unreachable HSM, and for the end of a shortage. Returns `None` if a signal interrupts the wait.

@@ -15,7 +15,7 @@ use input::advice::NEXT;
 use ledger::disk::RealDisk;
 use sdk::atomic_file::{AtomicFile, sync_parent};
 
-use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume, OWN_FOLDER};
+use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume, OWN_FOLDER, OWNED_BLOCKS};
 
 /// Fabric expects a file with this name.
 const FENCE_CONTENT: &str = "blockfile_000000";
@@ -84,6 +84,7 @@ impl FabricVolume {
     fn check_untouched(&self) -> Result<(), OwnerError> {
         let folders = [
             self.location.join(FENCE),
+            self.location.join(OWNED_BLOCKS),
             self.location.join(OWN_FOLDER).join("chains"),
             self.wal_dir.join(OWN_FOLDER).join("wal"),
         ];

@@ -28,6 +28,9 @@ fn page_commands_take_over_tune_and_hand_back_a_node() {
     let settings = book.follow("Tune the peers", 1);
     assert!(!settings.contains("do not match any key"), "{settings}");
     book.run("systemctl start orderer; order; ordain deliver > before");
+    book.run("mkdir job; tar -C $DATA -cf - chains index | tar -C job -xf -; cd job");
+    book.follow("Backup jobs", 0);
+    book.run("cd ..; ordain backup -o new.blocks; cmp new.blocks job/$CHANNEL.blocks");
     book.follow("Hand back a node", 1);
     book.follow("Free the disk space", 0);
     book.follow("Hand back a node", 2);

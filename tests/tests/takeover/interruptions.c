@@ -57,6 +57,10 @@ int ftruncate64(int fd, off64_t size) { return CALL(SYS_ftruncate, fd, size); }
 
 int rename(const char *from, const char *to) { return CALL(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0); }
 
+int symlink(const char *target, const char *path) { return CALL(SYS_symlinkat, target, AT_FDCWD, path); }
+
+int rmdir(const char *path) { return CALL(SYS_unlinkat, AT_FDCWD, path, AT_REMOVEDIR); }
+
 int mkdir(const char *path, mode_t mode) { return CALL(SYS_mkdirat, AT_FDCWD, path, mode); }
 
 static int is_open(int folder, const char *path) {

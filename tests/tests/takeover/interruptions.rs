@@ -8,12 +8,18 @@ use std::process::Command;
 use tests::fixture::cluster::Cluster;
 
 use crate::index::index_files;
-use crate::nodes::{FENCE, assert_ledger_tool, copy_folder, fabric_files, files_below, take_over, truncate};
+use crate::nodes::{
+    FENCE, assert_ledger_tool, copy_folder, extend_known_chain, fabric_chain, fabric_files, files_below,
+    start_without_variable, take_over, truncate,
+};
 use crate::stored::{order_in_both_channels, sole_node};
 
 /// Fewer calls would mean that the library intercepts too little.
 const CALLS_MIN: usize = 80;
 const APPEND_CALLS_MIN: usize = 60;
+const MOVE_CALLS_MIN: usize = 6;
+const OWN_BLOCKS: &str = "_ordain/chains";
+const PUBLISHED_BLOCKS: &str = "chains/_ordain";
 
 struct Fault<'a> {
     library: &'a Path,
@@ -41,6 +47,8 @@ impl Fault<'_> {
             is_fenced() || (!is_owned() && fabric_files(cluster) == *valid),
             "{context}"
         );
+        let is_published = || data.join(PUBLISHED_BLOCKS).exists();
+        assert!(is_fenced() || !is_published(), "{context}");
         let is_injected = String::from_utf8_lossy(&output.stderr).contains("fault injected");
         assert!(is_injected || output.status.success(), "{context}");
         if !output.status.success() {
@@ -51,8 +59,13 @@ impl Fault<'_> {
             assert!(repeated.status.success(), "{repeated:?} after {context}");
         }
         assert_eq!(
-            [is_owned(), is_fenced()],
-            [command == "take-over"; 2],
+            [
+                is_owned(),
+                is_fenced(),
+                is_published(),
+                data.join(OWN_BLOCKS).is_symlink()
+            ],
+            [command == "take-over"; 4],
             "{context}"
         );
         assert!(fabric_files(cluster) == *valid, "{context}");
@@ -148,6 +161,73 @@ async fn interrupt_each_append(kind: &str) {
             break;
         }
     }
+}
+
+/// Gives an owned volume the layout of versions 0.6.0 and 0.7.0.
+fn unpublish(data: &Path) {
+    fs::remove_file(data.join(OWN_BLOCKS)).expect("the link");
+    fs::rename(data.join(PUBLISHED_BLOCKS), data.join(OWN_BLOCKS)).expect("a folder");
+}
+
+/// Interrupts the move of an older volume's blocks. A start and a hand-back must then find all of them.
+async fn interrupt_each_move(kind: &str) {
+    let mut cluster = sole_node();
+    let (library, data) = (build_library(&cluster), cluster.members[0].data_folder());
+    let (name, mut chain) = (cluster.channel().clone(), Vec::new());
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    for at in 1.. {
+        let interrupt = |cluster: &Cluster| {
+            unpublish(&data);
+            let mut process = cluster.orderer_command(0, &["ledger", "take-over"]);
+            process.env("LD_PRELOAD", &library).env("FAULT", kind);
+            let output = process.env("FAULT_AT", at.to_string()).output();
+            !output.expect("orderer runs").status.success()
+        };
+        order_in_both_channels(&cluster).await;
+        extend_known_chain(&cluster, &[0], &name, &mut chain).await;
+        cluster.stop(&[0]);
+        let is_interrupted = interrupt(&cluster);
+        assert_ledger_tool(&cluster, &["hand-back"], 0, "handed back");
+        assert!(
+            fabric_chain(&cluster, 0, &name).starts_with(&chain),
+            "at call {at}"
+        );
+        assert!(!data.join(PUBLISHED_BLOCKS).exists(), "at call {at}");
+
+        assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
+        interrupt(&cluster);
+        start_without_variable(&mut cluster, 0).await.expect("a start");
+        assert!(
+            data.join(PUBLISHED_BLOCKS).join("second").is_dir(),
+            "at call {at}"
+        );
+        extend_known_chain(&cluster, &[0], &name, &mut chain).await;
+        if !is_interrupted {
+            assert!(at > MOVE_CALLS_MIN, "only {at} calls");
+            break;
+        }
+    }
+}
+
+pub(crate) async fn crash_while_moving_older_blocks_loses_nothing() {
+    interrupt_each_move("crash").await;
+}
+
+pub(crate) async fn full_disk_while_moving_older_blocks_loses_nothing() {
+    interrupt_each_move("full disk").await;
+}
+
+pub(crate) async fn copy_in_place_of_the_link_is_refused() {
+    let mut cluster = sole_node();
+    let data = cluster.members[0].data_folder();
+    assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
+    fs::remove_file(data.join(OWN_BLOCKS)).expect("the link");
+    copy_folder(&data.join(PUBLISHED_BLOCKS), &data.join(OWN_BLOCKS));
+    assert_ledger_tool(&cluster, &["hand-back"], 1, "must be a link");
+    let error = start_without_variable(&mut cluster, 0)
+        .await
+        .expect_err("a refusal");
+    assert!(error.contains("must be a link"), "{error}");
 }
 
 pub(crate) async fn crash_while_appending_keeps_the_index() {

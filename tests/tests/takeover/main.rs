@@ -70,6 +70,9 @@ fn main() -> ExitCode {
         refusals::hand_back_discards_accepted_envelopes_only_on_request,
         interruptions::crash_at_each_write_loses_nothing,
         interruptions::full_disk_at_each_write_loses_nothing,
+        interruptions::crash_while_moving_older_blocks_loses_nothing,
+        interruptions::full_disk_while_moving_older_blocks_loses_nothing,
+        interruptions::copy_in_place_of_the_link_is_refused,
         interruptions::crash_while_appending_keeps_the_index,
         interruptions::full_disk_while_appending_keeps_the_index,
     ];

@@ -49,7 +49,7 @@ impl Converter<'_> {
             }
             self.fabric.set_owner(Owner::Fabric).map_err(at(location))?;
             self.remove_own_logs()?;
-            self.fabric.remove_fence().map_err(at(location))
+            self.release_chains()
         };
         release().map_err(|failure| self.failed("hand back", failure))?;
         // Unknown keys cause only a warning, because Fabric may read another file.

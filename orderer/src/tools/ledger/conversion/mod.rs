@@ -7,6 +7,7 @@
 //! | `conditions` | whether the other program would start with the settings |
 //! | `plan` | what a hand-back would change, and whether it can |
 //! | `import`, `export` | one channel's blocks |
+//! | `own_blocks` | moves Ordain's blocks into Fabric's `chains`, and out again |
 //! | `own_ledger` | reads Ordain's blocks, also beside a running node |
 //! | `index` | whether Fabric's block index stays valid, and its deletion |
 //! | `channel` | the end of a ledger, and whether each program can run its config |
@@ -21,6 +22,7 @@ mod export;
 mod hand_back;
 mod import;
 mod index;
+mod own_blocks;
 mod own_ledger;
 mod plan;
 mod take_over;
@@ -40,15 +42,15 @@ pub(super) use command::{HandBackArguments, TakeOverArguments};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Performs the conversion that the node's settings request, if any. Performs blocking I/O, and may be abandoned at
-/// any point.
+/// Performs the conversion that the node's settings request, or else completes the last takeover. Performs blocking I/O,
+/// and may be abandoned at any point.
 pub(crate) fn at_startup(config: &Config) -> Result<(), Failure> {
     let Some(fabric) = &config.fabric else {
         return Ok(());
     };
     let converter = Converter::new(config, fabric, Caller::Node);
     match fabric.conversion {
-        None => Ok(()),
+        None => converter.publish_blocks(),
         Some(Conversion::TakeOver) => converter.take_over(),
         Some(Conversion::HandBack) => converter.hand_back(fabric.version, false),
     }

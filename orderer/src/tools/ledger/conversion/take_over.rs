@@ -83,7 +83,9 @@ impl Converter<'_> {
                 location.display()
             ));
             Ok(())
-        })
+        })?;
+        self.publish_blocks()
+            .map_err(|failure| self.failed("take over", failure))
     }
 
     fn unless_owned(&self, step: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
@@ -118,9 +120,8 @@ impl Converter<'_> {
             return Err(Failure::new("another process has taken over the volume"));
         }
         let recorded = self.fabric.set_owner(Owner::Fabric);
-        recorded
-            .and_then(|()| self.fabric.remove_fence())
-            .map_err(at(&self.fabric.location))?;
+        recorded.map_err(at(&self.fabric.location))?;
+        self.release_chains()?;
         Ok(ledgers)
     }
 

@@ -68,6 +68,7 @@ impl Converter<'_> {
 
     /// Opens Ordain's ledgers, whose lock excludes a running node and other conversions.
     pub(super) fn open_ledgers(&self) -> Result<LedgerFactory, Failure> {
+        self.link_blocks()?;
         let location = &self.config.ledger.location;
         let options = LedgerOptions {
             segment_bytes_max: self.config.ledger.segment_bytes,

@@ -1,0 +1,86 @@
+//! Keeps Ordain's blocks below Fabric's `chains` while Ordain owns the volume, so that a job that copies Fabric's
+//! directories gets the new blocks (`docs/spec/takeover.md` §1).
+//!
+//! ```text
+//! Fabric owns:  _ordain/chains/
+//! Ordain owns:  _ordain/chains ──link──> chains/_ordain/
+//! ```
+//!
+//! Fabric would take `chains/_ordain` for a channel, so it exists only behind the fence. The blocks move in one rename,
+//! and a crash can only leave the link missing.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use cli::Failure;
+use ledger::disk::RealDisk;
+use ledger::factory::LOCK_FILE;
+use sdk::atomic_file::sync_parent;
+
+use super::Converter;
+use super::volume::at;
+use crate::config::fabric_volume::OWNED_BLOCKS;
+use crate::multichannel::manager::retry_while_locked;
+use crate::server::ownership::{Owner, rename};
+use crate::tools::ledger::fabric_data::CHAINS;
+
+impl Converter<'_> {
+    /// Moves the blocks below Fabric's `chains` if Ordain owns the volume. The ledgers must be closed.
+    pub(super) fn publish_blocks(&self) -> Result<(), Failure> {
+        let (own, published) = self.block_folders();
+        let is_due = || matches!(self.fabric.owner(), Ok(Owner::Ordain { .. })) && !own.is_symlink();
+        if !is_due() {
+            return Ok(());
+        }
+        let location = &self.config.ledger.location;
+        let is_locked = |error: &io::Error| error.kind() == ErrorKind::WouldBlock;
+        let _lock = retry_while_locked(|| RealDisk::at(location).lock(LOCK_FILE), is_locked)
+            .map_err(|error| at(&location.join(LOCK_FILE))(error).hint("stop the node, and try again"))?;
+        if is_due() && !published.exists() {
+            RealDisk::open(&own)
+                .and_then(|_| rename(&own, &published))
+                .map_err(at(&own))?;
+        }
+        self.link_blocks()
+    }
+
+    /// Creates the link if the blocks have moved. Call it before the ledgers are opened, which would start empty.
+    pub(super) fn link_blocks(&self) -> Result<(), Failure> {
+        let (own, published) = self.block_folders();
+        if !published.exists() || own.is_symlink() {
+            return Ok(());
+        }
+        // A command that has run without the link leaves an empty directory.
+        if let Err(error) = fs::remove_dir(&own)
+            && error.kind() != ErrorKind::NotFound
+        {
+            let (own, published) = (own.display(), published.display());
+            return Err(
+                Failure::new(format!("{own} must be a link to {published}: {error}")).hint(
+                    "keep the newer blocks in the second directory, and move the first one out of the volume",
+                ),
+            );
+        }
+        let linked = symlink(Path::new("..").join(OWNED_BLOCKS), &own);
+        linked.and_then(|()| sync_parent(&own)).map_err(at(&own))
+    }
+
+    /// Moves the blocks out of Fabric's `chains`, and then removes the fence. The ledgers must be open.
+    pub(super) fn release_chains(&self) -> Result<(), Failure> {
+        let (own, published) = self.block_folders();
+        if published.exists() {
+            let moved = fs::remove_file(&own).and_then(|()| rename(&published, &own));
+            moved.map_err(at(&own))?;
+        }
+        self.fabric.remove_fence().map_err(at(&self.fabric.location))
+    }
+
+    fn block_folders(&self) -> (PathBuf, PathBuf) {
+        (
+            self.config.ledger.location.join(CHAINS),
+            self.fabric.location.join(OWNED_BLOCKS),
+        )
+    }
+}
