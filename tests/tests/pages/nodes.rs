@@ -142,7 +142,7 @@ fn member_replaces_a_node_at_its_address_and_revokes_it() {
     );
     book.follow(TAKE_OVER, 1);
     book.run("select_node 2 $NODE; systemctl start orderer");
-    book.follow(TAKE_OVER, 2);
+    assert!(book.follow(TAKE_OVER, 2).contains("last step"));
     sign_and_submit(&mut book, REMOVE, 2);
     book.run("MSP_ID=bank; select_node 1 $NODE");
     book.follow(REMOVE, 3);
@@ -156,6 +156,16 @@ fn one_operator_reuses_an_address_and_moves_but_cannot_copy_a_node() {
     for task in ["reuse_address", "move_node", "copy_node"] {
         book.run(task);
     }
+}
+
+#[test]
+fn plan_revokes_a_node_that_no_channel_keeps() {
+    open(4, "found_alone; discard_node").run("retire_node");
+}
+
+#[test]
+fn plan_revokes_no_certificate_that_is_in_use() {
+    open(4, "found_alone; keep_used_certificates");
 }
 
 #[test]

@@ -122,18 +122,11 @@ fn handed_over_users_are_renewed_and_revoked() {
 
 #[test]
 #[ignore = "needs openssl"]
-fn read_only_user_stays_so_until_it_is_revoked() {
-    let mut book = open(2, "found etcdraft 1 2; create_second_channel");
-    book.follow("Add a user", 1);
-    book.run("cp -r users/alice/ ../writer; write_as ../writer/connection.json");
-    book.follow(READ_ONLY, 1);
+fn read_only_user_cannot_write_or_endorse() {
+    let mut book = open(2, "found etcdraft 1 2; admit_readers");
     book.follow(READ_ONLY, 2);
     book.follow_failing(READ_ONLY, 3, 1);
-    book.run("refused revoked write_as ../writer/connection.json; ordain crypto renew users/alice");
-    book.follow_failing(READ_ONLY, 3, 1);
-    book.follow("Revoke a user", 1);
-    book.run("refused FORBIDDEN ordain deliver -c users/alice/connection.json --to 0");
-    book.run("as_member carrier; own_ca_issues_a_reader");
+    book.run("openssl x509 -noout -subject -in users/alice/msp/signcerts/* | grep 'OU *= *client'");
 }
 
 #[test]

@@ -44,7 +44,7 @@ impl OrgPaths {
     }
 
     /// Returns the folder that contains all node folders.
-    pub(super) fn nodes(&self) -> PathBuf {
+    pub fn nodes(&self) -> PathBuf {
         self.root.join(match self.kind {
             OrgKind::Orderer => "orderers",
             OrgKind::Peer => "peers",

@@ -23,6 +23,7 @@
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `renewal` | the updates that follow a renewal from an own CA |
 //! | `revoke` | revokes a user in all channels |
+//! | `revocation` | applies revocation lists to one config |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
 //! | `report`, `needs` | the changes of an update, and its signatures |
@@ -50,6 +51,7 @@ mod replace_ca;
 mod replacement;
 mod report;
 mod review;
+mod revocation;
 mod revoke;
 mod rotate;
 mod show;

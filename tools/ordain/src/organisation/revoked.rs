@@ -1,6 +1,8 @@
 //! The revocation lists in an organisation's directory.
 
 use std::path::{Path, PathBuf};
+use std::slice;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -8,7 +10,9 @@ use client::crypto::revocation::{RevocationList, merge};
 use client::genesis::Member;
 use client::msp_folder::MspFolder;
 use configtx::identity::Certificate;
+use configtx::validator::consenters::has_same_key;
 use protos::block::data_hash;
+use protos::wire::common::Consenter;
 
 use super::slots::{Slot, entries, remove, write};
 use super::{Directory, PUBLIC_MODE};
@@ -79,6 +83,47 @@ impl Directory {
             .into_iter()
             .chain(published)
             .find(|list| list.contains(certificate) && is_effective(&cas, list))
+    }
+
+    /// Returns the files of the current and the earlier enrolment certificates of the node that has the TLS key of
+    /// `entry`. A renewal leaves the earlier ones valid, and a retired node keeps its folder.
+    pub(crate) fn enrolment_files(&self, entry: &Consenter) -> Result<Vec<PathBuf>, Failure> {
+        let mut found = Vec::new();
+        for folder in entries(&self.paths.nodes())? {
+            let name = folder.file_name().unwrap_or_default().to_string_lossy();
+            let [enrolment, tls] = self.node_slots(&name, Vec::new());
+            let is_entry =
+                |own: Arc<Certificate>| has_same_key(own.to_pem().as_bytes(), &entry.server_tls_cert);
+            if tls.latest().ok().flatten().is_some_and(is_entry) {
+                found.extend(Some(enrolment.certificate.clone()).filter(|file| file.exists()));
+                found.extend(enrolment.certificate_backups()?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the addresses of the listed nodes that `lists` revoke.
+    pub(crate) fn revoked_nodes(&self, lists: &[RevocationList]) -> Vec<String> {
+        let mut nodes = self.nodes().unwrap_or_default();
+        nodes.retain(|(name, _)| {
+            let [enrolment, _] = self.node_slots(name, Vec::new());
+            enrolment
+                .installed()
+                .ok()
+                .flatten()
+                .is_some_and(|own| is_listed(lists, &own))
+        });
+        nodes.iter().map(|(_, address)| address.to_string()).collect()
+    }
+
+    /// Saves the lists that a plan has published, for the channels that the organisation joins later. Omits a list that
+    /// revokes a listed node, because the member file would become invalid.
+    pub(crate) fn save_published(&self, mut lists: Vec<RevocationList>) -> Result<(), Failure> {
+        let Ok(cas) = self.cas() else {
+            return Ok(());
+        };
+        lists.retain(|list| is_effective(&cas, list) && self.revoked_nodes(slice::from_ref(list)).is_empty());
+        self.save_lists(&lists)
     }
 
     /// Returns the saved lists, including the lists of replaced CAs.

@@ -11,6 +11,7 @@ use sdk::connection_file::OrdererAddresses;
 use sdk::connection_profile::ConnectionProfile;
 
 use super::nodes::endpoints;
+use super::retirement::published_lists;
 use crate::connect::{includes, lists, sdk_client};
 use crate::lookup::channels::in_time;
 use crate::lookup::member_channels::MemberChannels;
@@ -36,7 +37,7 @@ pub(super) async fn refresh(path: Option<&Path>, login: &Login, mut effect: Effe
     };
     effect
         .changed
-        .extend(completed_moves(path, &effect.configs).unwrap_or_default());
+        .extend(unused_addresses(path, &effect.configs).unwrap_or_default());
     let main = ConnectionFile::read(path)?;
     let mut own = main.orderers.clone();
     own.retain(|node| node.admin.is_some());
@@ -79,15 +80,17 @@ pub(super) async fn refresh(path: Option<&Path>, login: &Login, mut effect: Effe
     })
 }
 
-/// Returns the addresses of the moves that `configs` have. No channel knows the first address of a corrected move.
-fn completed_moves(path: &Path, configs: &[Arc<Bundle>]) -> Option<Vec<String>> {
+/// Returns the addresses of the revoked nodes, and of the moves that `configs` have. No channel knows the first address
+/// of a corrected move, or a node that was created by mistake.
+fn unused_addresses(path: &Path, configs: &[Arc<Bundle>]) -> Option<Vec<String>> {
     let directory = Directory::open(path.parent()?).ok()?;
     let consenters: Vec<_> = configs
         .iter()
         .flat_map(|config| entries(config))
         .map(|entry| address(&entry))
         .collect();
-    let mut addresses = Vec::new();
+    let mut addresses =
+        directory.revoked_nodes(&published_lists(&directory, configs.iter().map(Arc::as_ref)));
     for moved in directory.moves().ok()? {
         let leftovers = directory.leftovers(&moved);
         if !moved.is_inferred && !leftovers.is_empty() && includes(&consenters, &moved.to) {
@@ -134,6 +137,7 @@ impl Update {
                 self.rewrite(&path).await?;
             }
             directory.omit_nodes(&self.gone)?;
+            directory.save_published(published_lists(&directory, self.configs.iter().map(Arc::as_ref)))?;
             directory.refresh_member_file();
         }
         self.rewrite(main).await

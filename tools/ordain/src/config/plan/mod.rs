@@ -15,6 +15,7 @@
 //! | `describe` | a step in one line |
 //! | `nodes` | the identity and the organisation of a node |
 //! | `planner` | the steps that make a channel agree with a member file |
+//! | `retirement` | the revocation of a removed node |
 //! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
 //! | `new_channel` | the genesis block of another channel |
 
@@ -29,6 +30,7 @@ pub(super) mod members;
 pub(super) mod new_channel;
 mod nodes;
 mod planner;
+mod retirement;
 pub(super) mod sequence;
 pub(super) mod update_member;
 pub(super) mod updates;

@@ -1,5 +1,6 @@
 //! Identifies the nodes of a config, and the organisations that run them.
 
+use client::genesis::MemberNode;
 use configtx::organization::OrdererOrg;
 use configtx::{Bundle, keys};
 use protos::wire::common::Consenter;
@@ -35,4 +36,17 @@ pub(super) fn is_read_only(config: &Bundle, msp_id: &str) -> bool {
     let group = application_name(config, msp_id)
         .and_then(|name| root.groups.get(keys::APPLICATION)?.groups.get(name));
     group.is_some_and(|group| !group.policies.contains_key(keys::WRITERS))
+}
+
+/// Describes a node as a BFT entry, which has all of its certificates.
+pub(super) fn as_entry(node: &MemberNode, msp_id: &str) -> Consenter {
+    Consenter {
+        id: 0,
+        host: node.address.host().to_owned(),
+        port: node.address.port().into(),
+        msp_id: msp_id.to_owned(),
+        identity: node.enrolment_certificate.clone().into(),
+        client_tls_cert: node.tls_certificate.clone().into(),
+        server_tls_cert: node.tls_certificate.clone().into(),
+    }
 }

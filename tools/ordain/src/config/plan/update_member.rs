@@ -15,6 +15,7 @@ use serde_json::json;
 use super::connections::{self, Effect};
 use super::nodes::{may_own, orderer_org};
 use super::planner::{self, Context, Source};
+use super::retirement::Retirement;
 use super::sequence::Draft;
 use super::{listed_nodes, updates};
 use crate::config::replacement::may_vote;
@@ -39,6 +40,9 @@ use crate::{Failure, output};
 /// With files from Fabric CA or cryptogen, start a new node, and list it in the connection file with its admin address. The
 /// listed nodes report their certificates, and only --remove removes a consenter.
 ///
+/// The plan ends by revoking a node that --remove retires from all channels, which cannot be undone. Without the key of a
+/// generated CA, the command prints that step instead. To remove a node temporarily, use ordain config remove-consenter.
+///
 /// The organisation submits the plan itself, which joins its new nodes and refreshes its connection files. If a command
 /// is interrupted, run it again.
 ///
@@ -53,7 +57,7 @@ use crate::{Failure, output};
 pub(in crate::config) struct Args {
     /// The organisation's member file [default: the nodes in the working directory, or else in the connection file].
     file: Option<PathBuf>,
-    /// Remove this node, even if the file lists it. May be repeated.
+    /// Remove this node, even if the file lists it, and revoke it if no channel keeps it. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     remove: Vec<Address>,
     /// Add this node of the file, even if it was removed earlier or another machine had its address, or move its
@@ -99,7 +103,7 @@ impl Args {
         let msp_id = member
             .as_ref()
             .map_or(&login.file.identity.msp_id, |member| &member.msp_id);
-        let configs = Box::pin(select(&login, msp_id, &self.channels)).await?;
+        let (configs, without_nodes) = Box::pin(select(&login, msp_id, &self.channels)).await?;
         let member = match member {
             Some(member) => member,
             None => Box::pin(listed_nodes::member(&login.file, &configs, &removed)).await?,
@@ -113,13 +117,14 @@ impl Args {
             .ok()
             .filter(|own| own.org.msp_id == member.msp_id && own.nodes().is_ok());
         let moves = directory.as_ref().map(Directory::moves).transpose()?;
-        let mut elsewhere: Vec<_> = configs.iter().flat_map(|config| entries(config)).collect();
+        let before: Vec<_> = configs.iter().flat_map(|config| entries(config)).collect();
+        let mut unselected = Vec::new();
         if !self.channels.is_empty() {
             let others = Box::pin(other_configs(&login.file, &self.channels)).await;
-            elsewhere.extend(others.iter().flat_map(entries));
+            unselected.extend(others.iter().flat_map(entries));
         }
         let request = Context {
-            elsewhere: &elsewhere,
+            elsewhere: &[&before[..], &unselected].concat(),
             is_selection: !self.channels.is_empty(),
             source,
             removed: &self.remove,
@@ -127,7 +132,19 @@ impl Args {
             moves: &moves.unwrap_or_default(),
             ..Context::default()
         };
-        let drafts = plan(&channels, &member, &request)?;
+        let mut drafts = plan(&channels, &member, &request)?;
+        drafts.extend(without_nodes.into_iter().map(Draft::new));
+        let retirement = Retirement {
+            member: &member,
+            removed: &removed,
+            directory: directory.as_ref(),
+            before,
+            former: former(&channels),
+            unselected,
+            is_partial: !removed.is_empty()
+                && Box::pin(has_unselected(&login, &member.msp_id, &self.channels)).await,
+        };
+        let last_steps = Box::pin(retirement.plan(&mut drafts, &login.file)).await?;
         let is_unchanged = drafts.iter().all(Draft::is_empty);
         if (self.how.submits() || is_unchanged) && !self.how.dry_run && !self.how.send.no_wait {
             for channel in &channels {
@@ -151,6 +168,9 @@ impl Args {
             effect.changed.extend(moved(&channels));
             Box::pin(connections::refresh(path.as_deref(), &login, effect)).await?;
         }
+        for step in last_steps {
+            cli::note!("last step: {step}");
+        }
         output::summary(&result)
     }
 }
@@ -169,22 +189,37 @@ fn own_member(removed: &[String]) -> Result<Member, Failure> {
     Ok(member)
 }
 
-/// A member that runs nodes in only some of its channels gets no votes in the others, unless they are named.
-async fn select(login: &Login, msp_id: &str, named: &[ChannelId]) -> Result<Vec<Arc<Bundle>>, Failure> {
+/// Returns the channels whose consenters change, and the others. A member that runs nodes in only some of its channels
+/// gets no votes in the others, unless they are named.
+async fn select(
+    login: &Login,
+    msp_id: &str,
+    named: &[ChannelId],
+) -> Result<(Vec<Arc<Bundle>>, Vec<Arc<Bundle>>), Failure> {
     let found = MemberChannels::find(login, msp_id, named).await;
     let all = found.require_those_with_nodes(msp_id)?.into_iter().map(Arc::new);
     if !named.is_empty() {
-        return Ok(all.collect());
+        return Ok((all.collect(), Vec::new()));
     }
     let (with_nodes, others): (Vec<_>, Vec<_>) =
         all.partition(|config| orderer_org(config, msp_id).is_some());
     if with_nodes.is_empty() {
-        return Ok(others);
+        return Ok((others, Vec::new()));
     }
     for channel in others.iter().map(|config| config.channel_id()) {
         cli::note!("{msp_id} has no nodes in {channel}; to add them there, pass --channels {channel}");
     }
-    Ok(with_nodes)
+    Ok((with_nodes, others))
+}
+
+/// Whether the member has, or may have, channels besides the `named` ones.
+async fn has_unselected(login: &Login, msp_id: &str, named: &[ChannelId]) -> bool {
+    if named.is_empty() {
+        return false;
+    }
+    let found = MemberChannels::find(login, msp_id, &[]).await;
+    let is_named = |config: &Bundle| named.contains(config.channel_id());
+    !(found.unread.is_empty() && found.unlisted.is_empty() && found.configs.iter().all(is_named))
 }
 
 impl Channel {

@@ -1,6 +1,5 @@
 //! `ordain config revoke`
 
-mod effect;
 mod run;
 mod scope;
 mod succession;
@@ -15,6 +14,7 @@ use configtx::identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
+use super::revocation::{Revocation, open_policies};
 use super::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::Login;
@@ -22,7 +22,6 @@ use crate::lookup::{administrators, channels};
 use crate::organisation::Directory;
 use crate::organisation::revoked::{ASK_OWN_CA, cryptogen_ca, encode, read_lists};
 use crate::{Failure, ca_chain, organisation, output, warnings};
-use effect::Revocation;
 use run::Run;
 use scope::{Flags, Scope};
 use succession::Succession;
@@ -187,7 +186,7 @@ impl Revocation {
             let existing = channels::msp_settings(current, msp_id)?.revocation_list;
             warnings::warn_once(new.channel_id(), &omissions(&existing, &encode(&self.lists)));
         }
-        for policy in effect::open_policies(&new, msp_id) {
+        for policy in open_policies(&new, msp_id) {
             warnings::warn(&[format!(
                 "{policy} in {} accepts any certificate, even a revoked one; restrict it with ordain config set-policy",
                 new.channel_id()

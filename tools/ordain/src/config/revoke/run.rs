@@ -4,13 +4,13 @@ use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::{Value, json};
 
-use super::effect::Revocation;
 use super::scope::{Channels, Scope};
 use super::succession::Succession;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::preflight::new_config;
 use crate::config::report::Report;
+use crate::config::revocation::Revocation;
 use crate::config::task::ChangeArgs;
 use crate::lookup::administrators::await_admission;
 use crate::lookup::channels::msp_id;

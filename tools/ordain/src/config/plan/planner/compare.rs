@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use client::consenters::check_host;
-use client::genesis::{Member, MemberNode};
+use client::genesis::Member;
 use configtx::Bundle;
 use configtx::identity::Msp;
 use configtx::validator::consenters::{address, entries, has_same_key};
@@ -15,7 +15,7 @@ use sdk::connection::Address;
 
 use super::{Context, Source};
 use crate::Failure;
-use crate::config::plan::nodes::{endpoints, may_own};
+use crate::config::plan::nodes::{as_entry, endpoints, may_own};
 use crate::connect::{includes, is_same_address};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node};
 use crate::shares::owners;
@@ -282,16 +282,4 @@ fn check_ca(config: &Bundle, member: &Member) -> Result<(), Failure> {
 fn names(addresses: &[Address], entry: &Consenter) -> bool {
     let at = address(entry);
     addresses.iter().any(|one| is_same_address(&one.to_string(), &at))
-}
-
-fn as_entry(node: &MemberNode, msp_id: &str) -> Consenter {
-    Consenter {
-        id: 0,
-        host: node.address.host().to_owned(),
-        port: node.address.port().into(),
-        msp_id: msp_id.to_owned(),
-        identity: node.enrolment_certificate.clone().into(),
-        client_tls_cert: node.tls_certificate.clone().into(),
-        server_tls_cert: node.tls_certificate.clone().into(),
-    }
 }
