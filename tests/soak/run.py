@@ -207,7 +207,7 @@ class Cluster:
             listing = self.ordain("channel", "list", "--json", "--admin", node["admin"])
             for number in set(re.findall(r'"soak(\d+)"', listing)):
                 if int(number) <= up_to:
-                    self.ordain("channel", "remove", f"soak{number}", "-y", "--admin", node["admin"])
+                    self.ordain("channel", "remove", f"soak{number}", "-y", "--last-copy", "--admin", node["admin"])
 
     def run_round(self, number: int) -> None:
         try:

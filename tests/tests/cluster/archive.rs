@@ -97,7 +97,8 @@ pub(crate) async fn gap_stops_only_pruning_until_it_is_accepted() {
         "is missing blocks 5 to 5",
     );
     ended_with(1, &cluster.ordain_at(0, &["channel", "prune", "fixture"]));
-    ended_with(0, &cluster.ordain_at(0, &accept[..3]));
+    assert_has(&ended_with(2, &cluster.ordain_at(0, &accept[..3])), "pass --yes");
+    ended_with(0, &cluster.ordain_at(0, &[&accept[..3], &["--yes"]].concat()));
     cluster.stop(&[0]);
     cluster.launch(&[0]);
     cluster.grow(0, 2, &oracle).await;

@@ -296,7 +296,8 @@ impl Repair<'_> {
         let through = (self.member + 1) % self.cluster.all().len();
         if info.contains("ordain channel remove") {
             let admin = self.cluster.members[self.member].addresses().admin.to_string();
-            let connection = self.cluster.connection_file(self.member).display().to_string();
+            let connection = self.cluster.connection_file_of("all", &self.cluster.all());
+            let connection = connection.display().to_string();
             let channel = self.cluster.channel().as_str();
             let removed = self.cluster.ordain(&[
                 "channel",

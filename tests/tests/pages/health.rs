@@ -112,11 +112,62 @@ fn lost_disk_of_a_sole_node_starts_no_second_chain() {
     network.assert_fails("ordain doctor", advice);
     network.assert_fails("ordain channel join", "would start a second chain");
     network.run("cp genesis.block copy.block");
-    network.assert_fails(
-        "ordain channel join --block copy.block",
-        "genesis.block.latest and repeat",
-    );
-    network.run("rm genesis.block.latest; ordain channel join; order");
+    network.assert_fails("ordain channel join --block copy.block", "--start-over");
+    network.run("ordain channel join --start-over; [ ! -e genesis.block.latest ]; order");
+}
+
+#[test]
+fn lost_channel_with_its_first_config_starts_no_second_chain() {
+    let mut network = Network::ordering(1, "");
+    let join = "ordain channel join --channel second";
+    network.run(&format!(
+        "ordain channel create second; ordain channel remove second --yes; {join}"
+    ));
+    network.run("ordain channel create third --plan third.plan; ordain config submit third.plan --yes");
+    for channel in ["second", "third"] {
+        network.run(&format!(
+            "order --channel {channel}; ordain channel remove {channel} --yes --last-copy"
+        ));
+    }
+    network.assert_fails(join, "has joined it before");
+    network.assert_fails("ordain config submit third.plan --yes", "has joined it before");
+    network.run("stop_node 1; rm -r orderer1/data; start_node 1");
+    network.assert_fails("ordain channel join", "has joined it before");
+    network.run("ordain channel join --start-over; order");
+}
+
+#[test]
+fn backup_and_find_report_a_missing_quorum() {
+    let mut network = Network::ordering(3, "");
+    let unknown = "ab".repeat(32);
+    let status =
+        |command: &str, status| format!("ended=0; ordain {command} || ended=$?; [ $ended = {status} ]");
+    network.run(&status(&format!("find {unknown} --cache cache"), 1));
+    network.run("ordain backup -o all.blocks; for node in 1 2 3; do stop_node $node; done; start_node 3");
+    network.run("until ordain backup -o first.blocks --to 0; do sleep 0.2; done");
+    network.run(&status("backup -o part.blocks", 4));
+    network.run("[ -s part.blocks ]");
+    for command in ["find", "proof"] {
+        network.run(&status(&format!("{command} {unknown} --cache cache"), 4));
+    }
+}
+
+#[test]
+fn export_replaces_only_a_file_that_it_extends() {
+    let mut network = Network::ordering(1, "");
+    let export = "orderer ledger export mychannel --config orderer1/orderer.yaml -o backup";
+    network.run(&format!(
+        "order; touch backup; {export} --from 1; order; {export}; {export}; cp backup kept"
+    ));
+    for range in ["--to 1", "--from 1"] {
+        network.assert_fails(&format!("{export} {range} --yes"), "is not in the export");
+    }
+    network.run("echo notes > backup.txt");
+    network.assert_fails(&format!("{export}.txt"), "cannot replace");
+    network.run("ordain channel remove mychannel --yes --last-copy; ordain channel join --start-over");
+    network.run("for _ in 1 2 3 4 5 6; do order; done");
+    network.assert_fails(&format!("{export} --yes"), "its block 1 is not in the export");
+    network.run("cmp backup kept");
 }
 
 #[test]

@@ -115,6 +115,61 @@ found_alone() {
     refused 'has no node at' ordain config update-member --remove 127.0.0.1:1 --yes
 }
 
+# is_revoked NODE_DIR
+is_revoked() {
+    for channel in mychannel second; do
+        echo x | refused 'revoked' ordain broadcast --channel $channel --msp "$1/msp" --msp-id OrdererMSP
+    done
+}
+
+# Node 3 has a renewed certificate. It leaves one channel first, and keeps its access until it leaves the other.
+retire_node() {
+    select_node 3 "$(spare 3)"
+    cp -rL orderer3 ../before-renewal
+    ordain crypto renew orderer3
+    ordain config update-member --remove "$NODE" --channels second --yes > ../left.log 2>&1
+    if grep 'revocation\|last step' ../left.log; then return 1; fi
+    order --msp orderer3/msp --msp-id OrdererMSP
+    mv crypto/ordererOrganizations/*/ca ../offline
+    ordain config update-member --remove "$NODE" --dry-run > ../offline.log 2>&1
+    tail -n 1 ../offline.log | grep 'last step: .* ordain config revoke OrdererMSP'
+    mv ../offline "$(echo crypto/ordererOrganizations/*)/ca"
+    ordain config update-member --remove "$NODE" --yes
+    is_revoked orderer3
+    is_revoked ../before-renewal
+    ls crypto/ordererOrganizations/*/msp/crls/*
+    ordain config update-member --remove "$NODE" --yes > ../repeated.log 2>&1
+    grep 'nothing to change' ../repeated.log
+    if grep 'last step' ../repeated.log; then return 1; fi
+    ordain channel create third
+    echo x | refused revoked ordain broadcast --channel third --msp orderer3/msp --msp-id OrdererMSP
+}
+
+# Node 4 has never been a consenter.
+discard_node() {
+    ordain network add-node --address "$(spare 4)" --only-files
+    ordain config update-member --remove "$(spare 4)" --output "$PLAN"
+    ordain config submit "$PLAN" --yes
+    is_revoked orderer4
+    if grep "$(spare 4)" connection.json; then return 1; fi
+}
+
+# Neither a move nor the removal of a node whose identity another node uses revokes anything.
+keep_used_certificates() {
+    select_node 2 "$(spare 2)"
+    ordain network add-node --address "$(spare 4)" --move "$NODE"
+    systemctl restart orderer
+    ordain config update-member --remove "$NODE" --yes > ../moved.log 2>&1
+    await_ready
+    select_node 1 "$(spare 1)"
+    ORDERER_GENERAL_LOCALMSPDIR=$PWD/orderer3/msp systemctl restart orderer
+    await_ready
+    ordain config update-member --remove "$(spare 3)" --yes > ../shared.log 2>&1
+    grep 'its enrolment key is still in use' ../shared.log
+    if grep 'revocation list\|last step' ../moved.log || grep 'revocation list' ../shared.log; then return 1; fi
+    order
+}
+
 # Another machine takes over the address of node 3.
 reuse_address() {
     select_node 3 "$(spare 3)"
@@ -174,7 +229,8 @@ append_step() {
 admit_again() {
     as_member shop
     cp shop.json ../outdated.json
-    ordain config update-member --remove "$(spare 4)" --output "$PLAN"
+    # The node stays in the other channel, so no revocation changes the MSP.
+    ordain config update-member --remove "$(spare 4)" --channels mychannel --output "$PLAN"
     (as_member bank && ordain config sign "$PLAN")
     ordain config submit "$PLAN" --yes
     refused 'has changed its nodes' ordain config add-member ../outdated.json --dry-run
@@ -226,8 +282,8 @@ last_copy_is_reported() {
         as_member $member
         refused "only one copy .* on $(spare 2)" ordain doctor
     done
-    ordain channel remove mychannel --yes 2> ../warnings
-    grep 'last copy' ../warnings
+    refused 'last copy of its blocks from block 1' ordain channel remove mychannel --yes
+    ordain channel remove mychannel --yes --last-copy
 }
 
 dead_node_is_one_problem() {

@@ -517,8 +517,8 @@ revocation_acts_wherever_it_can() {
         ordain channel create $channel
         order --channel $channel
     done
-    ordain channel remove deleted --yes 2> ../warnings
-    grep 'last copy' ../warnings
+    refused 'last copy' ordain channel remove deleted --yes
+    ordain channel remove deleted --yes --last-copy
     for user in alice bob; do ordain network add-user $user; done
     refused 'failed in missing$' ordain config revoke Org1MSP --user alice --channels missing,second --yes
     refused revoked write_as users/alice/connection.json --channel second
@@ -533,14 +533,13 @@ revocation_acts_wherever_it_can() {
     grep -x 'channels of Org1MSP: mychannel, second' ../warnings
 }
 
-own_ca_issues_a_reader() {
-    ordain network add-user dana --csr
-    issue ca requests/ca/dana@carrier.test.csr
-    ordain network export --certificates requests/ca/dana*.pem
-    issue ca requests/ca/dana@carrier.test.csr -subj /OU=peer/CN=dana
-    cp requests/ca/dana*.pem users/dana/msp/signcerts/*
-    ordain deliver -c users/dana/connection.json --to 0 > ../blocks
-    refused '(OU=peer) matches none' write_as users/dana/connection.json
+admit_readers() {
+    (cd "$ROOT" && ordain network init-member audit --org AuditMSP:audit.example --nodes 0)
+    order
+    ordain config add-member "$MEMBER" --read-only --output "$PLAN"
+    (as_member carrier && ordain config submit "$PLAN" --sign --yes)
+    as_member audit
+    ordain network join "$GENESIS" --hash "$HASH"
 }
 
 # The selected node gets a TLS certificate that expires in 20 days.

@@ -61,7 +61,10 @@ fn system_channel_creates_channels_until_it_is_removed() {
     book.run("ordain channel join --block third.block --admin $ADMIN");
 
     book.follow("Remove the system channel", 1);
-    book.follow_on(&[1, 2], "Remove the system channel", 2);
+    book.follow_on(&[1], "Remove the system channel", 2);
+    book.run("on_node 2");
+    book.run("ordain channel remove system-channel --admin $ADMIN --yes 2>&1 | grep 'last copy'");
+    book.run("ordain channel remove system-channel --admin $ADMIN --yes --last-copy");
     book.run("systemctl restart orderer");
     book.run(SETTLE);
     let listed = book.run("ordain channel list --admin $ADMIN");

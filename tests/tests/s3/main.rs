@@ -156,7 +156,7 @@ async fn wrong_settings_are_reported_and_new_prefix_stops_pruning() {
     assert_eq!(cluster.until_pruned(0, 0).await.first_block, 5);
     ended_with(
         0,
-        &cluster.ordain_at(0, &["channel", "accept-archive", "fixture"]),
+        &cluster.ordain_at(0, &["channel", "accept-archive", "fixture", "--yes"]),
     );
     assert_catches_up(&cluster).await;
 }

@@ -145,7 +145,13 @@ async fn prune_new_blocks(cluster: &mut Cluster) -> String {
         "Fabric has these blocks: {output}"
     );
     cluster.grow(0, 12, &oracle()).await;
+    let unconfirmed = cluster.ordain_at(0, &PRUNE[..PRUNE.len() - 1]);
     let output = ended_with(0, &cluster.ordain_at(0, PRUNE));
+    assert_eq!(
+        unconfirmed.status.success(),
+        !output.contains("handed back"),
+        "{unconfirmed:?}"
+    );
     cluster.stop(&[0]);
     output
 }

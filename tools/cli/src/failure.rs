@@ -22,6 +22,8 @@ const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 /// Exit status of a command that has found problems.
 const PROBLEMS: u8 = 3;
+/// Exit status of a command that may have missed blocks.
+const INCOMPLETE: u8 = 4;
 /// The exit status that shells report after SIGINT.
 const INTERRUPTED: u8 = 130;
 
@@ -66,6 +68,11 @@ impl Failure {
     /// Creates a failure with exit status 2, for conflicting or missing arguments.
     pub fn usage(message: impl Display) -> Self {
         Self::new(message).with_status(USAGE)
+    }
+
+    /// Creates a failure with exit status 4, for a result that may be wrong because blocks were unavailable.
+    pub fn incomplete(message: impl Display) -> Self {
+        Self::new(message).with_status(INCOMPLETE)
     }
 
     /// Creates a failure with exit status 130, for a command that a signal interrupted.

@@ -17,11 +17,12 @@ pub fn confirm(question: &str, refused: &str) -> Result<(), Failure> {
     }
 }
 
-/// Confirms the deletion of the last copy of some data. Prints `notice`, which describes the data, and then prompts
-/// like [`confirm`]. Skips the prompt if `yes` is set or standard input is not a terminal.
+/// Confirms an irreversible loss. Prints `notice`, which describes it, and then prompts like [`confirm`] unless `yes` is
+/// set. A missing terminal is no consent.
 pub fn confirm_loss(yes: bool, notice: &str, question: &str, refused: &str) -> Result<(), Failure> {
     crate::output::note(notice);
-    if yes || !io::stdin().is_terminal() {
+    require_terminal(yes, question, "pass --yes to accept this loss without a prompt")?;
+    if yes {
         return Ok(());
     }
     confirm(question, refused)

@@ -8,14 +8,14 @@ use protos::{BlockNumber, ChannelId};
 use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
 use sdk::deliver::{DeliverError, DeliverService, Position, Resume, Seek};
-use sdk::participation::{AdminClient, ChannelInfo, Retention};
+use sdk::participation::{AdminClient, ChannelInfo, Relation, Retention};
 use tokio::time::timeout;
 
-use crate::connect::{includes, is_own_node, is_same_address, lenient_client};
+use crate::connect::{includes, is_own_node, is_same_address, lenient_client, lists};
 use crate::lookup::channels::responsive_listeners;
 use crate::quorum::reports::own_address;
 
-/// How long a node may delay a command for the sake of a warning.
+/// A node that does not respond within this time counts as having no copy.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of consecutive headers that a node must serve. One header proves nothing, because nodes keep single
 /// pruned blocks for verification.
@@ -61,6 +61,20 @@ impl Copies {
             Box::pin(copies.ask_endpoints(file, channel, &blocks, &seen)).await;
         }
         copies
+    }
+
+    /// Whether a node other than `node`, which has reported `info`, serves the blocks.
+    pub(crate) async fn exist_elsewhere(
+        file: &ConnectionFile,
+        channel: &ChannelId,
+        blocks: Range<u64>,
+        (node, info): (&AdminClient, &ChannelInfo),
+    ) -> bool {
+        let is_listed =
+            lists(file, node.url()) || consenter_address(info).is_some_and(|address| lists(file, &address));
+        // A consenter that the file does not identify can be one of the endpoints that respond.
+        let itself = usize::from(!is_listed && info.consensus_relation == Relation::Consenter);
+        Self::find(file, channel, blocks, Some(node)).await.holders.len() > itself
     }
 
     /// Adds the channel's endpoints, apart from the operator's nodes and `seen`.

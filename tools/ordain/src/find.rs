@@ -14,7 +14,7 @@ use transaction_index::{
     BlockSummary, FillError, IdPrefix, Location, Lookup, TransactionIndex, catch_up, first_served, open_for,
 };
 
-use super::connect::{ReadArgs, Wait, choose, lenient_client};
+use super::connect::{ConnectedOrderer, ReadArgs, Wait, choose, lenient_client};
 use super::{Failure, output};
 
 /// How long a silent node may delay the result that an id is missing.
@@ -30,7 +30,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
   ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
   ordain find $TXID -c connection.json --json | jq .block
 
-Exit status: 0 found; 1 not found, or the node rejected the request.")]
+Exit status: 0 found; 1 not found, or the node rejected the request; 4 not found in the available blocks, but no node is
+ordering the channel or earlier blocks are pruned, so the transaction may be committed.")]
 pub(super) struct Args {
     /// Transaction id or block hash, or a unique prefix of at least 4 digits.
     #[arg(value_name = "TXID")]
@@ -85,7 +86,6 @@ pub(super) async fn locate(
         DeliverService::Peer => file.targets()?,
     };
     let source = BlockSource::new(&targets, file.signer()?, service);
-    choose(&source).await?;
     search(
         &source,
         &cache.unwrap_or_else(transaction_index::default_folder),
@@ -149,6 +149,7 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
 
 /// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
 async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
+    let reached = choose(source).await?;
     let mut candidates = source.nodes_from(source.preferred());
     loop {
         let (index, height) = update(source, folder).await?;
@@ -163,7 +164,9 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
         }
         let first = index.range()?.map_or(0, |(first, _)| first);
         let better = node_with_more_blocks(first..height, source, &mut candidates).await;
-        let (node, has_older) = better.ok_or_else(|| not_found(first, height - 1))?;
+        let Some((node, has_older)) = better else {
+            return Err(not_found(first..height, &reached));
+        };
         source.prefer(node);
         if has_older {
             index.clear()?;
@@ -196,13 +199,19 @@ async fn node_with_more_blocks(
     None
 }
 
-fn not_found(first: u64, last: u64) -> Failure {
-    if first == 0 {
-        return Failure::new(format!("the id was not found in blocks up to {last}"))
-            .hint("check the id and the channel; a pending transaction may still be committed");
+/// Only a search of the whole chain shows that the id is absent.
+fn not_found(searched: Range<u64>, reached: &ConnectedOrderer) -> Failure {
+    let (first, last) = (searched.start, searched.end.saturating_sub(1));
+    if first > 0 {
+        return Failure::incomplete(format!(
+            "the id was not found in blocks {first} to {last}, and earlier blocks are pruned"
+        ))
+        .hint("check the id, or select a node that has the earlier blocks with --orderer");
     }
-    Failure::new(format!(
-        "the id was not found in blocks {first} to {last}, and earlier blocks are pruned"
-    ))
-    .hint("check the id, or select a node that has the earlier blocks with --orderer")
+    let result = format!("the id was not found in blocks up to {last}");
+    let incomplete = reached.require_complete(searched.end, &result).err();
+    incomplete.unwrap_or_else(|| {
+        Failure::new(result)
+            .hint("check the id and the channel; a pending transaction may still be committed")
+    })
 }

@@ -74,7 +74,7 @@ enum Action {
   ordain-agent state rebuild
   ordain-agent state rebuild --channel trade")]
     Rebuild {
-        /// Delete the state without checking that the orderers have all blocks. Prompts for confirmation on a terminal.
+        /// Delete the state without checking that the orderers have all blocks. Asks for confirmation, so a script also needs --yes.
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation.

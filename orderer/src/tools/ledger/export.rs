@@ -1,6 +1,5 @@
 //! `orderer ledger export`: writes the blocks of a channel to one portable file.
 
-use std::fs;
 use std::io::{self, BufWriter, IsTerminal as _, Write};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -15,6 +14,7 @@ use serde::Serialize;
 use super::archived::ArchivedBlocks;
 use super::durable_reader::DurableReader;
 use super::folder::{FolderArguments, format_throughput};
+use super::replaced::ReplacedFile;
 use super::{damaged, print_json, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
@@ -24,13 +24,16 @@ directory, its durable blocks are exported. Export verifies checksums and hash l
 Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first
 available block, which you can pass to --from.
 
+An existing file is replaced only if the export contains all of its blocks, because it may be their last copy.
+
 Examples:
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger export mychannel -o - | zstd > mychannel.blocks.zst
   orderer ledger export mychannel --from 1000 --to 1999 -o part.blocks
   orderer ledger export mychannel --location /var/ordain -o mychannel.blocks --json
 
-Exit status: 0 the file was written; 1 invalid command line or I/O error; 2 a block is corrupt.";
+Exit status: 0 the file was written; 1 invalid command line, I/O error, or the existing file has other blocks;
+2 a block is corrupt.";
 
 /// Owner-only file mode, because blocks are confidential.
 const FILE_MODE: u32 = 0o600;
@@ -54,7 +57,7 @@ pub(super) struct Arguments {
     /// Last block to export [default: the latest block]
     #[arg(long, value_name = "BLOCK")]
     to: Option<u64>,
-    /// Replace an existing file without asking
+    /// Has no effect: the command never asks, and replaces only a file that it extends
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -126,7 +129,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     folder.check()?;
     let usage = folder.try_lock()?;
     let inspection = Inspection::open(folder.chain(arguments.channel()?)?).map_err(Failure::new)?;
-    confirm_replacing(arguments)?;
     let bytes = inspection.bytes().map_err(Failure::new)?;
     let bar = progress(bytes, arguments.channel()?.as_str());
     let reading = Blocks {
@@ -148,7 +150,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             )
             .hint("specify a file with -o, or pipe the output to another command"));
         }
-        copy(arguments, reading, io::stdout().lock(), &bar).map(|(exported, _)| exported)?
+        copy(arguments, reading, io::stdout().lock(), None, &bar)?
     } else {
         into_file(arguments, reading, &bar)?
     };
@@ -172,22 +174,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Asks for confirmation before overwriting a file, because an earlier export may be the only copy of blocks that have
-/// since been pruned.
-fn confirm_replacing(arguments: &Arguments) -> Result<(), Failure> {
-    let existing = fs::metadata(&arguments.output).ok();
-    let Some(existing) =
-        existing.filter(|file| file.is_file() && file.len() > 0 && arguments.output.as_os_str() != "-")
-    else {
-        return Ok(());
-    };
-    let (file, bytes, from) = (arguments.output.display(), existing.len(), arguments.from);
-    let notice = format!(
-        "{file} already exists ({bytes} bytes) and will be overwritten with the blocks starting at {from}"
-    );
-    cli::prompt::confirm_loss(arguments.yes, &notice, "replace it", "nothing was exported")
-}
-
 /// Writes a temporary file and renames it.
 fn into_file(
     arguments: &Arguments,
@@ -196,9 +182,11 @@ fn into_file(
 ) -> Result<ExportReport, Failure> {
     let path = &arguments.output;
     let failed = |error: io::Error| Failure::new(format!("cannot write {}: {error}", path.display()));
+    let mut replaced = ReplacedFile::open(path)?;
     let part = AtomicFile::create_output(path, &format!(".{}.part", std::process::id()), FILE_MODE)
         .map_err(failed)?;
-    let (exported, _) = copy(arguments, reading, part.file(), bar)?;
+    let exported = copy(arguments, reading, part.file(), replaced.as_mut(), bar)?;
+    replaced.map_or(Ok(()), ReplacedFile::require_extended)?;
     part.commit().map_err(failed)?;
     Ok(exported)
 }
@@ -207,8 +195,9 @@ fn copy<W: Write>(
     arguments: &Arguments,
     mut reading: Blocks,
     output: W,
+    mut replaced: Option<&mut ReplacedFile>,
     bar: &indicatif::ProgressBar,
-) -> Result<(ExportReport, W), Failure> {
+) -> Result<ExportReport, Failure> {
     let mut output = BufWriter::with_capacity(WRITE_BYTES, output);
     let mut hasher = Sha256::default();
     let mut previous: Option<SealedBlock> = None;
@@ -232,6 +221,9 @@ fn copy<W: Write>(
             return Err(damaged(what).hint(next_step(number)));
         }
         if number >= arguments.from {
+            if let Some(replaced) = &mut replaced {
+                replaced.pass(&block)?;
+            }
             let decoded = block.decode().map_err(damaged)?;
             let record = block_file::record(&decoded);
             hasher.update(&record);
@@ -254,8 +246,8 @@ fn copy<W: Write>(
     exported.last = newest.number().0;
     exported.sha256 = hex::encode(hasher.finalize());
     exported.newest_hash = hex::encode(newest.hash());
-    let output = output.into_inner().map_err(|error| unwritable(error.error()))?;
-    Ok((exported, output))
+    output.flush().map_err(|error| unwritable(&error))?;
+    Ok(exported)
 }
 
 fn check_range(arguments: &Arguments, newest: BlockNumber) -> Result<(), Failure> {

@@ -16,6 +16,7 @@
 //! | `verify`, `witnesses` | `orderer ledger verify`; cross-checks with the index and the raft log |
 //! | `problem` | findings, as text and JSON |
 //! | `records` | reads a portable copy |
+//! | `replaced` | checks that an export extends the file that it replaces |
 //! | `overlap` | skips blocks that are duplicated across copies |
 //! | `export`, `import` | the `export` and `import` commands |
 //! | `origin` | the source of an import, and the configs that it may end with |
@@ -49,6 +50,7 @@ mod overlap;
 mod pipeline;
 mod problem;
 mod records;
+mod replaced;
 mod sequence;
 mod staging;
 mod stopped_node;

@@ -81,7 +81,7 @@ fn remove_system_channel(network: &mut Network) {
     network.update(0, SYSTEM_CHANNEL, "maintenance on");
     network.wait_until_all_vote();
     for node in 0..network.nodes.len() {
-        network.remove_from_node(node, SYSTEM_CHANNEL);
+        network.delete_on_node(node, SYSTEM_CHANNEL);
         network.nodes[node].edit_settings("BootstrapMethod: file", "BootstrapMethod: none");
     }
     fs::remove_file(network.sites[0].genesis(SYSTEM_CHANNEL)).expect("a genesis block");
@@ -250,7 +250,7 @@ impl Network {
         }
         let name = self.channels.remove(channel).name;
         for node in 0..self.nodes.len() {
-            self.remove_from_node(node, &name);
+            self.delete_on_node(node, &name);
         }
         self.delete_genesis_blocks(&name);
     }
@@ -264,8 +264,17 @@ impl Network {
     }
 
     pub(super) fn remove_from_node(&mut self, node: usize, channel: &str) {
+        self.remove_with_flags(node, channel, "--yes");
+    }
+
+    /// Removes a channel whose blocks no node needs to keep.
+    pub(super) fn delete_on_node(&mut self, node: usize, channel: &str) {
+        self.remove_with_flags(node, channel, "--yes --last-copy");
+    }
+
+    fn remove_with_flags(&mut self, node: usize, channel: &str, flags: &str) {
         let line = format!(
-            "ordain channel remove {channel} --admin {} --yes",
+            "ordain channel remove {channel} --admin {} {flags}",
             self.nodes[node].admin
         );
         self.run(self.nodes[node].site, &line);

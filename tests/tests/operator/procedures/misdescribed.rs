@@ -124,7 +124,7 @@ fn revoke_without_nodes(network: &mut Network) {
     network.check_refusals(&[channel]);
     network.channels.remove(channel);
     for node in (0..network.nodes.len()).filter(|node| !own.contains(node)) {
-        network.remove_from_node(node, &name);
+        network.delete_on_node(node, &name);
     }
     network.delete_genesis_blocks(&name);
 }

@@ -32,7 +32,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
 /// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may
 /// use a different node; a node is rejected if the newest block that it shares with the backup differs. Any identity
-/// with read access to the channel can back it up. If no node is ordering the channel, the existing blocks are copied.
+/// with read access to the channel can back it up. If no node is ordering the channel, the available blocks are copied,
+/// and the exit status is 4.
 /// `orderer ledger import` loads the backup into a node's data directory. The file uses Fabric's block file format.
 ///
 /// If a node fails, is missing a block or sends an invalid one, the command continues with the next node. Nodes serve
@@ -46,8 +47,9 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
   ordain backup -c connection.json -o mychannel.blocks --to 999
   ordain backup -c connection.json --channel other --orderer localhost:7060 -o other.blocks --json
 
-Exit status: 0 if the backup contains all blocks that the node had; 1 if the node rejects the request, a block fails
-verification, or the file cannot be written. In that case, the existing backup remains valid.")]
+Exit status: 0 if the backup is complete; 1 if the node rejects the request, a block fails verification, or the file
+cannot be written; 4 if newer blocks may be missing, because no node is ordering the channel. In each case, the blocks in
+the file are valid.")]
 pub(super) struct Args {
     /// Backup file; created if it does not exist.
     #[arg(short, long, value_name = "FILE")]
@@ -102,7 +104,7 @@ impl Args {
                 copy.cut_bytes()
             );
         }
-        choose(&nodes.source).await?;
+        let reached = choose(&nodes.source).await?;
         let newest = nodes.one(Position::Newest).await?;
         nodes.check_same(&mut copy, &newest).await?;
         let last = self.to.map_or(newest.number(), BlockNumber).min(newest.number());
@@ -121,20 +123,22 @@ impl Args {
             newest_hash: hex::encode(newest.hash()),
             node: nodes.source.address(nodes.source.preferred()).to_string(),
         };
-        if self.json {
-            return output::json(&result);
-        }
         let BackupResult {
             channel,
             height,
             newest_hash,
             ..
-        } = result;
-        output::line(format!(
+        } = &result;
+        let text = format!(
             "{channel}: {added} blocks added and verified, {} in {}; newest hash {newest_hash}",
             height - self.from,
             self.output.display()
-        ))
+        );
+        output::result(text, &result)?;
+        if self.to.is_some_and(|to| to < *height) {
+            return Ok(());
+        }
+        reached.require_complete(*height, format!("the backup ends with block {}", newest.number()))
     }
 }
 

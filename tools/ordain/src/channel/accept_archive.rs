@@ -35,7 +35,7 @@ pub(super) struct Args {
     /// of the node.
     #[arg(long, conflicts_with = "dry_run")]
     rebuild: bool,
-    /// Do not ask for confirmation before abandoning missing blocks.
+    /// Do not ask for confirmation before abandoning missing blocks. Required without a terminal.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]

@@ -103,9 +103,7 @@ impl Args {
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
         check_replaceable(&path, &channel)?;
         write_block(&path, &genesis.decode()?)?;
-        for node in members.iter().filter(|node| !node.has_joined) {
-            join(node, &genesis).await?;
-        }
+        Box::pin(join(&members, &genesis, &path, &file)).await?;
         let listed = members.iter().map(|node| node.address.clone()).zip(admins);
         membership::wait_for_start(&channel, &listed.collect::<Vec<_>>(), self.timeout).await?;
         let addresses: Vec<_> = members.iter().map(|node| node.address.as_str()).collect();

@@ -21,7 +21,8 @@ use super::arguments::AdminArgs;
 use super::{Failure, InfoJson, as_osnadmin, print_info, read};
 use crate::arguments::duration;
 use crate::connect::Wait;
-use crate::joining::{checks, second_chain};
+use crate::joining::checks;
+use crate::joining::second_chain::GenesisJoin;
 use crate::lookup::genesis_path;
 
 const BLOCK_FILES: &str = "ordain genesis creates the first block of a new channel; ordain channel fetch CHANNEL config fetches the \
@@ -39,8 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
 ///
 /// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected. So is
-/// one that would start a second chain: a later config is saved beside it, no reachable node serves the channel, and the
-/// joined nodes alone would be a quorum.
+/// one that would start a second chain: the channel has run before, no reachable node serves it, and the joined nodes
+/// alone would be a quorum. To detect this, the command records each join beside the block, in FILE.joined.
 ///
 /// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next. After ordain
 /// network init-member, join the first channel with ordain network join instead, which verifies the genesis block
@@ -64,6 +65,9 @@ pub(super) struct Args {
     /// Like --recent, but start at this block, whose hash you trust (ordain deliver --json shows hashes).
     #[arg(long, value_name = "NUMBER@HASH")]
     at: Option<TrustedBlock>,
+    /// Start a second chain from the genesis block, and abandon all blocks that the channel has had.
+    #[arg(long, conflicts_with_all = ["recent", "at"])]
+    start_over: bool,
     /// How long to wait for nodes that are not yet listening on their admin address.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
     timeout: Duration,
@@ -89,8 +93,11 @@ impl Args {
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;
         checks::check(&content, &clients, known.as_ref()).await?;
-        if let Some(file) = &known {
-            Box::pin(second_chain::refuse(&content, &block, &clients, file)).await?;
+        let first = Box::pin(GenesisJoin::survey(&content, &block, &clients, known.as_ref())).await;
+        match &first {
+            Some(first) if self.start_over => first.start_over()?,
+            Some(first) => Box::pin(first.refuse_second_chain()).await?,
+            None => {}
         }
         for client in clients {
             let response = if self.recent || self.at.is_some() {
@@ -106,6 +113,9 @@ impl Args {
                     joined += 1;
                 }
             }
+            if let Some(first) = &first {
+                first.record(&client);
+            }
         }
         had.filter(|_| joined == 0)
             .map_or(Ok(()), |error| Err(error.into()))
@@ -118,6 +128,7 @@ pub(crate) async fn join_listed(connection: PathBuf, timeout: Duration) -> Resul
         block: None,
         recent: false,
         at: None,
+        start_over: false,
         timeout,
         channel: None,
         admin: AdminArgs::from_file(connection),

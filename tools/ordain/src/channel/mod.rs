@@ -7,6 +7,7 @@ mod create;
 mod fetch;
 mod join;
 mod prune;
+mod remove;
 mod update;
 
 use std::fmt::Write as _;
@@ -19,15 +20,12 @@ use client::status::{maintenance_warning, missing_members};
 use configtx::consensus_metadata::ETCDRAFT;
 use configtx::maintenance::stops_clients;
 use protos::ChannelId;
-use sdk::ConnectionFile;
-use sdk::participation::{AdminClient, AdminError, ChannelInfo, Consensus};
-use serde::Serialize;
+use sdk::participation::{AdminError, ChannelInfo, Consensus};
 
 use crate::connect::await_response;
-use crate::copies::{Copies, serves_from};
 use crate::health::has_current_config;
 use crate::lookup::channels::{config_on_node, on_node};
-use crate::{Failure, output, prompt};
+use crate::{Failure, output};
 use arguments::{AdminArgs, ChannelArgs};
 
 pub(super) use join::{join_listed, wait_for_listeners};
@@ -91,26 +89,7 @@ enum Action {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Delete a channel's blocks and consensus log from one node.
-    ///
-    /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
-    /// The data cannot be restored, so the command asks for confirmation. The node can rejoin a channel with that name
-    /// immediately. Removing a system channel also removes the channels that the node does not serve.
-    #[command(
-        mut_arg("admin", as_osnadmin),
-        after_long_help = "Examples:
-  ordain channel remove mychannel --admin localhost:7053
-  ordain channel remove mychannel --admin localhost:7053 --yes       in a script"
-    )]
-    Remove {
-        #[command(flatten)]
-        channel: ChannelArgs,
-        /// Do not ask for confirmation.
-        #[arg(short, long)]
-        yes: bool,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Remove(remove::Args),
     Prune(prune::Args),
     AcceptArchive(accept_archive::Args),
     Fetch(fetch::Args),
@@ -159,7 +138,7 @@ impl Args {
                 admin,
             } => info(&channel, admin).await,
             Action::Info { channel, admin } => info(&channel.id_or_default(&admin)?, admin).await,
-            Action::Remove { channel, yes, admin } => remove(&channel.id()?, yes, admin).await,
+            Action::Remove(arguments) => arguments.run().await,
             Action::Prune(arguments) => arguments.run().await,
             Action::AcceptArchive(arguments) => arguments.run().await,
             Action::Fetch(args) => args.run().await,
@@ -254,69 +233,6 @@ async fn list(admin: AdminArgs) -> Result<(), Failure> {
         );
     }
     Ok(())
-}
-
-/// Prints JSON for scripts, because the node's response is empty.
-#[derive(Serialize)]
-struct RemovalResult<'a> {
-    removed: &'a str,
-}
-
-async fn remove(channel: &ChannelId, yes: bool, admin: AdminArgs) -> Result<(), Failure> {
-    let json = admin.json;
-    let file = admin.file()?;
-    let client = admin.first().await?;
-    prompt::require_terminal(yes, "remove it", "pass --yes to remove it without confirmation")?;
-    let info = await_response(&client, client.info(channel)).await;
-    if let Ok(info) = &info {
-        Box::pin(warn_about_last_copy(&client, channel, info, file.as_ref())).await;
-    }
-    if !yes {
-        let newest = info.ok().and_then(|info| info.height.checked_sub(1));
-        let range = newest
-            .map(|newest| format!(", up to block {newest},"))
-            .unwrap_or_default();
-        let wants = format!(
-            "remove {channel} with all its blocks{range} from the node {}",
-            client.url()
-        );
-        prompt::confirm(&wants, "not removed")?;
-    }
-    await_response(&client, client.remove(channel)).await?;
-    if json {
-        return output::json(&RemovalResult {
-            removed: channel.as_str(),
-        });
-    }
-    output::line(format!("removed {channel} from this node ({})", client.url()))
-}
-
-async fn warn_about_last_copy(
-    node: &AdminClient,
-    channel: &ChannelId,
-    info: &ChannelInfo,
-    file: Option<&ConnectionFile>,
-) {
-    // Skip the genesis block, which the members keep in a file.
-    let blocks = serves_from(info).max(1)..info.height;
-    let first = blocks.start;
-    let cause = match file {
-        _ if blocks.is_empty() => return,
-        Some(file)
-            if !Copies::find(file, channel, blocks, Some(node))
-                .await
-                .holders
-                .is_empty() =>
-        {
-            return;
-        }
-        Some(_) => "no other reachable node serves them",
-        None => "without a connection file, the other nodes are not checked",
-    };
-    output::warn(&[format!(
-        "this may delete the last copy of the blocks of {channel} from block {first}: {cause}; ordain backup or orderer \
-         ledger export saves them before a removal"
-    )]);
 }
 
 /// Prints one line and any problems, or one line of JSON.

@@ -1,5 +1,6 @@
 //! `ordain channel prune`
 
+use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use client::retention::{PruneClient, PruneRequest, parse_age};
@@ -41,7 +42,7 @@ pub(super) struct Args {
     /// so the command asks for confirmation when run in a terminal.
     #[arg(long)]
     last_copy: bool,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation. A script needs this if the pruning prevents a hand-back to Fabric.
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -106,7 +107,9 @@ impl Args {
             } else {
                 "delete them"
             };
-            prompt::confirm_loss(self.yes, &notice, question, "nothing was pruned")?;
+            // In a script, --last-copy accepts the loss that it names, but not the one in the node's warning.
+            let yes = self.yes || (report.warning.is_none() && !io::stdin().is_terminal());
+            prompt::confirm_loss(yes, &notice, question, "nothing was pruned")?;
             report = ask(false).await?;
         } else if !needs_confirmation && !request.dry_run {
             report = ask(false).await?;

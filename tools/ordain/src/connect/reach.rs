@@ -25,6 +25,22 @@ pub(crate) struct ConnectedOrderer {
     pub(crate) connection: Connection,
     /// Whether no node, including this one, is currently ordering the channel.
     pub(crate) is_stale: bool,
+    /// The node's height, if it is ordering the channel.
+    ordered_height: Option<u64>,
+}
+
+impl ConnectedOrderer {
+    /// Fails with the status of an incomplete result unless the blocks below `height` include all that were committed
+    /// when this node was chosen. `result` describes what the command has found in them.
+    pub(crate) fn require_complete(&self, height: u64, result: impl Display) -> Result<(), Failure> {
+        if self.ordered_height.is_some_and(|ordered| ordered <= height) {
+            return Ok(());
+        }
+        Err(Failure::incomplete(format!(
+            "{result}, but there may be newer blocks: no node that orders the channel has delivered its newest block"
+        ))
+        .hint("check the nodes with ordain status, and repeat the command when the channel has a quorum"))
+    }
 }
 
 /// Starts each request when the previous one has ended or is slow, until a response `is_final`. Returns the responses
@@ -166,6 +182,10 @@ async fn best_node(source: &BlockSource) -> Result<(ConnectedOrderer, NodeState)
         address: address.clone(),
         connection,
         is_stale: stale.is_some(),
+        ordered_height: match condition {
+            NodeState::Delivers(tip) if tip.is_fresh => Some(tip.height),
+            _ => None,
+        },
     };
     Ok((reached, condition))
 }

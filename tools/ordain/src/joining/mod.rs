@@ -1,9 +1,10 @@
 //! Joins the operator's nodes to a channel.
 
 pub(crate) mod checks;
+pub(crate) mod first_joins;
 pub(crate) mod second_chain;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::genesis::write_block;
 use protos::{ChannelId, SealedBlock};
@@ -15,6 +16,7 @@ use crate::connect::await_response;
 use crate::lookup::channels::SystemChannel;
 use crate::lookup::session::Session;
 use crate::{Failure, admin_tls, output};
+use second_chain::GenesisJoin;
 
 /// A node listed in the connection file.
 pub(crate) struct Node {
@@ -51,22 +53,20 @@ pub(crate) async fn join_own_nodes(
     }
     let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
     checks::check(genesis.bytes(), &admins, Some(file)).await?;
-    save_channel_files(file, channel, genesis)?;
+    let path = save_channel_files(file, channel, genesis)?;
+    Box::pin(join(&Vec::from_iter(&nodes), genesis, &path, file)).await?;
     for node in &nodes {
-        if !node.has_joined {
-            join(node, genesis).await?;
-        }
         output::step(format_args!("{} has joined {channel}", node.address))?;
     }
     Ok(nodes.into_iter().map(|node| node.address).collect())
 }
 
-/// Saves the block where `--channel` finds it, and a connection file for applications.
+/// Saves the block where `--channel` finds it, and a connection file for applications. Returns the block's path.
 fn save_channel_files(
     file: &ConnectionFile,
     channel: &ChannelId,
     genesis: &SealedBlock,
-) -> Result<(), Failure> {
+) -> Result<PathBuf, Failure> {
     let first = file.genesis.clone().unwrap_or_default();
     let path = first.with_file_name(format!("{channel}.block"));
     // Clients verify a channel with this file, and the plan's author chooses the name.
@@ -82,12 +82,13 @@ fn save_channel_files(
     // The paths in `file` are relative to the working directory.
     let connection = PathBuf::from(format!("connection-{channel}.json"));
     if connection.exists() {
-        return Ok(());
+        return Ok(path);
     }
     let mut file = file.for_channel(channel.as_str());
-    file.genesis = Some(path);
+    file.genesis = Some(path.clone());
     file.write(&connection)?;
-    output::step(format_args!("connection file: {}", connection.display()))
+    output::step(format_args!("connection file: {}", connection.display()))?;
+    Ok(path)
 }
 
 /// Queries all nodes. Fails if a node does not respond, because that node may already have a channel of this name, with
@@ -120,15 +121,28 @@ pub(crate) async fn survey(
     Ok(nodes)
 }
 
-/// Nodes are joined in order and the first rejection stops the command, so two concurrent runs cannot mix their genesis
-/// blocks.
-pub(crate) async fn join(node: &Node, genesis: &SealedBlock) -> Result<(), Failure> {
-    let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
-    joined.map(drop).map_err(|failure| {
-        failure
-            .context(format!("{} cannot join", node.address))
-            .and_hint("run the command again to continue")
-    })
+/// Joins the nodes that lack the channel with `genesis`, which is saved at `path`. Nodes are joined in order and the first
+/// rejection stops the command, so two concurrent runs cannot mix their genesis blocks.
+pub(crate) async fn join(
+    nodes: &[&Node],
+    genesis: &SealedBlock,
+    path: &Path,
+    file: &ConnectionFile,
+) -> Result<(), Failure> {
+    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
+    let first = GenesisJoin::survey(genesis.bytes(), path, &admins, Some(file)).await;
+    let first = first.ok_or_else(|| Failure::new(format!("{} is not a genesis block", path.display())))?;
+    first.refuse_second_chain().await?;
+    for node in nodes.iter().filter(|node| !node.has_joined) {
+        let joined = await_response(&node.admin, node.admin.join(genesis.bytes().clone())).await;
+        joined.map_err(|failure| {
+            failure
+                .context(format!("{} cannot join", node.address))
+                .and_hint("run the command again to continue")
+        })?;
+        first.record(&node.admin);
+    }
+    Ok(())
 }
 
 /// Joins a node to the session's running channel, unless it has that channel.

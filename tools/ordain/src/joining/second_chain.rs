@@ -17,61 +17,135 @@ use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};
+use super::first_joins::FirstJoins;
 use crate::Failure;
 use crate::config_block::{config_in_block, read_block};
 use crate::connect::{is_same_address, sdk_client, tls_for};
 use crate::consenters::is_same_node;
 use crate::lookup::history::fetch;
+use crate::organisation::slots;
 use crate::quorum::reports::Report;
 use crate::survey::Survey;
 
-/// Fails if `block`, which was read from `path`, is the genesis block of a channel that is known to have had more blocks,
-/// no reachable consenter has more blocks, and the nodes in `joining` would complete a quorum without them.
-pub(crate) async fn refuse(
-    block: &Bytes,
-    path: &Path,
-    joining: &[AdminClient],
-    file: &ConnectionFile,
-) -> Result<(), Failure> {
-    // The node itself reports invalid blocks.
-    let Some(block) = SealedBlock::from_bytes(block.clone())
-        .ok()
-        .filter(|block| block.number().0 == 0)
-    else {
-        return Ok(());
-    };
-    let Ok(genesis) = config_in_block(&block) else {
-        return Ok(());
-    };
-    let (channel, file) = (
-        genesis.channel_id(),
-        file.for_channel(genesis.channel_id().as_str()),
-    );
-    let mut copies: Vec<_> = file.genesis.iter().cloned().chain([path.to_owned()]).collect();
-    copies.retain(|copy| read_block(copy).is_ok_and(|copy| copy.hash() == block.hash()));
-    let saved = |copy: PathBuf| Some((later_config(&file, &copy, &genesis)?, copy));
-    let Some((later, copy)) = copies.into_iter().find_map(saved) else {
-        return Ok(());
-    };
-    let starting = join_all(joining.iter().map(|node| would_start(node, &genesis))).await;
-    let starting = starting.into_iter().filter(|starts| *starts).count();
-    let heights = consenter_heights(&file, &genesis, &later).await;
-    if !starts_second_chain(starting, &heights, quorum(&genesis)) {
-        return Ok(());
+/// The extension that clients add to the genesis block's name for their newest config.
+const SAVED_CONFIG: &str = "latest";
+
+/// A join of some nodes with a genesis block.
+pub(crate) struct GenesisJoin {
+    genesis: Bundle,
+    /// The files that contain the block, beginning with the given one.
+    copies: Vec<PathBuf>,
+    records: Vec<FirstJoins>,
+    file: Option<ConnectionFile>,
+    consenters: Vec<JoiningNode>,
+}
+
+/// One of the joining nodes that the genesis block lists.
+struct JoiningNode {
+    admin_url: String,
+    /// Identifies the node in the [`FirstJoins`].
+    name: String,
+    has_channel: bool,
+}
+
+impl GenesisJoin {
+    /// Returns `None` unless `block`, which is stored at `path`, is a genesis block. The node reports invalid blocks.
+    pub(crate) async fn survey(
+        block: &Bytes,
+        path: &Path,
+        nodes: &[AdminClient],
+        file: Option<&ConnectionFile>,
+    ) -> Option<Self> {
+        let block = SealedBlock::from_bytes(block.clone()).ok();
+        let block = block.filter(|block| block.number().0 == 0)?;
+        let genesis = config_in_block(&block).ok()?;
+        let file = file.map(|file| file.for_channel(genesis.channel_id().as_str()));
+        let mut copies = vec![path.to_owned()];
+        copies.extend(file.as_ref().and_then(|file| file.genesis.clone()));
+        copies
+            .retain(|copy| copy.is_file() && read_block(copy).is_ok_and(|copy| copy.hash() == block.hash()));
+        let consenters = join_all(nodes.iter().map(|node| as_consenter(node, &genesis))).await;
+        Some(Self {
+            records: copies
+                .iter()
+                .filter_map(|copy| FirstJoins::beside(copy, &block))
+                .collect(),
+            consenters: consenters.into_iter().flatten().collect(),
+            genesis,
+            copies,
+            file,
+        })
     }
-    let saved = copy.with_added_extension("latest");
-    Err(Failure::new(format!(
-        "joining with the genesis block would start a second chain of {channel}: {} has a later config (sequence {}), \
-         but no reachable node serves the channel's blocks",
-        saved.display(),
-        later.sequence()
-    ))
-    .hint(format!(
-        "mount the nodes' disks, start a node that has the blocks, or follow \
-         docs/operating/recover.md#restoring-all-members-from-a-backup. To abandon all blocks and start over, delete {} \
-         and repeat the command",
-        saved.display()
-    )))
+
+    /// Fails if the channel is known to have run, no reachable consenter has its blocks, and the joining nodes would
+    /// complete a quorum without them.
+    pub(crate) async fn refuse_second_chain(&self) -> Result<(), Failure> {
+        let starting = self.consenters.iter().filter(|node| !node.has_channel);
+        let is_recorded = |node: &&JoiningNode| self.records.iter().any(|record| record.contains(&node.name));
+        let (later, returning) = (self.later_config(), starting.clone().find(is_recorded));
+        let evidence = match (&later, returning) {
+            (Some((config, saved)), _) => {
+                format!(
+                    "{} has a later config (sequence {})",
+                    saved.display(),
+                    config.sequence()
+                )
+            }
+            (None, Some(node)) => format!("{} has joined it before", node.name),
+            (None, None) => return Ok(()),
+        };
+        let newest = later.as_ref().map_or(&self.genesis, |(config, _)| config);
+        let heights = match &self.file {
+            Some(file) => consenter_heights(file, &self.genesis, newest).await,
+            None => Vec::new(),
+        };
+        let quorum = quorum(&self.genesis);
+        // If a quorum has only the genesis block, an earlier join does not indicate further blocks.
+        let is_unused = later.is_none() && heights.len() >= quorum;
+        if is_unused || !starts_second_chain(starting.count(), &heights, quorum) {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "joining with the genesis block would start a second chain of {}: {evidence}, but no reachable node serves \
+             the channel's blocks",
+            self.genesis.channel_id()
+        ))
+        .hint(format!(
+            "mount the nodes' disks, start a node that has the blocks, or follow \
+             docs/operating/recover.md#restoring-all-members-from-a-backup. To abandon all blocks, run ordain channel \
+             join --block {} --start-over",
+            self.copies[0].display()
+        )))
+    }
+
+    /// Deletes the config that clients have saved from the abandoned chain.
+    pub(crate) fn start_over(&self) -> Result<(), Failure> {
+        let mut saved = self
+            .copies
+            .iter()
+            .map(|copy| copy.with_added_extension(SAVED_CONFIG));
+        saved.try_for_each(|file| slots::remove(&file))
+    }
+
+    /// Records that `node` has the channel.
+    pub(crate) fn record(&self, node: &AdminClient) {
+        for joined in self.consenters.iter().filter(|one| one.admin_url == node.url()) {
+            self.records.iter().for_each(|record| record.add(&joined.name));
+        }
+    }
+
+    /// Returns a later config that clients have saved beside the genesis block, and its file.
+    fn later_config(&self) -> Option<(Arc<Bundle>, PathBuf)> {
+        self.copies.iter().find_map(|copy| {
+            let file = ConnectionFile {
+                genesis: Some(copy.clone()),
+                ..self.file.clone()?
+            };
+            let saved = sdk_client(&file).ok()?.starting_config()?;
+            (saved.sequence() > self.genesis.sequence())
+                .then(|| (saved, copy.with_added_extension(SAVED_CONFIG)))
+        })
+    }
 }
 
 /// `heights` belong to the consenters that have the channel. Those with only the genesis block vote with the `starting` ones.
@@ -79,31 +153,26 @@ fn starts_second_chain(starting: usize, heights: &[u64], quorum: usize) -> bool 
     starting > 0 && heights.iter().all(|height| *height <= 1) && starting + heights.len() >= quorum
 }
 
-/// Returns the config that clients have saved beside the genesis block at `path`, if it is a later one.
-fn later_config(file: &ConnectionFile, path: &Path, genesis: &Bundle) -> Option<Arc<Bundle>> {
-    let file = ConnectionFile {
-        genesis: Some(path.to_owned()),
-        ..file.clone()
+/// Returns `None` unless the node is a consenter of `genesis`. A node that does not report its keys may be one, and any
+/// node orders a solo channel.
+async fn as_consenter(node: &AdminClient, genesis: &Bundle) -> Option<JoiningNode> {
+    let name = match (timeout(TIMEOUT, node.keys()).await, entries(genesis)) {
+        (_, consenters) if consenters.is_empty() => "a solo node".to_owned(),
+        (Ok(Ok(keys)), consenters) => {
+            let own = Consenter {
+                identity: keys.enrolment.into(),
+                server_tls_cert: keys.server_in_use.unwrap_or_default().into(),
+                ..Consenter::default()
+            };
+            address(consenters.iter().find(|entry| is_same_node(entry, &own))?)
+        }
+        _ => node.url().to_owned(),
     };
-    let saved = sdk_client(&file).ok()?.starting_config()?;
-    (saved.sequence() > genesis.sequence()).then_some(saved)
-}
-
-/// Whether the node would join as a consenter of `genesis`. A node that does not report its keys may be one, and any node
-/// orders a solo channel.
-async fn would_start(node: &AdminClient, genesis: &Bundle) -> bool {
-    if has_channel(node, genesis.channel_id()).await {
-        return false;
-    }
-    let (Ok(Ok(keys)), consenters) = (timeout(TIMEOUT, node.keys()).await, entries(genesis)) else {
-        return true;
-    };
-    let own = Consenter {
-        identity: keys.enrolment.into(),
-        server_tls_cert: keys.server_in_use.unwrap_or_default().into(),
-        ..Consenter::default()
-    };
-    consenters.is_empty() || consenters.iter().any(|entry| is_same_node(entry, &own))
+    Some(JoiningNode {
+        admin_url: node.url().to_owned(),
+        name,
+        has_channel: has_channel(node, genesis.channel_id()).await,
+    })
 }
 
 /// Returns the heights of the reachable consenters, from their listeners or else through Deliver.
