@@ -187,6 +187,16 @@ fn second_run_continues_the_first_chain() {
     );
 }
 
+#[test]
+fn lost_data_starts_no_second_chain() {
+    let folder = folder();
+    let arguments = ["--exit", "--dir", "network", "--count", "10"];
+    assert_eq!(run_to_end(&folder, &arguments).0, Some(0));
+    std::fs::remove_dir_all(folder.path().join("network/data")).expect("the node's data");
+    let (status, text) = run_to_end(&folder, &arguments);
+    assert!(status == Some(1) && text.contains("second chain"), "{text}");
+}
+
 fn run_to_end(folder: &TempDir, arguments: &[&str]) -> (Option<i32>, String) {
     let output = quickstart(folder.path(), arguments)
         .output()

@@ -1,5 +1,13 @@
 //! The health that commands report, and the channel that they select.
 
+use std::fs;
+use std::time::SystemTime;
+
+use configtx::Bundle;
+use configtx::genesis::genesis_block_like;
+use prost::Message as _;
+use protos::wire::common::Block;
+
 use crate::consenters::Network;
 
 /// Runs `command`, which must exit with status 3.
@@ -131,9 +139,54 @@ fn lost_channel_with_its_first_config_starts_no_second_chain() {
     }
     network.assert_fails(join, "has joined it before");
     network.assert_fails("ordain config submit third.plan --yes", "has joined it before");
+    network.run("cp second.block lost.block");
+    network.assert_fails("ordain channel create second", "--start-over");
+    network.run("cmp second.block lost.block; ordain channel create second --start-over");
     network.run("stop_node 1; rm -r orderer1/data; start_node 1");
     network.assert_fails("ordain channel join", "has joined it before");
     network.run("ordain channel join --start-over; order");
+}
+
+#[test]
+fn second_chain_is_no_copy_of_the_first() {
+    let mut network = Network::ordering(3, "");
+    network.run(
+        "for node in 1 2 3; do stop_node $node; done; rm -r orderer[23]/data; start_node 2; start_node 3",
+    );
+    network.run(
+        "for admin in $(grep '\"admin\"' connection.json | cut -d '\"' -f 4 | tail -n 2); do
+             ordain channel join --start-over --admin $admin
+         done; order; order; order; start_node 1",
+    );
+    network.write_connection_of(1, "first.json");
+    network.run("until ordain channel info mychannel -c first.json; do sleep 0.2; done");
+    for file in ["connection.json", "first.json"] {
+        network.assert_fails(
+            &format!("ordain channel remove mychannel --yes -c {file}"),
+            "last copy",
+        );
+    }
+}
+
+#[test]
+fn genesis_block_that_could_halt_peers_starts_no_channel() {
+    let mut network = Network::ordering(1, "");
+    let path = |name| network.folder.path().join(name);
+    let genesis = Block::decode(&fs::read(path("genesis.block")).expect("a file")[..]).expect("a block");
+    let mut config = Bundle::from_block(&genesis).expect("a config").config().clone();
+    let orderer = config
+        .channel_group
+        .as_mut()
+        .and_then(|root| root.groups.get_mut("Orderer"));
+    let size = orderer
+        .and_then(|group| group.values.get_mut("BatchSize"))
+        .expect("a value");
+    let unknown_field = b"\x78\x01";
+    size.value = [&size.value[..], unknown_field].concat().into();
+    let block = genesis_block_like(&config, "second", [0; 24], SystemTime::now());
+    fs::write(path("second.block"), block.encode_to_vec()).expect("a file");
+    network.assert_fails("ordain channel join --block second.block", "could halt");
+    network.assert_fails("ordain channel info second", "second");
 }
 
 #[test]
@@ -146,7 +199,8 @@ fn backup_and_find_report_a_missing_quorum() {
     network.run("ordain backup -o all.blocks; for node in 1 2 3; do stop_node $node; done; start_node 3");
     network.run("until ordain backup -o first.blocks --to 0; do sleep 0.2; done");
     network.run(&status("backup -o part.blocks", 4));
-    network.run("[ -s part.blocks ]");
+    network.run("[ -s part.blocks ]; ordain deliver --to 0");
+    network.run(&status("deliver", 4));
     for command in ["find", "proof"] {
         network.run(&status(&format!("{command} {unknown} --cache cache"), 4));
     }

@@ -170,3 +170,12 @@ fn refused_revocation_of_a_bft_quorum_names_the_renewal() {
         "replace-consenter NODE NODE --identity",
     );
 }
+
+#[test]
+fn revocation_that_disables_a_bft_consenter_is_a_lockout() {
+    let mut network = Network::ordering(4, "--consensus bft");
+    let revoke = "ordain config revoke OrdererMSP --user orderer4/msp/signcerts/* --yes";
+    network.assert_fails(revoke, "--allow-lockout");
+    network.run(&format!("{revoke} --allow-lockout"));
+    network.run("ordain network add-user alice; ordain config revoke Org1MSP --user alice --yes");
+}

@@ -230,6 +230,24 @@ pub(crate) async fn copy_in_place_of_the_link_is_refused() {
     assert!(error.contains("must be a link"), "{error}");
 }
 
+pub(crate) async fn link_to_deleted_blocks_is_dropped_only_if_fabric_owns_the_volume() {
+    let mut cluster = sole_node();
+    let data = cluster.members[0].data_folder();
+    assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
+    assert_ledger_tool(&cluster, &["hand-back"], 0, "handed back");
+    // The state after a hand-back by version 0.7.0, and a start of Fabric.
+    fs::remove_dir_all(data.join(OWN_BLOCKS)).expect("a folder");
+    std::os::unix::fs::symlink("../chains/_ordain", data.join(OWN_BLOCKS)).expect("a link");
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    order_in_both_channels(&cluster).await;
+    cluster.stop(&[0]);
+    fs::remove_dir_all(data.join(PUBLISHED_BLOCKS)).expect("a folder");
+    assert_ledger_tool(&cluster, &["hand-back"], 1, "cannot hand back");
+    start_without_variable(&mut cluster, 0)
+        .await
+        .expect_err("a refusal");
+}
+
 pub(crate) async fn crash_while_appending_keeps_the_index() {
     interrupt_each_append("crash").await;
 }

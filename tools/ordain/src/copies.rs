@@ -4,14 +4,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
+use protos::hash::Hash;
 use protos::{BlockNumber, ChannelId};
 use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
 use sdk::deliver::{DeliverError, DeliverService, Position, Resume, Seek};
-use sdk::participation::{AdminClient, ChannelInfo, Relation, Retention};
+use sdk::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo, Relation, Retention, Status};
 use tokio::time::timeout;
 
-use crate::connect::{includes, is_own_node, is_same_address, lenient_client, lists};
+use crate::Failure;
+use crate::connect::{await_response, includes, is_own_node, is_same_address, lenient_client, lists};
 use crate::lookup::channels::responsive_listeners;
 use crate::quorum::reports::own_address;
 
@@ -27,6 +29,8 @@ const HEADERS_MAX: u64 = 1000;
 pub(crate) struct Copies {
     pub(crate) holders: Vec<String>,
     pub(crate) pruned: Vec<String>,
+    /// The hash of the last block, if known. It covers all earlier blocks, so a node with another one holds another chain.
+    last_hash: Option<Hash>,
 }
 
 pub(crate) fn serves_from(info: &ChannelInfo) -> u64 {
@@ -41,9 +45,18 @@ impl Copies {
         blocks: Range<u64>,
         excluded: Option<&AdminClient>,
     ) -> Self {
+        Self::default().search(file, channel, blocks, excluded).await
+    }
+
+    async fn search(
+        mut self,
+        file: &ConnectionFile,
+        channel: &ChannelId,
+        blocks: Range<u64>,
+        excluded: Option<&AdminClient>,
+    ) -> Self {
         let info = async |admin: &AdminClient| timeout(TIMEOUT, admin.info(channel)).await.ok()?.ok();
         let admins = responsive_listeners(file).await;
-        let mut copies = Self::default();
         // Identify nodes by their consenter address, because the excluded node may have another address in the file.
         let reports = join_all(excluded.map(&info)).await;
         let mut seen: Vec<_> = reports.iter().flatten().filter_map(consenter_address).collect();
@@ -52,15 +65,26 @@ impl Copies {
             let alias = report.as_ref().and_then(consenter_address);
             let is_excluded = excluded.is_some_and(|one| is_same_address(one.url(), admin.url()))
                 || alias.as_ref().is_some_and(|alias| seen.contains(alias));
-            if let Some(report) = report.filter(|_| !is_excluded) {
-                copies.add_report(node, &report, &blocks);
+            if let Some(report) = report.filter(|_| !is_excluded)
+                && self.is_same_chain(admin, channel, &blocks).await
+            {
+                self.add_report(node, &report, &blocks);
             }
             seen.extend(alias);
         }
-        if copies.holders.len() < 2 {
-            Box::pin(copies.ask_endpoints(file, channel, &blocks, &seen)).await;
+        if self.holders.len() < 2 {
+            Box::pin(self.ask_endpoints(file, channel, &blocks, &seen)).await;
         }
-        copies
+        self
+    }
+
+    /// A node of the operator that cannot show its block is trusted.
+    async fn is_same_chain(&self, node: &AdminClient, channel: &ChannelId, blocks: &Range<u64>) -> bool {
+        let Some(expected) = self.last_hash else {
+            return true;
+        };
+        let found = timeout(TIMEOUT, last_hash(node, channel, blocks)).await;
+        matches!(found, Ok(Ok(hash)) if hash.is_none_or(|hash| hash == expected))
     }
 
     /// Whether a node other than `node`, which has reported `info`, serves the blocks.
@@ -69,12 +93,21 @@ impl Copies {
         channel: &ChannelId,
         blocks: Range<u64>,
         (node, info): (&AdminClient, &ChannelInfo),
-    ) -> bool {
+    ) -> Result<bool, Failure> {
+        let copies = Self {
+            last_hash: await_response(node, last_hash(node, channel, &blocks)).await?,
+            ..Self::default()
+        };
         let is_listed =
             lists(file, node.url()) || consenter_address(info).is_some_and(|address| lists(file, &address));
         // A consenter that the file does not identify can be one of the endpoints that respond.
         let itself = usize::from(!is_listed && info.consensus_relation == Relation::Consenter);
-        Self::find(file, channel, blocks, Some(node)).await.holders.len() > itself
+        Ok(copies
+            .search(file, channel, blocks, Some(node))
+            .await
+            .holders
+            .len()
+            > itself)
     }
 
     /// Adds the channel's endpoints, apart from the operator's nodes and `seen`.
@@ -97,7 +130,7 @@ impl Copies {
         let source = BlockSource::new(&targets, client.signer().clone(), DeliverService::Orderer);
         let requests = source
             .nodes_from(0)
-            .map(|node| timeout(TIMEOUT, serves(&source, node, blocks)));
+            .map(|node| timeout(TIMEOUT, serves(&source, node, blocks, self.last_hash)));
         for (target, response) in targets.iter().zip(join_all(requests).await) {
             if let Ok(Some(serves)) = response {
                 self.add(target.address.to_string(), serves);
@@ -106,8 +139,14 @@ impl Copies {
     }
 
     pub(crate) fn add_report(&mut self, node: &str, report: &ChannelInfo, blocks: &Range<u64>) {
-        if report.height >= blocks.end {
-            self.add(node.to_owned(), serves_from(report) <= blocks.start);
+        // A failed removal has begun to delete the blocks, and an archive in trouble may be unreadable.
+        let troubled = report
+            .retention
+            .as_ref()
+            .filter(|retention| retention.trouble.is_some());
+        let first = troubled.map_or_else(|| serves_from(report), |retention| retention.first_block);
+        if report.height >= blocks.end && report.status != Status::Failed {
+            self.add(node.to_owned(), first <= blocks.start);
         }
     }
 
@@ -124,10 +163,38 @@ fn consenter_address(info: &ChannelInfo) -> Option<String> {
     own_address(info.consensus.as_ref()?).map(str::to_owned)
 }
 
-async fn serves(source: &BlockSource, node: usize, blocks: &Range<u64>) -> Option<bool> {
+/// Returns `None` if the node refuses the request, as it does for a corrupt block, or if it runs Fabric 2.5.
+async fn last_hash(
+    node: &AdminClient,
+    channel: &ChannelId,
+    blocks: &Range<u64>,
+) -> Result<Option<Hash>, AdminError> {
+    match node
+        .block(channel, BlockChoice::Number(blocks.end.saturating_sub(1)))
+        .await
+    {
+        Err(AdminError::Refused { .. }) => Ok(None),
+        block => Ok(Some(*block?.hash())),
+    }
+}
+
+async fn serves(
+    source: &BlockSource,
+    node: usize,
+    blocks: &Range<u64>,
+    last_hash: Option<Hash>,
+) -> Option<bool> {
     let height = source.tip(node).await.ok()?.height;
     if height < blocks.end {
         return None;
+    }
+    if let Some(expected) = last_hash {
+        let seek = Seek {
+            best_effort: true,
+            ..Seek::one(Position::Number(BlockNumber(blocks.end.checked_sub(1)?)))
+        };
+        let last = source.reader(node).await.ok()?.one(seek, TIMEOUT).await;
+        last.ok().filter(|last| *last.hash() == expected)?;
     }
     let last = height
         .min(blocks.start.saturating_add(HEADERS_MAX))
@@ -156,13 +223,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ledger_that_ends_early_is_no_copy() {
+    fn only_a_complete_and_readable_ledger_is_a_copy() {
         let mut copies = Copies::default();
-        for (node, height) in [("stale", 9), ("current", 10)] {
-            let info = json!({"name": "ch", "url": "", "consensusRelation": "follower", "status": "active", "height": height});
+        let unmounted = json!({"firstBlock": 4, "archivedFrom": 0, "trouble": "the archive is not mounted"});
+        for (node, status, height, retention) in [
+            ("stale", "active", 9, json!(null)),
+            ("current", "active", 10, json!(null)),
+            ("removing", "failed", 10, json!(null)),
+            ("unmounted", "active", 10, unmounted),
+        ] {
+            let info = json!({
+                "name": "ch", "url": "", "consensusRelation": "follower",
+                "status": status, "height": height, "retention": retention,
+            });
             copies.add_report(node, &serde_json::from_value(info).unwrap(), &(1..10));
         }
         assert_eq!(copies.holders, ["current"]);
-        assert!(copies.pruned.is_empty());
+        assert_eq!(copies.pruned, ["unmounted"]);
     }
 }

@@ -122,7 +122,7 @@ fn assert_read_by_command(network: &Network, blocks: usize) {
     let output = deliver.arg(network.connection_file()).output();
     let output = output.expect("ordain should run");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{stderr}");
+    assert_eq!(output.status.code(), Some(4), "{stderr}");
     assert!(stderr.contains("there may be newer"), "{stderr}");
     assert_eq!(output.stdout.split(|byte| *byte == b'\n').count() - 1, blocks);
 }

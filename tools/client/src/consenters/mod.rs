@@ -74,13 +74,10 @@ pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<S
             warnings.push(format!("{fault}. The node must use a renewed certificate"));
             continue;
         }
+        // `lockout` decides on a revocation.
         if !fault.problem.is_revocation() {
             return Err(ConsenterError::Invalid(Box::new(fault)).into());
         }
-        warnings.push(format!(
-            "{fault}. The consenter counts as failed until it is replaced or removed. If the node has a renewed \
-             certificate, first put that into the config: ordain config replace-consenter NODE NODE --identity MSPID:NEW.pem"
-        ));
     }
     let before = entries(old);
     for entry in entries(new) {

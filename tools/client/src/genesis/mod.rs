@@ -5,6 +5,7 @@
 //! warnings about a block. Separate organisations [`assemble`] a block from their [`Member`] files.
 
 mod consensus;
+mod first_joins;
 mod founding;
 mod long_links;
 mod member;
@@ -40,6 +41,7 @@ use sdk::msp_folder::MspFolderError;
 
 pub(crate) use consensus::bft_options;
 pub use consensus::{BftConsenterSpec, ConsensusKind, ConsensusSpec, ConsenterSpec};
+pub use first_joins::FirstJoins;
 pub use founding::assemble;
 pub use founding::assemble_with_wide_writers;
 pub use long_links::tune_for_long_links;

@@ -19,6 +19,7 @@ mod revocations;
 
 use bytes::Bytes;
 use configtx::Bundle;
+use configtx::validator::consenters::identity_faults;
 
 use crate::config_change::facts::plain;
 use crate::config_update::UpdateEnvelope;
@@ -46,7 +47,21 @@ impl Impact {
         msps::check(current, new, &known, &mut impact);
         known.check(current, new, &mut impact);
         policies::check(current, new, update, &known, &mut impact);
+        impact.check_revoked_consenters(current, new);
         impact
+    }
+
+    /// A BFT config keeps a node's certificate after a renewal, so a list of old certificates can disable the node.
+    fn check_revoked_consenters(&mut self, current: &Bundle, new: &Bundle) {
+        let known = identity_faults(current);
+        for fault in identity_faults(new) {
+            if fault.problem.is_revocation() && !known.iter().any(|old| old.entry == fault.entry) {
+                self.lock_out(&format!(
+                    "{fault}. The consenter would count as failed. Remove it first or, if it has a renewed certificate, \
+                     put that into the config: ordain config replace-consenter NODE NODE --identity MSPID:NEW.pem"
+                ));
+            }
+        }
     }
 
     /// Validates the signers of `update` under the MSPs that it writes. No other check is possible without the config.

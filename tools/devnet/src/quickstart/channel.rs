@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::genesis::FirstJoins;
+use configtx::validator::consenters::{address, entries};
 use futures::future::{join_all, try_join_all};
 use load::{LedgerCount, SentEnvelopes};
 use protos::{BlockNumber, ChannelId, SealedBlock};
@@ -53,21 +55,38 @@ impl Channel {
     }
 
     /// Joins each node to the channel unless it has already joined. Returns whether any node had to join.
-    pub(super) async fn join(&self) -> Result<bool, QuickstartError> {
-        let joined = try_join_all(self.admins.iter().map(|admin| self.join_one(admin))).await?;
-        Ok(joined.contains(&true))
+    pub(super) async fn join(&self, genesis_file: &Path) -> Result<bool, QuickstartError> {
+        let lacking = try_join_all(self.admins.iter().map(|admin| self.if_lacking(admin))).await?;
+        let lacking: Vec<_> = lacking.into_iter().flatten().collect();
+        let record = FirstJoins::beside(genesis_file, &self.genesis);
+        if lacking.len() == self.admins.len() && record.iter().any(|record| !record.nodes().is_empty()) {
+            return Err(QuickstartError::Lost);
+        }
+        try_join_all(
+            lacking
+                .iter()
+                .map(|admin| admin.join(self.genesis.bytes().clone())),
+        )
+        .await?;
+        if let Some(record) = record {
+            let consenters = entries(ChainVerifier::from_genesis(&self.genesis)?.bundle());
+            for entry in &consenters {
+                record.add(&address(entry));
+            }
+            if consenters.is_empty() {
+                record.add(FirstJoins::SOLO_NODE);
+            }
+        }
+        Ok(!lacking.is_empty())
     }
 
-    async fn join_one(&self, admin: &AdminClient) -> Result<bool, QuickstartError> {
+    /// Returns `admin` if its node lacks the channel.
+    async fn if_lacking<'a>(&self, admin: &'a AdminClient) -> Result<Option<&'a AdminClient>, AdminError> {
         match admin.info(&self.id).await {
-            Ok(_) => Ok(false),
             Err(AdminError::Refused {
                 status: NOT_FOUND, ..
-            }) => {
-                admin.join(self.genesis.bytes().clone()).await?;
-                Ok(true)
-            }
-            Err(error) => Err(error.into()),
+            }) => Ok(Some(admin)),
+            response => response.map(|_| None),
         }
     }
 

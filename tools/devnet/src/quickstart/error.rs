@@ -54,6 +54,8 @@ pub(super) enum QuickstartError {
     Failover(#[from] FailoverError),
     #[error(transparent)]
     Ledgers(#[from] LedgersError),
+    #[error("no node has the channel's blocks any more, so joining again would start a second chain")]
+    Lost,
     #[error("{0}")]
     Usage(&'static str),
     #[error("interrupted")]
@@ -93,6 +95,7 @@ impl QuickstartError {
             Self::Connection(_) | Self::Read { .. } => {
                 Some("fix the file, or start a new chain with --dir ANOTHER-DIR")
             }
+            Self::Lost => Some("restore the nodes' data, or start a new chain with --dir ANOTHER-DIR"),
             Self::Failover(FailoverError::TooShort) => Some("order more envelopes with --count NUMBER"),
             Self::Admin(_)
             | Self::Connect(_)

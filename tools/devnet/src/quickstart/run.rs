@@ -150,7 +150,7 @@ impl Run<'_> {
             ready.await?;
             self.terminal.print(&serving);
             let channel = Channel::open(self.layout)?;
-            let joined = channel.join().await?;
+            let joined = channel.join(&self.layout.genesis_file()).await?;
             Ok((channel, joined))
         }
     }

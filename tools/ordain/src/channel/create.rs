@@ -15,8 +15,9 @@ use serde_json::json;
 use super::arguments::ChannelArgs;
 use crate::arguments::duration;
 use crate::config::{creation, plan_channel};
-use crate::config_block::{check_replaceable, config_in_block, is_in_maintenance, new_genesis};
+use crate::config_block::{check_replaceable, config_in_block, is_in_maintenance, new_genesis, read_block};
 use crate::connect::{await_response, connection_file};
+use crate::joining::second_chain::GenesisJoin;
 use crate::joining::{Node, checks, join, refuse_plan, survey};
 use crate::{Failure, membership, output};
 
@@ -54,6 +55,9 @@ pub(super) struct Args {
     /// Omit this organisation and its consenters from the planned channel. May be repeated.
     #[arg(long, value_name = "MSPID", requires = "plan")]
     without: Vec<String>,
+    /// Start a second chain under the name of a channel that has run before, and replace its genesis block.
+    #[arg(long, conflicts_with_all = ["plan", "request"])]
+    start_over: bool,
     /// How long to wait for the channel to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     timeout: Duration,
@@ -102,6 +106,15 @@ impl Args {
         checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
         check_replaceable(&path, &channel)?;
+        if let Some(old) = read_block(&path).ok().filter(|old| old.hash() != genesis.hash())
+            && let Some(earlier) = Box::pin(GenesisJoin::survey(old.bytes(), &path, &[], Some(&file))).await
+        {
+            if self.start_over {
+                earlier.start_over()?;
+            } else {
+                earlier.refuse_replacement()?;
+            }
+        }
         write_block(&path, &genesis.decode()?)?;
         Box::pin(join(&members, &genesis, &path, &file)).await?;
         let listed = members.iter().map(|node| node.address.clone()).zip(admins);

@@ -39,9 +39,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
 ///
-/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected. So is
-/// one that would start a second chain: the channel has run before, no reachable node serves it, and the joined nodes
-/// alone would be a quorum. To detect this, the command records each join beside the block, in FILE.joined.
+/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected, as is
+/// one that would start a channel with a config that could halt peers. So is one that would start a second chain:
+/// the channel has run before, no reachable node serves it, and the joined nodes alone would be a quorum. To detect
+/// this, the command records each join beside the block, in FILE.joined.
 ///
 /// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next. After ordain
 /// network init-member, join the first channel with ordain network join instead, which verifies the genesis block
@@ -92,8 +93,11 @@ impl Args {
         let (mut joined, mut had) = (0, None);
         let known = self.admin.known_nodes();
         let clients = self.admin.clients().await?;
-        checks::check(&content, &clients, known.as_ref()).await?;
         let first = Box::pin(GenesisJoin::survey(&content, &block, &clients, known.as_ref())).await;
+        if let Some(first) = &first {
+            Box::pin(first.refuse_faults()).await?;
+        }
+        checks::check(&content, &clients, known.as_ref()).await?;
         match &first {
             Some(first) if self.start_over => first.start_over()?,
             Some(first) => Box::pin(first.refuse_second_chain()).await?,

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use client::genesis::FirstJoins;
 use protos::ChannelId;
 use sdk::ConnectionFile;
 use sdk::participation::{AdminClient, ChannelInfo, Relation, Status};
@@ -11,7 +12,6 @@ use super::arguments::{AdminArgs, ChannelArgs};
 use super::as_osnadmin;
 use crate::connect::await_response;
 use crate::copies::Copies;
-use crate::joining::first_joins::FirstJoins;
 use crate::lookup::genesis_path;
 use crate::{Failure, output, prompt};
 
@@ -103,7 +103,7 @@ async fn require_copy(
     let first = blocks.start;
     let cause = match file {
         _ if blocks.is_empty() => return Ok(()),
-        Some(file) if Copies::exist_elsewhere(file, &channel, blocks, (node, info)).await => return Ok(()),
+        Some(file) if Copies::exist_elsewhere(file, &channel, blocks, (node, info)).await? => return Ok(()),
         Some(_) => "no other reachable node serves them",
         None => "the other nodes are unknown without a connection file (-c)",
     };

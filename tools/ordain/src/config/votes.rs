@@ -22,8 +22,8 @@ use crate::warnings::warn_once;
 use crate::{Failure, output};
 
 const QUORUM: &str = "a quorum of the new consenters";
-const REPAIR: &str =
-    "start the inactive consenters first, or remove them with ordain config update-member --remove";
+const REPAIR: &str = "start the inactive consenters first, or remove them: temporarily with ordain config \
+    remove-consenter, or permanently with ordain config update-member --remove";
 
 /// Fails if the update gives a node another address, although the others could never form a quorum.
 pub(super) fn require_enough_consenters(transition: Transition<'_>) -> Result<(), Failure> {

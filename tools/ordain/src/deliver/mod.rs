@@ -32,8 +32,8 @@ use source::Source;
 /// An envelope's organisation is shown only if one of its valid members has signed the envelope.
 ///
 /// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
-/// loss, they are read from any node that stores them, with a warning that newer blocks may exist. --follow then waits
-/// until ordering resumes.
+/// loss, they are read from any node that stores them, and a read up to the newest block exits with status 4, because
+/// newer blocks may exist. --follow instead waits until ordering resumes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
@@ -189,7 +189,10 @@ impl Args {
             (due, count) = (due.next(), count + 1);
         }
         cli::note!("{}", check.summary(first, count));
-        Ok(())
+        let newest = last.filter(|_| self.to == EndBlock::Newest);
+        newest.map_or(Ok(()), |last| {
+            reached.require_complete(last.next().0, format!("read up to block {last}"))
+        })
     }
 }
 

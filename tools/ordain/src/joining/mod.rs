@@ -1,7 +1,6 @@
 //! Joins the operator's nodes to a channel.
 
 pub(crate) mod checks;
-pub(crate) mod first_joins;
 pub(crate) mod second_chain;
 
 use std::path::{Path, PathBuf};

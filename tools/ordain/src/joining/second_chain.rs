@@ -1,12 +1,14 @@
-//! Refuses a join with the genesis block that would order a channel again from its start, as after a lost disk.
+//! Refuses a join with the genesis block that would order a channel again from its start, as after a lost disk, or that
+//! would start a channel with a faulty config.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::Bundle;
+use client::genesis::FirstJoins;
 use configtx::validator::consenters::{address, entries, quorum};
+use configtx::{Bundle, known_good};
 use futures::future::join_all;
 use protos::SealedBlock;
 use protos::wire::common::Consenter;
@@ -17,8 +19,8 @@ use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};
-use super::first_joins::FirstJoins;
 use crate::Failure;
+use crate::config::refuse_faults;
 use crate::config_block::{config_in_block, read_block};
 use crate::connect::{is_same_address, sdk_client, tls_for};
 use crate::consenters::is_same_node;
@@ -80,9 +82,9 @@ impl GenesisJoin {
     /// Fails if the channel is known to have run, no reachable consenter has its blocks, and the joining nodes would
     /// complete a quorum without them.
     pub(crate) async fn refuse_second_chain(&self) -> Result<(), Failure> {
-        let starting = self.consenters.iter().filter(|node| !node.has_channel);
-        let is_recorded = |node: &&JoiningNode| self.records.iter().any(|record| record.contains(&node.name));
-        let (later, returning) = (self.later_config(), starting.clone().find(is_recorded));
+        let recorded: Vec<_> = self.records.iter().flat_map(FirstJoins::nodes).collect();
+        let returning = self.starting().find(|node| recorded.contains(&node.name));
+        let later = self.later_config();
         let evidence = match (&later, returning) {
             (Some((config, saved)), _) => {
                 format!(
@@ -95,14 +97,11 @@ impl GenesisJoin {
             (None, None) => return Ok(()),
         };
         let newest = later.as_ref().map_or(&self.genesis, |(config, _)| config);
-        let heights = match &self.file {
-            Some(file) => consenter_heights(file, &self.genesis, newest).await,
-            None => Vec::new(),
-        };
+        let heights = self.heights(newest).await;
         let quorum = quorum(&self.genesis);
         // If a quorum has only the genesis block, an earlier join does not indicate further blocks.
         let is_unused = later.is_none() && heights.len() >= quorum;
-        if is_unused || !starts_second_chain(starting.count(), &heights, quorum) {
+        if is_unused || !starts_chain(self.starting().count(), &heights, quorum) {
             return Ok(());
         }
         Err(Failure::new(format!(
@@ -116,6 +115,37 @@ impl GenesisJoin {
              join --block {} --start-over",
             self.copies[0].display()
         )))
+    }
+
+    /// Fails if the channel is known to have run, because a new channel would take its name and its genesis block's file.
+    pub(crate) fn refuse_replacement(&self) -> Result<(), Failure> {
+        if self.later_config().is_none() && self.records.iter().all(|record| record.nodes().is_empty()) {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "a channel named {} has run before, so this one would be a second chain",
+            self.genesis.channel_id()
+        ))
+        .hint("choose another name, or restore that channel. To abandon it and replace its genesis block, pass --start-over"))
+    }
+
+    /// Fails if the join would start a channel whose config could halt its peers. A running channel must stay joinable.
+    pub(crate) async fn refuse_faults(&self) -> Result<(), Failure> {
+        let (faults, quorum) = (known_good::faults(&self.genesis), quorum(&self.genesis));
+        if faults.is_empty()
+            || !starts_chain(
+                self.starting().count(),
+                &self.heights(&self.genesis).await,
+                quorum,
+            )
+        {
+            return Ok(());
+        }
+        refuse_faults("the genesis block", &faults).map_err(|failure| {
+            failure.and_hint(
+                "if the channel already runs, join with -c and a file that lists its nodes, or with osnadmin",
+            )
+        })
     }
 
     /// Deletes the config that clients have saved from the abandoned chain.
@@ -134,6 +164,17 @@ impl GenesisJoin {
         }
     }
 
+    fn starting(&self) -> impl Iterator<Item = &JoiningNode> {
+        self.consenters.iter().filter(|node| !node.has_channel)
+    }
+
+    async fn heights(&self, newest: &Bundle) -> Vec<u64> {
+        match &self.file {
+            Some(file) => consenter_heights(file, &self.genesis, newest).await,
+            None => Vec::new(),
+        }
+    }
+
     /// Returns a later config that clients have saved beside the genesis block, and its file.
     fn later_config(&self) -> Option<(Arc<Bundle>, PathBuf)> {
         self.copies.iter().find_map(|copy| {
@@ -149,7 +190,7 @@ impl GenesisJoin {
 }
 
 /// `heights` belong to the consenters that have the channel. Those with only the genesis block vote with the `starting` ones.
-fn starts_second_chain(starting: usize, heights: &[u64], quorum: usize) -> bool {
+fn starts_chain(starting: usize, heights: &[u64], quorum: usize) -> bool {
     starting > 0 && heights.iter().all(|height| *height <= 1) && starting + heights.len() >= quorum
 }
 
@@ -157,7 +198,7 @@ fn starts_second_chain(starting: usize, heights: &[u64], quorum: usize) -> bool 
 /// node orders a solo channel.
 async fn as_consenter(node: &AdminClient, genesis: &Bundle) -> Option<JoiningNode> {
     let name = match (timeout(TIMEOUT, node.keys()).await, entries(genesis)) {
-        (_, consenters) if consenters.is_empty() => "a solo node".to_owned(),
+        (_, consenters) if consenters.is_empty() => FirstJoins::SOLO_NODE.to_owned(),
         (Ok(Ok(keys)), consenters) => {
             let own = Consenter {
                 identity: keys.enrolment.into(),
@@ -222,7 +263,7 @@ mod tests {
             ("another node has the blocks", 2, &[9], 2, false),
             ("a follower, or a repeated command", 0, &[1], 1, false),
         ] {
-            assert_eq!(starts_second_chain(starting, heights, quorum), expected, "{case}");
+            assert_eq!(starts_chain(starting, heights, quorum), expected, "{case}");
         }
     }
 }

@@ -49,6 +49,10 @@ impl Converter<'_> {
     /// Creates the link if the blocks have moved. Call it before the ledgers are opened, which would start empty.
     pub(super) fn link_blocks(&self) -> Result<(), Failure> {
         let (own, published) = self.block_folders();
+        // Fabric deletes the blocks as an empty channel if it finds them in `chains`. They are only a copy by then.
+        if own.is_symlink() && !published.exists() && self.fabric.owner()? == Owner::Fabric {
+            return fs::remove_file(&own).map_err(at(&own));
+        }
         if !published.exists() || own.is_symlink() {
             return Ok(());
         }

@@ -247,7 +247,9 @@ fn is_leaving(
         return Err(Failure::new(format!(
             "the file lacks consenter {at}, which may have been added later"
         ))
-        .hint(format!("{advice}. To remove the consenter, pass --remove {at}")));
+        .hint(format!(
+            "{advice}. To retire the consenter permanently, pass --remove {at}"
+        )));
     }
     Ok(is_exclusive)
 }

@@ -9,18 +9,21 @@ use std::path::{Path, PathBuf};
 
 use protos::SealedBlock;
 
-use crate::output;
-
 const EXTENSION: &str = "joined";
 
-pub(crate) struct FirstJoins {
+/// The record of one genesis block.
+#[derive(Debug)]
+pub struct FirstJoins {
     path: PathBuf,
     hash: String,
 }
 
 impl FirstJoins {
+    /// The name of a solo channel's node, which the config does not list. Other nodes are named by their consenter address.
+    pub const SOLO_NODE: &str = "a solo node";
+
     /// Returns `None` if `block_file` is not a regular file.
-    pub(super) fn beside(block_file: &Path, genesis: &SealedBlock) -> Option<Self> {
+    pub fn beside(block_file: &Path, genesis: &SealedBlock) -> Option<Self> {
         Some(Self {
             path: record_path(block_file)?,
             hash: hex::encode(genesis.hash()),
@@ -28,19 +31,22 @@ impl FirstJoins {
     }
 
     /// Deletes the record of a channel that has no blocks to lose. A record that stays only causes a refusal.
-    pub(crate) fn forget(block_file: &Path) {
+    pub fn forget(block_file: &Path) {
         let _ = record_path(block_file).map(fs::remove_file);
     }
 
-    pub(super) fn contains(&self, node: &str) -> bool {
+    /// Returns the names of the nodes that have joined.
+    pub fn nodes(&self) -> Vec<String> {
         let text = input::file::read_to_string(&self.path).unwrap_or_default();
-        text.lines()
-            .any(|line| line.split_once(' ') == Some((&self.hash, node)))
+        let names = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(&self.hash)?.strip_prefix(' '));
+        names.map(str::to_owned).collect()
     }
 
     /// Only warns about a failure, because the node has already joined.
-    pub(super) fn add(&self, node: &str) {
-        if self.contains(node) {
+    pub fn add(&self, node: &str) {
+        if self.nodes().iter().any(|known| known == node) {
             return;
         }
         let file = OpenOptions::new().create(true).append(true).open(&self.path);
@@ -48,7 +54,7 @@ impl FirstJoins {
         if let Err(error) =
             file.and_then(|mut file| file.write_all(line.as_bytes()).and_then(|()| file.sync_all()))
         {
-            output::warn(&[format!(
+            cli::output::warn(&[format!(
                 "cannot record the join in {}, so a join after a lost disk could start a second chain: {error}",
                 self.path.display()
             )]);
