@@ -186,7 +186,7 @@ fn genesis_block_that_could_halt_peers_starts_no_channel() {
     let block = genesis_block_like(&config, "second", [0; 24], SystemTime::now());
     fs::write(path("second.block"), block.encode_to_vec()).expect("a file");
     network.assert_fails("ordain channel join --block second.block", "could halt");
-    network.assert_fails("ordain channel info second", "second");
+    network.assert_fails("ordain channel info second", "does not exist");
 }
 
 #[test]
