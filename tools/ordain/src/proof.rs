@@ -104,7 +104,8 @@ impl Args {
 fn explain(error: sdk::Error) -> Failure {
     let hint = match &error {
         sdk::Error::Unavailable { .. } => {
-            "list all orderers in the connection file, and check them with ordain status"
+            "list all orderers in the connection file, and check them with ordain status; if those that are down run \
+             Fabric, use a file without them"
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => {
             "check the channel name and the position; an old block may need a node with an archive or the full chain"
