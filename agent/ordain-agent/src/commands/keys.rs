@@ -38,8 +38,11 @@ pub(super) fn failure(status: Status, key: &str, is_chosen: bool) -> Failure {
         .metadata()
         .get(OUTCOME)
         .is_some_and(|outcome| outcome == FAILED);
-    if is_final && is_chosen {
-        return Failure::from(status).hint("no funds were moved; a new attempt needs a new --key");
+    if !is_chosen {
+        outcome::failure(status, &undecided_hint(key))
+    } else if is_final {
+        Failure::from(status).hint("no funds were moved; a new attempt needs a new --key")
+    } else {
+        outcome::failure_of_repeatable(status, &undecided_hint(key))
     }
-    outcome::failure(status, &undecided_hint(key))
 }

@@ -49,11 +49,15 @@ pub(super) fn failure(status: Status, hint: &str) -> Failure {
         );
         return undecided(Failure::new(what)).hint(hint);
     }
-    // Invalid requests and the channel's rejections need not state an outcome.
+    // Invalid requests, denied access and the channel's rejections need not state an outcome.
     let is_refused = status.metadata().contains_key(refusal::CODE)
         || matches!(
             status.code(),
-            Code::InvalidArgument | Code::NotFound | Code::OutOfRange | Code::Unimplemented
+            Code::InvalidArgument
+                | Code::NotFound
+                | Code::OutOfRange
+                | Code::PermissionDenied
+                | Code::Unimplemented
         );
     match status.metadata().get(OUTCOME) {
         Some(outcome) if outcome == refusal::FAILED => status.into(),
@@ -61,6 +65,14 @@ pub(super) fn failure(status: Status, hint: &str) -> Failure {
         None if is_refused => status.into(),
         _ => undecided(status.into()).hint(hint),
     }
+}
+
+/// Like [`failure`], for a call that may repeat an earlier command. Denied access reveals nothing of that one's outcome.
+pub(super) fn failure_of_repeatable(status: Status, hint: &str) -> Failure {
+    if status.code() == Code::PermissionDenied && !status.metadata().contains_key(refusal::CODE) {
+        return undecided(status.into()).hint(hint);
+    }
+    failure(status, hint)
 }
 
 /// Returns the advice for an operation without a key. `command` shows the operation's outcome.

@@ -137,19 +137,21 @@ async fn pay_invoice(
     let mut waiting = CommandWaiter::new(api, &request.channel, Subject::Route, limit);
     let paying = async {
         if is_checked {
-            return api.pay_checked_invoice(request).await;
+            return Ok(api.pay_checked_invoice(request).await);
         }
         let request = PayInvoiceRequest {
             channel: request.channel,
             invoice: request.invoice,
             via: request.via,
         };
-        api.pay_invoice(request).await
+        Ok(api.pay_invoice(request).await)
     };
     let check_hint =
         "to check the outcome, repeat the command with the same invoice (an invoice is never paid twice)";
     let outcome_hint = format!("the payment will either complete or be refunded; {check_hint}");
     let response = waiting.wait(paying, &outcome_hint, check_hint).await?;
+    let response = response
+        .map_err(|status| outcome::failure_of_repeatable(status, &outcome::check_with("payment list")))?;
     let receipt = &response.get_ref().receipt;
     let result = json!({"receipt": receipt});
     match Paid::read(&response) {
