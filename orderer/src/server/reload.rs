@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use http_server::reload::watch;
+use supervisor::Task;
 
 use crate::config::Config;
 use crate::server::expiry::files::listeners;
@@ -19,7 +20,7 @@ use crate::server::running_node::RunningNode;
 /// Watches the TLS files in `config`, if enabled. Must be called within a `tokio` runtime, and stops with it.
 pub(super) fn start(config: &Config, node: Arc<RunningNode>) {
     if let Some(interval) = config.general.cert_reload_interval {
-        watch(files(config), interval, move || node.reload());
+        Task::permanent("TLS reload").spawn(watch(files(config), interval, move || node.reload()));
     }
 }
 

@@ -63,6 +63,18 @@ start_agent() {
 start_agent
 refusal=$(cd / && ! "${other[@]}" ordain-agent balance --agent 127.0.0.1:9380 2>&1)
 [[ $refusal == *'mutual TLS in API.TLS'* ]]
+# denied STATUS ARGUMENT...
+denied() {
+    local code=0 text
+    text=$(cd / && "${other[@]}" ordain-agent "${@:2}" --agent 127.0.0.1:9380 2>&1) || code=$?
+    [[ $code == "$1" && $text == *'access denied'* ]]
+}
+denied 1 asset transfer eur 5 --to shop
+denied 1 payment open shop eur --own 5
+# An earlier command with the same key or invoice may have paid.
+denied 4 asset transfer eur 5 --to shop --key order-17
+denied 4 payment send shop 5 --key order-17
+denied 4 payment send shop 5 --invoice 00
 responds 200 "${own[@]}" curl 127.0.0.1:9381/metrics
 responds 403 "${other[@]}" curl 127.0.0.1:9381/metrics
 responds 200 "${other[@]}" curl 127.0.0.1:9381/healthz
@@ -77,3 +89,16 @@ start_agent ORDAIN_AGENT_RELAY_GATEWAY_{LARGESTREQUEST=1,TLS_{ENABLED=true,CERTI
 cd ../client
 responds 413 "${other[@]}" curl https://$gateway --data large --cacert ca.crt --cert server.crt --key server.key
 responds 000 "${other[@]}" curl https://$gateway --data large --cacert ca.crt
+
+# A gateway that has stopped releases its TLS files, so the agent no longer reports their certificates.
+cd ../net
+start_agent ORDAIN_AGENT_RELAY_GATEWAY_TLS_{ENABLED=true,CERTIFICATE="$tls/server.crt",PRIVATEKEY="$tls/server.key",CLIENTROOTCAS="[$tls/admins.crt]"} \
+    ORDAIN_AGENT_RELAY_GATEWAY_{SERVICE,HIGHESTPRICE}=
+# reported COUNT
+reported() { [[ $(curl --silent --noproxy '*' 127.0.0.1:9381/metrics | grep -c 'days_left{role="admin"}') == "$1" ]]; }
+ordain-agent setup submit setup.yaml --agent 127.0.0.1:9380
+ordain-agent relay service set prices eur --price 3 --bond 300 --agent 127.0.0.1:9380
+ordain-agent relay gateway prices --agent 127.0.0.1:9380 &
+eventually reported 1
+kill $!
+eventually reported 0

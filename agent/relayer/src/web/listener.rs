@@ -14,6 +14,7 @@ use hyper_util::rt::TokioTimer;
 use metrics::Counter;
 use settings::{Listen, ServerTls};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::body::Body;
 use super::flush::{FlushCallback, FlushObserver};
@@ -59,6 +60,8 @@ pub(crate) trait Handler: Clone + Send + Sync + 'static {
 
 pub(crate) struct Listener {
     incoming: Incoming,
+    /// Ends with the listener, because gateways start and stop while the process runs.
+    _reloading: Option<AbortOnDropHandle<()>>,
 }
 
 impl Listener {
@@ -81,13 +84,15 @@ impl Listener {
             .await
             .map_err(|error| failed(error.to_string()))?;
         let incoming = Incoming::bounded(bound, acceptor.clone(), bounds);
-        if let Some(tls) = &settings.tls {
+        let reloading = settings.tls.as_ref().map(|tls| {
             let files = [&tls.certificate, &tls.private_key].into_iter().cloned();
             let files = files.chain(tls.client_root_cas.iter().cloned()).collect();
-            http_server::reload::watch(files, RELOAD_INTERVAL, move || read_again(&acceptor));
-        }
+            let watching = http_server::reload::watch(files, RELOAD_INTERVAL, move || read_again(&acceptor));
+            AbortOnDropHandle::new(supervisor::Task::scoped("TLS reload").spawn(watching))
+        });
         Ok(Self {
             incoming: incoming.map_err(|error| failed(error.to_string()))?,
+            _reloading: reloading,
         })
     }
 

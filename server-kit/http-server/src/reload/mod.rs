@@ -17,18 +17,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use supervisor::Task;
-
 use changes::{Changes, Stamp};
 
-/// Checks `files` every `interval` and calls `reload`, which may block, when any have changed. Must be called within a
-/// `tokio` runtime, and stops with that runtime.
-pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Send + Sync + 'static) {
+/// Returns a future that checks `files` every `interval`, and calls `reload`, which may block, when any have changed.
+pub fn watch(
+    mut files: Vec<PathBuf>,
+    interval: Duration,
+    reload: impl Fn() + Send + Sync + 'static,
+) -> impl Future<Output = ()> {
     files.sort();
     files.dedup();
     let reload = Arc::new(reload);
     let mut changes = Changes::since(stamps(&files));
-    Task::permanent("TLS reload").spawn(async move {
+    async move {
         loop {
             tokio::time::sleep(interval).await;
             let watched = files.clone();
@@ -49,7 +50,7 @@ pub fn watch(mut files: Vec<PathBuf>, interval: Duration, reload: impl Fn() + Se
                 return;
             }
         }
-    });
+    }
 }
 
 fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
