@@ -207,6 +207,17 @@ fn backup_and_find_report_a_missing_quorum() {
 }
 
 #[test]
+fn lagging_bft_member_gives_no_complete_result() {
+    let mut network = Network::ordering(4, "--consensus bft");
+    network.run("ordain backup -o all.blocks; stop_node 4; order; ordain backup -o all.blocks");
+    network.run("for node in 1 2 3; do stop_node $node; done; start_node 4");
+    network.run("until ordain backup -o first.blocks --to 0; do sleep 0.2; done");
+    for command in ["backup -o part.blocks", "find abababab --cache cache", "deliver"] {
+        network.run(&format!("ended=0; ordain {command} || ended=$?; [ $ended = 4 ]"));
+    }
+}
+
+#[test]
 fn export_replaces_only_a_file_that_it_extends() {
     let mut network = Network::ordering(1, "");
     let export = "orderer ledger export mychannel --config orderer1/orderer.yaml -o backup";

@@ -86,8 +86,13 @@ pub(super) async fn locate(
         DeliverService::Peer => file.targets()?,
     };
     let source = BlockSource::new(&targets, file.signer()?, service);
+    let mut reached = choose(&source).await?;
+    if matches!(service, DeliverService::Orderer) {
+        reached = reached.confirm(&source, file).await;
+    }
     search(
         &source,
+        &reached,
         &cache.unwrap_or_else(transaction_index::default_folder),
         id,
     )
@@ -148,8 +153,12 @@ async fn update(source: &BlockSource, folder: &Path) -> Result<(Arc<TransactionI
 }
 
 /// Updates the index first: the chain may have been replaced, and a new block may make a prefix ambiguous.
-async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Location, Failure> {
-    let reached = choose(source).await?;
+async fn search(
+    source: &BlockSource,
+    reached: &ConnectedOrderer,
+    folder: &Path,
+    id: &IdPrefix,
+) -> Result<Location, Failure> {
     let mut candidates = source.nodes_from(source.preferred());
     loop {
         let (index, height) = update(source, folder).await?;
@@ -165,7 +174,7 @@ async fn search(source: &BlockSource, folder: &Path, id: &IdPrefix) -> Result<Lo
         let first = index.range()?.map_or(0, |(first, _)| first);
         let better = node_with_more_blocks(first..height, source, &mut candidates).await;
         let Some((node, has_older)) = better else {
-            return Err(not_found(first..height, &reached));
+            return Err(not_found(first..height, reached));
         };
         source.prefer(node);
         if has_older {

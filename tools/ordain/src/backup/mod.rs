@@ -104,7 +104,7 @@ impl Args {
                 copy.cut_bytes()
             );
         }
-        let reached = choose(&nodes.source).await?;
+        let reached = choose(&nodes.source).await?.confirm(&nodes.source, &file).await;
         let newest = nodes.one(Position::Newest).await?;
         nodes.check_same(&mut copy, &newest).await?;
         let last = self.to.map_or(newest.number(), BlockNumber).min(newest.number());

@@ -4,6 +4,10 @@ use std::cmp::Reverse;
 use std::fmt::Display;
 use std::time::Duration;
 
+use configtx::Bundle;
+use configtx::validator::consenters::{entries, quorum};
+use futures::future::join_all;
+use sdk::ConnectionFile;
 use sdk::blocks::{BlockSource, ReadError, Tip};
 use sdk::connection::{Address, ConnectError, Connection, Target};
 use sdk::deliver::DeliverService;
@@ -12,8 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Wait;
-use super::orderers::with_failover_error;
+use super::orderers::{is_pinned, sdk_client, with_failover_error};
 use crate::Failure;
+use crate::survey::RESPONSE_TIMEOUT;
 
 /// Time without a response after which the next node is asked too.
 const HEDGE_DELAY: Duration = Duration::from_secs(2);
@@ -25,7 +30,7 @@ pub(crate) struct ConnectedOrderer {
     pub(crate) connection: Connection,
     /// Whether no node, including this one, is currently ordering the channel.
     pub(crate) is_stale: bool,
-    /// The node's height, if it is ordering the channel.
+    /// A height that covers all committed blocks, if a node is ordering the channel.
     ordered_height: Option<u64>,
 }
 
@@ -39,8 +44,44 @@ impl ConnectedOrderer {
         Err(Failure::incomplete(format!(
             "{result}, but there may be newer blocks: no node that orders the channel has delivered its newest block"
         ))
-        .hint("check the nodes with ordain status, and repeat the command when the channel has a quorum"))
+        .hint("check the nodes with ordain status, and repeat the command when a quorum of them is reachable"))
     }
+
+    /// Prepares [`require_complete`](Self::require_complete) on a BFT channel, where a member also delivers while it
+    /// lags or has no quorum. Prefers a member that has all committed blocks, unless the command line names the node.
+    pub(crate) async fn confirm(mut self, source: &BlockSource, file: &ConnectionFile) -> Self {
+        let config = sdk_client(file).ok().and_then(|client| client.starting_config());
+        let Some(config) = config.filter(|config| config.orderer().is_bft() && !is_pinned()) else {
+            return self;
+        };
+        let tip = async |node| {
+            let tip = timeout(RESPONSE_TIMEOUT, source.tip(node)).await.ok()?.ok()?;
+            tip.is_fresh.then_some((tip.height, node))
+        };
+        let tips: Vec<_> = join_all(source.nodes_from(0).map(tip))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
+        let witness = witness(tips.clone(), &config);
+        if let Some((needed, node)) = witness
+            && !tips
+                .iter()
+                .any(|(height, node)| *node == self.index && *height >= needed)
+        {
+            source.prefer(node);
+        }
+        self.ordered_height = witness.map(|(height, _)| height);
+        self
+    }
+}
+
+/// Returns the lowest of the heights and nodes in `tips` that must have every committed block. A quorum has each such
+/// block, but may include all members that are not in `tips`.
+fn witness(mut tips: Vec<(u64, usize)>, config: &Bundle) -> Option<(u64, usize)> {
+    tips.sort_unstable();
+    tips.get(entries(config).len().saturating_sub(quorum(config)))
+        .copied()
 }
 
 /// Starts each request when the previous one has ended or is slow, until a response `is_final`. Returns the responses

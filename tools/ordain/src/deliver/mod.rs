@@ -142,7 +142,10 @@ impl Args {
         let genesis = genesis.map(read_block).transpose()?;
         let targets = crate::connect::targets(&file).await?;
         let nodes = BlockSource::new(&targets, signer, DeliverService::Orderer);
-        let reached = choose(&nodes).await?;
+        let mut reached = choose(&nodes).await?;
+        if self.to == EndBlock::Newest && !self.follow {
+            reached = reached.confirm(&nodes, &file).await;
+        }
         let mut wait = Wait::at_most(self.timeout);
         let response = format!("a response from {}", reached.address);
         let node_at = async |index| Ok::<_, Failure>(Node(nodes.reader(index).await?));
