@@ -49,9 +49,13 @@ impl Converter<'_> {
     /// Creates the link if the blocks have moved. Call it before the ledgers are opened, which would start empty.
     pub(super) fn link_blocks(&self) -> Result<(), Failure> {
         let (own, published) = self.block_folders();
-        // Fabric deletes the blocks as an empty channel if it finds them in `chains`. They are only a copy by then.
-        if own.is_symlink() && !published.exists() && self.fabric.owner()? == Owner::Fabric {
-            return fs::remove_file(&own).map_err(at(&own));
+        if own.is_symlink() && !published.exists() {
+            // Fabric deletes the blocks as an empty channel if it finds them in `chains`. They are only a copy by then.
+            return match self.fabric.owner()? {
+                Owner::Fabric => fs::remove_file(&own).map_err(at(&own)),
+                Owner::Ordain { .. } => Err(Failure::new(format!("{} was deleted", published.display()))
+                    .hint("see docs/operating/migrate.md#if-files-were-deleted")),
+            };
         }
         if !published.exists() || own.is_symlink() {
             return Ok(());
