@@ -19,8 +19,8 @@ const WINDOW = 200_000 * RECORD;
 const KEPT_MAX = 2 * WINDOW;
 /** Bounds the time to rebuild a window of large transactions. */
 const REREAD_BYTES_MAX = 1 << 30;
-/** Blocks per request while a window is rebuilt. The last request may read more than the window needs. */
-const [STEP_MIN, STEP_MAX] = [16, 1024];
+/** Blocks per request of a rebuild. Each verifies its config history, and the last may read too many. */
+const [STEP_MIN, STEP_MAX] = [256, 1024];
 
 /** @param {...Buffer} parts */
 function digest(...parts) {

@@ -22,8 +22,8 @@ KEPT_MAX = 2 * WINDOW
 """Old records are deleted in bulk, from memory and from a cursor's file."""
 REREAD_BYTES_MAX = 1 << 30
 """Bounds the time to rebuild a window of large transactions."""
-STEP_MIN, STEP_MAX = 16, 1024
-"""Blocks per request while a window is rebuilt. The last request may read more than the window needs."""
+STEP_MIN, STEP_MAX = 256, 1024
+"""Blocks per request of a rebuild. Each verifies its config history, and the last may read too many."""
 
 Read = Callable[[int, int], Iterable[tuple[Block, list["Transaction"]]]]
 """Returns the blocks from one number to below another, with their transactions. Ends early at a pruned block."""

@@ -99,7 +99,7 @@ pub(crate) async fn proof_comes_from_the_member_that_has_not_pruned() {
     let late = commit(&cluster, "late").await;
     cluster.until_pruned(0, 12).await;
     prove(&cluster, 0, &[0], &[&late]);
-    assert_has(&prove(&cluster, 1, &[0], &[&early]), "earlier blocks are pruned");
+    assert_has(&prove(&cluster, 4, &[0], &[&early]), "earlier blocks are pruned");
     assert_eq!(proven(&cluster, &[&early])["payload"], "early");
 }
 

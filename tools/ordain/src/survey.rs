@@ -1,7 +1,5 @@
 //! Asks the operator's nodes for their reports on one channel, concurrently. `quorum` draws the conclusions.
 
-use std::time::Duration;
-
 use client::status::NodeAccess;
 use configtx::validator::consenters::address;
 use futures::future::join_all;
@@ -15,16 +13,13 @@ use sdk::participation::{AdminClient, AdminError};
 use tokio::time::timeout;
 
 use crate::Failure;
-use crate::connect::is_same_address;
 use crate::connect::silence::is_silent;
+use crate::connect::{RESPONSE_TIMEOUT, is_same_address};
 use crate::consenters::is_same_node;
 use crate::lookup::channels::listeners;
 use crate::lookup::history::fetch;
 use crate::nodes::Nodes;
 use crate::quorum::reports::{Report, Reports, Role};
-
-/// A node that does not respond within this time counts as stopped.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Survey {
     pub(crate) channel: ChannelId,

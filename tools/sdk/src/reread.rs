@@ -15,8 +15,8 @@ use crate::repeats::{Repeats, WINDOW};
 
 /// Bounds the time to rebuild a window of large transactions.
 const REREAD_BYTES_MAX: usize = 1 << 30;
-/// Blocks per request. The last request may read more than the window needs.
-const STEP_MIN: u64 = 16;
+/// Blocks per request. Each verifies its config history, and the last may read too many.
+const STEP_MIN: u64 = 256;
 const STEP_MAX: u64 = 1024;
 
 /// Returns the window before block `end`, from the newest blocks as far as they are not pruned.

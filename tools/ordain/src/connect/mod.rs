@@ -24,7 +24,8 @@ pub(super) use orderers::{
 };
 pub(super) use profile::refuse_profile;
 pub(super) use reach::{
-    ConnectedOrderer, choose, connect_to_read, connect_to_write, in_turn, reachable, unreachable,
+    ConnectedOrderer, RESPONSE_TIMEOUT, choose, connect_to_read, connect_to_write, in_turn, reachable,
+    unreachable,
 };
 pub(super) use wait::{NOTICE_DELAY, Wait, await_response, first_response, wait_for};
 

@@ -18,8 +18,9 @@ use tokio::time::timeout;
 use super::Wait;
 use super::orderers::{is_pinned, sdk_client, with_failover_error};
 use crate::Failure;
-use crate::survey::RESPONSE_TIMEOUT;
 
+/// A node that does not respond within this time counts as stopped.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a response after which the next node is asked too.
 const HEDGE_DELAY: Duration = Duration::from_secs(2);
 

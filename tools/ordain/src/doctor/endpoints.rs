@@ -10,10 +10,10 @@ use sdk::connection::Target;
 use sdk::tls::ClientTls;
 use tokio::time::timeout;
 
-use crate::connect::{includes, is_own_node, tls_for};
+use crate::connect::{RESPONSE_TIMEOUT, includes, is_own_node, tls_for};
 use crate::peers;
 use crate::quorum::reports::Role;
-use crate::survey::{RESPONSE_TIMEOUT, role_by_deliver};
+use crate::survey::role_by_deliver;
 
 /// Any organisation can publish many endpoints.
 const PROBES_MAX: usize = 64;

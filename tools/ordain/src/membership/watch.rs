@@ -13,11 +13,11 @@ use sdk::envelope::EnvelopeSigner;
 use tokio::time::timeout;
 
 use crate::Failure;
-use crate::connect::{tls_for, wait_for};
+use crate::connect::{RESPONSE_TIMEOUT, tls_for, wait_for};
 use crate::lookup::session::Session;
 use crate::quorum::reports::{Report, Reports, Role};
 use crate::quorum::vote::{Callers, NoVote, has_stopped, is_reached, never_reports_callers, votes};
-use crate::survey::{RESPONSE_TIMEOUT, Survey, role_by_deliver};
+use crate::survey::{Survey, role_by_deliver};
 
 /// A node under observation. It keeps no session, because the update can remove the connected node.
 pub(crate) struct Watch {
