@@ -99,7 +99,13 @@ def replay(network: Network, envelope: bytes) -> None:
     tls = json.loads((network.folder / "connection.json").read_text())["tls"]
     roots = grpc.ssl_channel_credentials((network.folder / tls["ca"]).read_bytes())
     with grpc.secure_channel(f"127.0.0.1:{network.ports[0]}", roots) as connection:
-        list(connection.stream_stream("/orderer.AtomicBroadcast/Broadcast")(iter([envelope]), timeout=30))
+        broadcast: grpc.StreamStreamMultiCallable[bytes, bytes]
+        broadcast = connection.stream_stream("/orderer.AtomicBroadcast/Broadcast")
+        list(broadcast(iter([envelope]), timeout=30))
+
+
+def await_copies(network: Network, data: bytes, count: int) -> None:
+    wait(lambda: [one for one, _ in chain(network)].count(data) == count, lambda: f"{count} copies of {data!r}")
 
 
 def assert_cursor(network: Network, expected: list[str]) -> None:
@@ -116,14 +122,15 @@ def follower_replayed(network: Network) -> None:
     with Client(network.folder / "connection.json") as client:
         client.submit(filler)
         invoice = client.prepare("invoice")
-        for data in (invoice, *[filler] * 5):
-            client.submit(data)
+        client.submit(invoice)
+        for _ in range(5):
+            client.submit(filler)
         before = [one.position for one in client.follow(until="end")]
         assert_cursor(network, before)
         mirror.complete()
         for copies in (2, 3, 4):
             replay(network, invoice.envelope)
-            wait(lambda count=copies: [data for data, _ in chain(network)].count(b"invoice") == count, lambda: "a copy")
+            await_copies(network, b"invoice", copies)
             client.submit("after the copy")
         after = [one.position for one in client.follow(until="end")][len(before) :]
     assert len(after) == 3, after
