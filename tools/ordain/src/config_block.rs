@@ -4,10 +4,11 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use client::config_change::facts::plain;
 use configtx::block_verify::verify_content;
 use configtx::genesis::genesis_block_like;
 use configtx::tree::{Content, Key};
-use configtx::{Bundle, keys};
+use configtx::{Bundle, keys, known_good};
 use protos::block::data_hash;
 use protos::{ChannelId, SealedBlock};
 
@@ -71,4 +72,17 @@ pub(crate) fn msp_value<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a Byte
         Content::Value(value) => Some(value),
         _ => None,
     }
+}
+
+/// Fails if the intake check has found `faults` in `subject`.
+pub(crate) fn refuse_faults(subject: &str, faults: &[known_good::Fault]) -> Result<(), Failure> {
+    if faults.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<_> = faults.iter().map(|fault| plain(&fault.to_string())).collect();
+    Err(Failure::new(format!(
+        "{subject} could halt peers or orderers: {}",
+        lines.join("\n  and ")
+    ))
+    .hint("correct the entry; docs/spec/rules.md §8.6 lists the accepted forms"))
 }

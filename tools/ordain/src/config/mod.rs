@@ -74,7 +74,6 @@ pub(super) use plan::new_channel::plan_channel;
 pub(super) use preflight::Preflight;
 pub(super) use renewal::write_renewal_updates;
 pub(super) use signers::SignAs;
-pub(super) use verdict::refuse_faults;
 pub(super) use votes::check_move;
 
 /// Change a channel's config; also has tasks, such as key rotation.

@@ -7,8 +7,9 @@ use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::intake::{self, Refusal};
 use configtx::validator::consenters::check_raft_ids;
 use configtx::validator::{IntakeRefusal, ProposeError};
-use configtx::{Bundle, forced_recovery, known_good};
+use configtx::{Bundle, forced_recovery};
 
+use crate::config_block::refuse_faults;
 use crate::warnings::warn_once;
 use crate::{Failure, consenters};
 
@@ -73,19 +74,6 @@ fn reserved_bytes(current: &Bundle, update: &UpdateEnvelope) -> Result<usize, Fa
     }
     let collected = update.data().len() - update.config_update().len();
     Ok(headers + (current.msps().msp_ids().count() * SIGNATURE_BYTES).saturating_sub(collected))
-}
-
-/// Fails if the intake check has found `faults` in `subject`.
-pub(crate) fn refuse_faults(subject: &str, faults: &[known_good::Fault]) -> Result<(), Failure> {
-    if faults.is_empty() {
-        return Ok(());
-    }
-    let lines: Vec<_> = faults.iter().map(|fault| plain(&fault.to_string())).collect();
-    Err(Failure::new(format!(
-        "{subject} could halt peers or orderers: {}",
-        lines.join("\n  and ")
-    ))
-    .hint("correct the entry; docs/spec/rules.md §8.6 lists the accepted forms"))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use configtx::identity::msp_id;
 use configtx::{Bundle, StructureError, known_good};
 use protos::ChannelId;
 
-use crate::config::refuse_faults;
+use crate::config_block::refuse_faults;
 use crate::{Failure, output, shares};
 use flags::FlagArgs;
 use from_file::FileArgs;

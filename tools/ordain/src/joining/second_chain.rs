@@ -20,8 +20,7 @@ use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};
 use crate::Failure;
-use crate::config::refuse_faults;
-use crate::config_block::{config_in_block, read_block};
+use crate::config_block::{config_in_block, read_block, refuse_faults};
 use crate::connect::{is_same_address, sdk_client, tls_for};
 use crate::consenters::is_same_node;
 use crate::lookup::history::fetch;
