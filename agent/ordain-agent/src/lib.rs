@@ -16,7 +16,6 @@
 //! | `key_file`, `setup_file` | the account's key; a setup that administrators sign |
 //! | `demo` | demos on a local channel with four members |
 //! | `lookup` | channels and resolutions by partner or id |
-//! | `in_flight` | the check for a repeated payment |
 //! | `messages` | messages of the channel's modules as JSON |
 //! | `orderers` | the orderers' heights and config |
 //! | `refusal` | gRPC statuses for rejected calls |
@@ -37,7 +36,6 @@ mod demo;
 mod failure;
 mod finding;
 mod format;
-mod in_flight;
 mod key_file;
 mod lookup;
 mod messages;

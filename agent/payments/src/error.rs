@@ -42,6 +42,16 @@ pub enum PaymentError {
          this request takes effect"
     )]
     Undecided,
+    /// An earlier request with the same key may have taken effect, and a later repetition will show whether it has.
+    #[error("{0}")]
+    Unresolved(String),
+    /// A lost copy of the records may have made the same request.
+    #[error(
+        "the outcome is unknown, because this agent has lost the records of payments that it made after its \
+         backup; nothing was paid now. Reconcile your records with the recipient, and then run \
+         `ordain-agent restore --reconciled`"
+    )]
+    Lost,
     /// The state comes from a backup and may be outdated.
     #[error(
         "the payment channel was restored from a backup and will be closed once the partner or a guard \
@@ -69,6 +79,17 @@ pub enum PaymentError {
     /// The setup or the settings do not allow the dispute window.
     #[error("cannot open the payment channel: {0}")]
     Window(String),
+    /// The settings require guards, but list too few that are independent of both members.
+    #[error(
+        "the agent has too few guards other than itself and the partner, so it opens no payment or swap channel and \
+         accepts no payment; set `Channel.Guards: [HOST:PORT]`, or accept the risk with `Channel.WithoutGuard: go on`"
+    )]
+    TooFewGuards,
+    #[error(
+        "{partner} accepts no payment channel, because its agent has too few guards other than the two members; have it \
+         set `Channel.Guards: [HOST:PORT]` or `Channel.WithoutGuard: go on`"
+    )]
+    PartnerLacksGuards { partner: String },
     /// Neither member makes a deposit.
     #[error("at least one member must make a deposit into the payment channel")]
     NoDeposit,
@@ -141,9 +162,11 @@ impl PaymentError {
             Self::Declined(_)
             | Self::Refused(_)
             | Self::Undecided
+            | Self::Unresolved(_)
             | Self::NotGuarded(_)
             | Self::Store(_)
             | Self::Stopping => Outcome::Undecided(self.to_string()),
+            Self::Lost => Outcome::Lost,
             Self::Unknown { .. }
             | Self::NoPartner { .. }
             | Self::InsufficientFunds
@@ -153,6 +176,8 @@ impl PaymentError {
             | Self::OldCopy
             | Self::OtherAgent { .. }
             | Self::Window(_)
+            | Self::TooFewGuards
+            | Self::PartnerLacksGuards { .. }
             | Self::NoDeposit
             | Self::TooLittle { .. }
             | Self::HasSubs
@@ -199,7 +224,7 @@ impl fmt::Display for Verdict {
             Self::Used => "this invoice has already been paid, or its payment is in progress",
             Self::Late => "the payment would expire too soon, or more than 7 days from now",
             Self::Unknown => "the payment or sub-channel is already settled",
-            Self::Unsafe => "the change could cause a member to lose money",
+            Self::Unsafe => "the change could cause a member to lose money, for example because the payee has too few guards",
         })
     }
 }

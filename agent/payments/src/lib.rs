@@ -18,6 +18,7 @@
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
 //! | `restored` | recovery of payment channels from a backup |
+//! | `lost` | evidence of payments that were made after a backup |
 //! | `undecided` | the list of payments that may still be made |
 //! | `gate` | use of the freshness gate by payments |
 //! | `guards` | guards (watchtowers): agents that also store the latest states |
@@ -52,6 +53,7 @@ mod instances;
 mod limits;
 pub mod link;
 pub mod links;
+mod lost;
 mod member_tls;
 mod migration;
 mod opening;
@@ -199,15 +201,17 @@ struct Shared {
     /// Held while a record is stored and added, so that an ID never gets two tasks. Acceptances share the lock, because
     /// their IDs differ.
     adding: tokio::sync::RwLock<()>,
-    /// Held from the check for a duplicate payment until the new payment is listed as undecided.
-    duplicate_check: Mutex<()>,
     /// Incremented when a payment channel is added or removed.
     opened: tokio::sync::watch::Sender<u64>,
     /// Set once the replica has caught up and shows which payment channels are open.
     is_ready: tokio::sync::watch::Sender<bool>,
     offers: Mutex<BTreeMap<Id, oneshot::Sender<Result<Bytes, String>>>>,
+    /// Openings that wait to learn whether the partner lacks guards.
+    inquiries: Mutex<BTreeMap<Id, oneshot::Sender<bool>>>,
     received: broadcast::Sender<ReceivedPayment>,
     received_log: ReceivedLog,
+    /// Set once this run has found its records to be an old copy, and has skipped the numbers that it may have used.
+    skipped_numbers: tokio::sync::OnceCell<()>,
     preimages: Preimages,
     locks: Locks,
     swaps: swaps::Hook,
@@ -276,12 +280,13 @@ impl Payments {
             handles: Mutex::default(),
             accepting: Mutex::default(),
             adding: tokio::sync::RwLock::default(),
-            duplicate_check: Mutex::default(),
             opened: tokio::sync::watch::Sender::new(0),
             is_ready: tokio::sync::watch::Sender::new(false),
             offers: Mutex::default(),
+            inquiries: Mutex::default(),
             received: broadcast::Sender::new(RECEIVED_MAX),
             received_log,
+            skipped_numbers: tokio::sync::OnceCell::new(),
             locks: Locks::default(),
             swaps: swaps::Hook::default(),
         }));
@@ -318,16 +323,16 @@ impl Payments {
         self.pay_batch(id, None, payments, Waiting::UntilDispute).await
     }
 
-    /// Like [`pay_all`](Self::pay_all), but waits for the payout if a dispute starts. The outcome of the first payment
-    /// is stored under `key`.
+    /// Like [`pay_all`](Self::pay_all), but waits for the payout if a dispute starts. The outcome of each payment is
+    /// stored under the key at its position.
     pub async fn pay_until_decided(
         &self,
         id: &Id,
         sub: Option<&Id>,
         payments: Vec<Pay>,
-        key: Option<Key>,
+        keys: impl IntoIterator<Item = Key>,
     ) -> Vec<Result<(), PaymentError>> {
-        self.pay_batch(id, sub, payments, Waiting::UntilDecided(key))
+        self.pay_batch(id, sub, payments, Waiting::UntilDecided(Vec::from_iter(keys)))
             .await
     }
 
@@ -433,7 +438,7 @@ impl Payments {
             }
             let request = ChangeRequest {
                 sub: sub.cloned(),
-                queued: handle.undecided.queue(&changes, &waiting),
+                queued: handle.undecided.queue(&changes),
                 changes,
                 waiting,
                 reply,
@@ -450,9 +455,17 @@ impl Payments {
 
     /// Requests one change and returns its number.
     async fn request_change(&self, id: &Id, sub: Option<&Id>, change: Change) -> Result<u64, PaymentError> {
-        let (number, responses) = self
-            .request_changes(id, sub, vec![change], Waiting::UntilDispute)
-            .await?;
+        self.request_one(id, sub, change, Waiting::UntilDispute).await
+    }
+
+    async fn request_one(
+        &self,
+        id: &Id,
+        sub: Option<&Id>,
+        change: Change,
+        waiting: Waiting,
+    ) -> Result<u64, PaymentError> {
+        let (number, responses) = self.request_changes(id, sub, vec![change], waiting).await?;
         let response = responses
             .into_iter()
             .next()

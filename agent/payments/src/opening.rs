@@ -1,5 +1,8 @@
 //! Opens payment channels: one member makes an offer, the other countersigns it, and the ordering channel collects the
 //! deposits.
+//!
+//! The nonce of an opening with a key is derived from that key, so the blocks show a restored agent which keys it has
+//! used. The record `opening/{nonce}` holds the params that this member has last signed with the nonce.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,13 +14,15 @@ use tokio::time::timeout;
 
 use super::task::Command;
 use super::{Family, PaymentError, Payments, record_key};
+use crate::guards::check_guards;
 use crate::watch::duties::has_ended;
 use crate::wire::payments::{Accept, Decline, Offer, Pair as Record, PairMessage, pair_message};
-use state::account::{Account, Claim};
-use state::fold::{Code, Writes, beats};
+use state::account::{Account, Claim, Purpose};
+use state::fold::{Code, Writes, beats, key};
 use state::modules::settlement::states::{Id, OPEN, channel_id};
 use state::modules::settlement::{self, is_closed, payment_channel};
 use state::modules::{asset, clock, setup};
+use state::operations::{Key, Outcome, Paid};
 use state::replica::gate::Current;
 use state::store::StoreError;
 use state::wire::settlement::{
@@ -34,6 +39,29 @@ const MAX_OPEN_PERIOD: Duration = Duration::from_mins(20);
 const PARAMS_BYTES_MAX: usize = 1024;
 
 pub(crate) const ID_IN_USE: &str = "a channel with this ID is already in use; offer params with a new nonce";
+
+const NONCE: Purpose = Purpose {
+    module: "payments",
+    kind: "nonce",
+};
+
+fn opening_key(nonce: &[u8]) -> Vec<u8> {
+    key(&[b"opening/", nonce])
+}
+
+pub(crate) fn note_opening(part: Part, params: &Params, writes: &mut Writes) {
+    if part == Part::Leader {
+        writes.insert(opening_key(&params.nonce), Some(params.encode_to_vec()));
+    }
+}
+
+/// Stores the ID of a new channel as the recipient of its deposit, so that a repeated call can report it.
+pub(crate) fn note_id(key: &Key, id: Id) {
+    key.set_paid(Paid {
+        payee: id,
+        ..Paid::default()
+    });
+}
 
 /// Terms of a new payment channel.
 #[derive(Clone, Debug)]
@@ -53,21 +81,98 @@ impl Payments {
     /// Opens a payment channel and returns its ID once it is in a block. The opening continues even if the caller stops
     /// waiting.
     pub async fn open(&self, opening: Opening) -> Result<Id, PaymentError> {
+        let (payments, nonce) = (self.clone(), Bytes::copy_from_slice(&rand::random::<[u8; 16]>()));
+        self.detached(async move { payments.offer(opening, nonce, None).await })
+            .await
+    }
+
+    /// Like [`open`](Self::open), but continues the opening of an earlier call with this key. Stores a success and the
+    /// ID under the key.
+    pub async fn open_once(&self, opening: Opening, key: Key) -> Result<Id, PaymentError> {
         let payments = self.clone();
+        self.detached(async move {
+            let id = payments
+                .resume_opening(opening, payments.nonce(key.name()))
+                .await?;
+            note_id(&key, id.clone());
+            key.finish(&Outcome::Done(payments.0.replica.newest_change(&id)))
+                .await?;
+            Ok(id)
+        })
+        .await
+    }
+
+    /// Checks that an opening can use this key, which has no outcome yet. Returns false if the key belongs to an opening
+    /// with other terms. Call this once the agent is [`ready`](Self::ready).
+    pub fn accepts_opening(&self, opening: &Opening, key: &str) -> Result<bool, PaymentError> {
+        let Some(earlier) = self.0.store.read::<Params>(&opening_key(&self.nonce(key)))? else {
+            return self.partner(&opening.partner).map(|_| true);
+        };
+        let first = earlier.first.clone().unwrap_or_default();
+        let partner = self.resolve(&opening.partner);
+        Ok(earlier.assets == [opening.asset.as_str()]
+            && (first.leader, first.follower) == (vec![opening.own], vec![opening.theirs])
+            && partner.is_none_or(|partner| earlier.account(Part::Follower) == Some(partner)))
+    }
+
+    pub(crate) fn nonce(&self, key: &str) -> Bytes {
+        Bytes::copy_from_slice(&self.0.key.derive(NONCE, self.0.replica.channel(), key.as_bytes())[..16])
+    }
+
+    async fn detached(
+        &self,
+        work: impl Future<Output = Result<Id, PaymentError>> + Send + 'static,
+    ) -> Result<Id, PaymentError> {
         let (response, opened) = oneshot::channel();
         self.0.task_group.spawn(async move {
-            let _ = response.send(payments.offer(opening).await);
+            let _ = response.send(work.await);
         });
         opened.await.map_err(|_| PaymentError::Stopping)?
     }
 
-    async fn offer(&self, opening: Opening) -> Result<Id, PaymentError> {
+    /// Signs new params only if the earlier ones can never open. Until then, the same params are offered again.
+    async fn resume_opening(&self, opening: Opening, nonce: Bytes) -> Result<Id, PaymentError> {
+        self.ready().await;
+        let Some(earlier) = self.0.store.read::<Params>(&opening_key(&nonce))? else {
+            return self.offer(opening, nonce, None).await;
+        };
+        let id = channel_id(&earlier);
+        let (mut position, mut handles) = (self.0.replica.position(), self.opened());
+        let has_expired = loop {
+            let has_expired = self.0.replica.read(|state| has_ended(state, &id, &earlier))?;
+            if !self.0.replica.events_about(&id, 0, 1)?.is_empty() {
+                return Ok(id);
+            }
+            // The record exists until the earlier attempt has opened the payment channel or withdrawn the offer.
+            if self.handle(&id).is_err() {
+                break has_expired;
+            }
+            tokio::select! {
+                changed = position.changed() => changed.map_err(|_| PaymentError::Stopping)?,
+                _ = handles.changed() => {}
+            }
+        };
+        if has_expired {
+            return self.offer(opening, nonce, None).await;
+        }
+        let offered = self.offer(opening, nonce, Some(earlier)).await;
+        offered.map_err(|error| PaymentError::Unresolved(error.to_string()))
+    }
+
+    async fn offer(
+        &self,
+        opening: Opening,
+        nonce: Bytes,
+        earlier: Option<Params>,
+    ) -> Result<Id, PaymentError> {
         self.ready().await;
         let partner = self.partner(&opening.partner)?;
-        let params = self.params(&opening, partner)?;
+        check_guards(&[self], partner).await?;
+        let params = earlier.map_or_else(|| self.params(&opening, partner, nonce), Ok)?;
         self.check_window(&params)?;
         self.validate_window(&params).map_err(PaymentError::Window)?;
         self.check_deposits(&params).await?;
+        self.check_partners_guards(partner).await?;
         let id = channel_id(&params);
         let body = Bytes::from(params.encode_to_vec());
         let leader = self.sign_open(&body, &self.current().await?);
@@ -143,7 +248,7 @@ impl Payments {
     async fn withdraw(&self, partner: Account, id: &Id, reason: &str) {
         self.send_command(id, Command::Gone).await;
         let reason = reason.to_owned();
-        self.send_to(partner, id, pair_message::Kind::Decline(Decline { reason }));
+        self.send_to(partner, id, decline(reason));
     }
 
     /// Removes payment channels that were offered before a restart and will not open.
@@ -185,7 +290,7 @@ impl Payments {
         }
     }
 
-    fn params(&self, opening: &Opening, partner: Account) -> Result<Params, PaymentError> {
+    fn params(&self, opening: &Opening, partner: Account, nonce: Bytes) -> Result<Params, PaymentError> {
         let setup = self.0.replica.read(setup::current)?;
         if !setup.assets.iter().any(|asset| asset.name == opening.asset) {
             let name = opening.asset.clone();
@@ -203,7 +308,7 @@ impl Payments {
             }),
             window: beats(&setup, opening.window),
             open_until: now + beats(&setup, OPEN_TIME),
-            nonce: Bytes::copy_from_slice(&rand::random::<[u8; 16]>()),
+            nonce,
             app: None,
         })
     }
@@ -231,7 +336,7 @@ impl Payments {
         });
         let follower = match signed {
             Ok(signature) => signature,
-            Err(reason) => return self.send_to(from, &id, pair_message::Kind::Decline(Decline { reason })),
+            Err(reason) => return self.send_to(from, &id, decline(reason)),
         };
         let accept = pair_message::Kind::Accept(Accept { signature: follower });
         // A repeated offer must not reset a payment channel that is in use.
@@ -248,14 +353,24 @@ impl Payments {
         self.0.accepting.lock().insert(id.clone(), record.clone());
         let payments = self.clone();
         self.0.task_group.spawn(async move {
+            let guarded = check_guards(&[&payments], from).await;
             let _adding = payments.0.adding.read().await;
-            let written = payments.store_if_new(&id, record).await;
+            let written = match guarded {
+                Ok(()) => payments
+                    .store_if_new(&id, record)
+                    .await
+                    .map_err(PaymentError::from),
+                Err(error) => Err(error),
+            };
             if written.is_err() {
                 payments.0.guards.own.set_reserved(&id, false);
             }
             payments.0.accepting.lock().remove(&id);
             match written {
                 Ok(_) => payments.send_to(from, &id, accept),
+                Err(error @ PaymentError::TooFewGuards) => {
+                    payments.send_to(from, &id, decline(error.to_string()));
+                }
                 Err(error) => tracing::error!("{error}"),
             }
         });
@@ -360,9 +475,21 @@ impl Payments {
     }
 
     pub(super) async fn write(&self, id: &Id, record: &Record) -> Result<(), StoreError> {
-        let writes = Writes::from([(record_key(id), Some(record.encode_to_vec()))]);
+        let mut writes = Writes::from([(record_key(id), Some(record.encode_to_vec()))]);
+        note_opening(
+            record.part(),
+            &record.params.clone().unwrap_or_default(),
+            &mut writes,
+        );
         self.0.store.write(writes).await
     }
+}
+
+pub(super) fn decline(reason: String) -> pair_message::Kind {
+    pair_message::Kind::Decline(Decline {
+        reason,
+        lacks_guards: false,
+    })
 }
 
 /// Returns whether this member offered the payment channel and has not signed any state of it. A leader signs states

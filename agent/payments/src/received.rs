@@ -43,8 +43,6 @@ struct Shared {
     numbers: Mutex<Sequence>,
     /// Number of the first payment that is not readable yet.
     readable: watch::Sender<u64>,
-    /// The numbers that restores have skipped, in ascending order.
-    skipped: Vec<Range<u64>>,
     kept: u64,
 }
 
@@ -54,6 +52,8 @@ struct Sequence {
     /// The first payment number of each write in progress.
     writing: BTreeSet<u64>,
     remove_at: u64,
+    /// The numbers that restores have skipped, in ascending order.
+    skipped: Vec<Range<u64>>,
 }
 
 /// Guards payments that are being written. They become readable on drop; a failed write leaves a gap in the numbers.
@@ -83,30 +83,37 @@ impl ReceivedLog {
         let numbers = Sequence {
             next,
             remove_at: next,
+            skipped,
             ..Sequence::default()
         };
         Ok(Self(Arc::new(Shared {
             store,
             numbers: Mutex::new(numbers),
             readable: watch::Sender::new(next),
-            skipped,
             kept,
         })))
     }
 
-    /// Skips all numbers that may have been used since the records in `store` were backed up.
-    pub(super) async fn skip_numbers(store: &Store) -> Result<(), StoreError> {
-        let next = *Self::open(store.clone())?.0.readable.borrow();
-        let record = key(&[SKIPPED, &first_number_after_restore(next).to_be_bytes()]);
-        store
-            .write(Writes::from([(record, Some(next.encode_to_vec()))]))
-            .await
+    /// Skips all numbers that may have been used since the records were copied.
+    pub(super) async fn skip_numbers(&self) -> Result<(), StoreError> {
+        let (first, end) = {
+            let mut numbers = self.0.numbers.lock();
+            let (first, end) = (numbers.next, first_number_after_restore(numbers.next));
+            numbers.next = end;
+            numbers.writing.insert(first);
+            numbers.skipped.push(first..end);
+            (first, end)
+        };
+        let log = self.clone();
+        let _writing = WriteGuard { log, first };
+        let record = (key(&[SKIPPED, &end.to_be_bytes()]), Some(first.encode_to_vec()));
+        self.0.store.write(Writes::from([record])).await
     }
 
     /// Returns the number at which the last `count` payments before `end` begin.
     fn count_back(&self, end: u64, count: u64) -> u64 {
         let mut first = end.saturating_sub(count);
-        for range in self.0.skipped.iter().rev() {
+        for range in self.0.numbers.lock().skipped.iter().rev() {
             if first < range.end {
                 first = first.saturating_sub(range.end.saturating_sub(range.start));
             }
@@ -184,7 +191,8 @@ impl Payments {
     /// Returns the number from which to read the newest `count` payments.
     pub fn first_of_newest_received(&self, count: u64) -> u64 {
         let log = &self.0.received_log;
-        log.count_back(*log.0.readable.borrow(), count)
+        let end = *log.0.readable.borrow();
+        log.count_back(end, count)
     }
 }
 
@@ -383,6 +391,19 @@ mod tests {
             position = number + 1;
             backups.push(log.0.store.clone());
         }
+    }
+
+    #[tokio::test]
+    async fn running_log_skips_numbers_durably() {
+        let store = open(&Disk::default());
+        let log = ReceivedLog::keeping(2, store.clone()).unwrap();
+        add(&log, [1]).await;
+        log.skip_numbers().await.unwrap();
+        let end = *log.0.readable.borrow();
+        assert_eq!(*ReceivedLog::open(store).unwrap().0.readable.borrow(), end);
+        add(&log, [2]).await;
+        assert!(end > 1 << 40);
+        assert_eq!(read(&log, 0, 9), [(0, 1), (end, 2)]);
     }
 
     #[tokio::test]

@@ -10,11 +10,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::links::PeerEvent;
+use super::opening::decline;
 use super::pair::Pair;
 use super::task::{self, Command, PeerMessage};
 use super::undecided::UndecidedPayments;
 use super::{ChannelHandle, Family, Payments};
-use crate::wire::payments::{Decline, Pair as Record, PairMessage, pair_message};
+use crate::wire::payments::{Pair as Record, PairMessage, pair_message};
 use state::account::Account;
 use state::fold::state::after_prefix;
 use state::fold::{Source as _, key};
@@ -78,7 +79,7 @@ impl Payments {
                 .0
                 .guards
                 .for_channel(record, pair.shown_subs(), closing.clone(), self),
-            undecided: UndecidedPayments::from_pair(&id, &pair, &keys),
+            undecided: UndecidedPayments::from_pair(&pair),
             is_open: AtomicBool::new(is_open),
             is_restored: AtomicBool::new(record.is_restored),
             added: Instant::now(),
@@ -169,14 +170,20 @@ impl Payments {
             return;
         };
         match kind {
+            pair_message::Kind::Offer(offer) if offer.signature.is_empty() => self.report_guards(from, id),
             pair_message::Kind::Offer(offer) => self.offered(from, *offer),
             pair_message::Kind::Accept(accept) => self.on_response(from, &id, Ok(accept.signature)),
-            pair_message::Kind::Decline(decline) => self.declined(from, &id, decline.reason),
+            pair_message::Kind::Decline(decline) => {
+                if let Some(inquiry) = self.0.inquiries.lock().remove(&id) {
+                    let _ = inquiry.send(decline.lacks_guards); // the opening may have timed out
+                }
+                self.declined(from, &id, decline.reason);
+            }
             kind => {
                 let handle = self.0.handles.lock().get(&id).cloned();
                 if handle.is_none() && matches!(kind, pair_message::Kind::Recall(_)) {
                     let reason = "unknown payment channel".to_owned();
-                    return self.send_to(from, &id, pair_message::Kind::Decline(Decline { reason }));
+                    return self.send_to(from, &id, decline(reason));
                 }
                 let Some(handle) = handle.filter(|handle| handle.partner == from) else {
                     return;

@@ -60,8 +60,9 @@ pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
         }
     }
     store.write(writes).await?;
-    ReceivedLog::skip_numbers(store).await?;
+    ReceivedLog::open(store.clone())?.skip_numbers().await?;
     CloseHistory::skip_numbers(store).await?;
+    crate::lost::mark_restored(store).await?;
     crate::swaps::mark_restored(store).await
 }
 
@@ -96,6 +97,26 @@ impl Payments {
             handle.is_restored.load(Ordering::Relaxed) && !handle.family.borrow().is_unchecked
         });
         restored.map(|handle| self.name_of(handle.partner)).collect()
+    }
+
+    /// Continues the numbered streams as after a restore. Call this before storing the reaction to evidence of an old
+    /// copy, because the next start may not find that evidence again.
+    pub async fn skip_numbers(&self) -> Result<(), StoreError> {
+        let skip = async || {
+            self.0.received_log.skip_numbers().await?;
+            CloseHistory::skip_numbers(&self.0.store).await
+        };
+        self.0.skipped_numbers.get_or_try_init(skip).await.copied()
+    }
+
+    pub(super) async fn skip_numbers_or_log(&self) {
+        if let Err(error) = self.skip_numbers().await {
+            tracing::error!("cannot skip the payment numbers of an old copy: {error}");
+        }
+    }
+
+    pub(super) fn has_skipped_numbers(&self) -> bool {
+        self.0.skipped_numbers.initialized()
     }
 
     /// Fails if this agent has evidence that its records are not the latest for its account.
@@ -197,6 +218,11 @@ impl GuardedMember for Payments {
     }
 
     fn found_unknown_state(&self, id: Id, kept: Watched) {
+        // Other payment channels receive payments while this one waits for its partner.
+        let payments = self.clone();
+        self.0
+            .task_group
+            .spawn(async move { payments.skip_numbers_or_log().await });
         self.0.task_group.spawn(self.clone().recover(id, kept));
     }
 }

@@ -30,6 +30,9 @@ pub enum UnknownChannels {
 impl Payments {
     /// Catches up with the ordering channel, then starts everything that depends on it.
     pub(super) async fn begin(self, peer_events: mpsc::Receiver<PeerEvent>) {
+        if self.lacks_guards() {
+            tracing::warn!("{}", crate::PaymentError::TooFewGuards);
+        }
         self.gate().synced().await;
         // Later changes arrive as events.
         let next_event = self.0.replica.position().borrow().next_event;
@@ -60,6 +63,7 @@ impl Payments {
 
     /// Sends each payment channel its status on the ordering channel.
     async fn sync_status(&self) -> Result<(), StoreError> {
+        self.find_lost().await?;
         let own = self.0.key.account();
         for params in self.0.replica.read(|state| channels_of(state, own))? {
             self.adopt_opened(params).await?;
@@ -98,6 +102,7 @@ impl Payments {
         if self.0.unknown_channels == UnknownChannels::Leave || !self.reserve(&id) {
             let id = hex::encode(&id);
             tracing::info!("ignoring payment channel {id}: the agent has no record of it");
+            self.store_seen();
             return Ok(());
         }
         let partner = params.account(other(part));
@@ -110,6 +115,9 @@ impl Payments {
             params: Some(params),
             ..Record::default()
         };
+        if record.is_restored {
+            self.skip_numbers().await?;
+        }
         if self.store_if_new(&id, record).await? {
             tracing::warn!(
                 "closing payment channel {}: the agent has no record of it",

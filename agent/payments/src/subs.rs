@@ -11,11 +11,41 @@ use super::{PaymentError, Payments};
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{OpenSub, Pay, SettleSub, Verdict};
 use state::modules::settlement::states::{Id, sub_id};
+use state::operations::Key;
 use state::wire::settlement::{Balances, Part, Sub};
+
+/// Returns the ID of the sub-channel that this request of `part` opens.
+pub(crate) fn opened_sub(id: &Id, part: Part, number: u64, first: Option<Balances>) -> Id {
+    let nonce = sub_nonce(part, number);
+    sub_id(id, &Sub { nonce, first })
+}
 
 impl Payments {
     /// Opens a sub-channel funded with these amounts from both balances. Returns its ID once it is usable.
     pub async fn open_sub(&self, id: &Id, asset: &str, own: u64, theirs: u64) -> Result<Id, PaymentError> {
+        self.request_sub(id, asset, [own, theirs], Waiting::UntilDispute)
+            .await
+    }
+
+    /// Like [`open_sub`](Self::open_sub), and stores the outcome and the ID under `key`.
+    pub async fn open_sub_once(
+        &self,
+        id: &Id,
+        asset: &str,
+        deposits: [u64; 2],
+        key: Key,
+    ) -> Result<Id, PaymentError> {
+        self.request_sub(id, asset, deposits, Waiting::UntilDecided(vec![key]))
+            .await
+    }
+
+    async fn request_sub(
+        &self,
+        id: &Id,
+        asset: &str,
+        [own, theirs]: [u64; 2],
+        waiting: Waiting,
+    ) -> Result<Id, PaymentError> {
         let family = self.handle(id)?.family.borrow().clone();
         let index = family.params.assets.iter().position(|name| name == asset);
         let index = index.ok_or(RequestError::Malformed)?;
@@ -31,10 +61,9 @@ impl Payments {
         let first = Some(Balances { leader, follower });
         let open = OpenSub { first: first.clone() };
         let number = self
-            .request_change(id, None, Change::OpenSub(Box::new(open)))
+            .request_one(id, None, Change::OpenSub(Box::new(open)), waiting)
             .await?;
-        let nonce = sub_nonce(family.part, number);
-        Ok(sub_id(id, &Sub { nonce, first }))
+        Ok(opened_sub(id, family.part, number, first))
     }
 
     /// Pays the partner in a sub-channel. Returns when the payment is final and a guard has the new state.

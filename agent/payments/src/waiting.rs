@@ -52,13 +52,12 @@ impl Payments {
         Some(format!("this agent has paused signing: {why}"))
     }
 
-    /// Returns the partners that act as this member's only guard. Payment channels with them are unguarded while this
-    /// agent is offline.
+    /// Returns the partners whose payment channels have too few guards, because the partner is one of the guards.
     pub fn partners_as_only_guard(&self) -> BTreeSet<String> {
         let handles = self.0.handles.lock();
         let unguarded = handles
             .values()
-            .filter(|handle| handle.guarded.has_only_partner());
+            .filter(|handle| handle.guarded.relies_on(handle.partner));
         unguarded.map(|handle| self.name_of(handle.partner)).collect()
     }
 

@@ -18,11 +18,22 @@ pub enum RelayError {
     /// This supplier is not part of the session.
     #[error("this supplier is not part of the session; next: send the request to a supplier of the session")]
     NotSupplier,
-    /// The supplier does not offer this service, or not at the session's price.
+    /// The supplier does not serve this service here, or not at the session's price.
     #[error("this supplier does not serve {service} at price {price}; next: choose another supplier")]
     Service {
         service: String,
         /// The session's price per request.
+        price: u64,
+    },
+    /// The supplier has no minimum price for this service, so it does not sell the service.
+    #[error(
+        "this supplier does not sell {service}, because it has no lowest price with an asset; next: choose another \
+         supplier, or have this one set `Relay.LowestPrices: [{service}={asset}={price}]`"
+    )]
+    Unpriced {
+        service: String,
+        /// The session's asset and price.
+        asset: String,
         price: u64,
     },
     /// A request with this number was served, or is being served.
@@ -94,7 +105,7 @@ impl RelayError {
             Self::Signature(_) => ("Signature", StatusCode::UNAUTHORIZED),
             Self::Session => ("Session", StatusCode::NOT_FOUND),
             Self::NotSupplier => ("NotSupplier", StatusCode::MISDIRECTED_REQUEST),
-            Self::Service { .. } => ("Service", StatusCode::NOT_FOUND),
+            Self::Service { .. } | Self::Unpriced { .. } => ("Service", StatusCode::NOT_FOUND),
             Self::Repeated { .. } => ("Repeated", StatusCode::CONFLICT),
             Self::Late => ("Late", StatusCode::GONE),
             Self::OverShare(_) => ("OverShare", StatusCode::PAYMENT_REQUIRED),

@@ -15,7 +15,7 @@
 //! | [`mining`] | suppliers | selection of the relays to claim |
 //! | [`sessions`] | suppliers | relays on disk, claims and proofs |
 //! | [`gateway`] | applications | forwarding requests to suppliers |
-//! | [`asset`] | both | the asset that prices, stakes and limits apply to |
+//! | [`asset`] | both | prices, stakes and limits, each with its asset |
 //! | [`relay`] | both | signed requests and responses |
 //! | [`piece`] | both | separately paid parts of a response |
 //! | [`channel`] | both | the interface to the ordering channel |

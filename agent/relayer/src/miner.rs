@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use services::member::Member;
 use tokio_util::sync::CancellationToken;
 
-use crate::asset::{Amount, Role, ServiceAsset};
+use crate::asset::Amount;
 use crate::channel::{Channel, MemberChannel};
 use crate::contracts::{Miner, RelayerProxy, RelayerSessionsManager, StartStop};
 use crate::error::RelayError;
@@ -42,37 +42,17 @@ impl RelayMiner {
     /// Creates a miner for a program that runs its own servers, which pass each request to the returned [`Admission`].
     /// Served relays are stored in `folder`.
     ///
-    /// `prices` contains the minimum price of each service, which is bound to the first asset seen for the service
-    /// ([`asset`](crate::asset)). A price of 0 accepts any asset.
+    /// `prices` contains the minimum price of each service.
     pub fn of_member(
         member: &Member,
         folder: &Path,
-        prices: BTreeMap<String, u64>,
+        prices: BTreeMap<String, Amount>,
     ) -> (Self, Arc<Admission>) {
-        let bare = |(service, value)| (service, Amount { asset: None, value });
-        Self::with_prices(member, folder, &prices.into_iter().map(bare).collect())
-    }
-
-    /// Like [`of_member`](Self::of_member), but each price can specify its asset.
-    pub fn with_prices(
-        member: &Member,
-        folder: &Path,
-        prices: &BTreeMap<String, Amount>,
-    ) -> (Self, Arc<Admission>) {
-        let limited = prices.iter().filter(|(_, price)| **price != Amount::default());
-        let assets = limited.map(|(service, price)| {
-            let asset = ServiceAsset::new(member.records(), Role::Supplier, service, price.asset.clone());
-            (service.clone(), asset)
-        });
-        let prices = prices
-            .iter()
-            .map(|(service, price)| (service.clone(), price.value))
-            .collect();
         let channel: Arc<dyn Channel> = Arc::new(MemberChannel::new(member));
         let key = member.key().clone();
         let meter = RelayMeter::new(Arc::clone(&channel), key.account());
         let admission = Admission::new(Arc::clone(&channel), key.clone(), meter.clone(), prices);
-        let admission = Arc::new(admission.with_assets(assets.collect()));
+        let admission = Arc::new(admission);
         let mining = DifficultyMiner::new(key.clone(), *channel.tag(), meter.clone());
         let parts = SessionsParts {
             channel,

@@ -21,8 +21,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use protos::{ChannelId, SealedBlock};
+use relayer::asset::Amount;
 use relayer::channel::{Channel as _, ChannelError, MemberChannel, Open};
-use relayer::gateway::{GatewayAssets, GatewayParts, GatewaySettings};
+use relayer::gateway::{GatewayParts, GatewaySettings};
 use relayer::mining::EveryRelay;
 use relayer::proxy::{BackEndSettings, HttpProxy, RelayerProxySettings};
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
@@ -274,11 +275,12 @@ async fn play() {
         records,
     };
     let settings = GatewaySettings {
-        challenge_above: Some(0), // challenge every claim
+        price_max: Ok(Amount::new(EURO, PRICE)),
+        challenge_above: Some(Amount::new(EURO, 0)), // challenge every claim
         calls_loopback: true,
         ..GatewaySettings::new(SERVICE)
     };
-    let relays = Relays::start(parts, settings, GatewayAssets::default()).unwrap();
+    let relays = Relays::start(parts, settings).unwrap();
     for _ in 0..REQUESTS {
         let request = Request::get("/today").body(Bytes::new()).unwrap();
         let response = relays.send(request).await.unwrap();
@@ -321,18 +323,16 @@ async fn supply(
     let meter = RelayMeter::new(Arc::clone(channel) as _, key.account());
     let url = back_end().await;
     let listen = Listen::parse("127.0.0.1:0").unwrap();
+    let service = BackEndSettings {
+        price_min: Ok(Amount::new(EURO, PRICE)),
+        ..BackEndSettings::new(&url)
+    };
     let settings = RelayerProxySettings {
         listeners: vec![ListenerSettings::new(listen)],
-        services: BTreeMap::from([(SERVICE.to_owned(), BackEndSettings::new(&url))]),
+        services: BTreeMap::from([(SERVICE.to_owned(), service)]),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(
-        Arc::clone(channel) as _,
-        key.clone(),
-        meter.clone(),
-        settings,
-        BTreeMap::new(),
-    );
+    let proxy = HttpProxy::new(Arc::clone(channel) as _, key.clone(), meter.clone(), settings);
     let proxy = Arc::new(proxy.unwrap());
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,

@@ -246,6 +246,11 @@ impl AccountKey {
         let signature = self.0.sign(&purpose.signed_bytes(channel, body));
         bytes::Bytes::copy_from_slice(&signature.to_bytes())
     }
+
+    /// Returns a value that only this key's holder can compute, and that reveals nothing about `input`.
+    pub fn derive(&self, purpose: Purpose, channel: &ChannelTag, input: &[u8]) -> [u8; 32] {
+        Sha256::digest(self.sign(purpose, channel, input)).into()
+    }
 }
 
 impl fmt::Debug for AccountKey {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use relayer::asset::Amount;
 use relayer::relay::{PayloadHash, RelayRequest, RelayResponse};
 use relayer::{Admission, RelayError, RelayMiner, StartStop as _};
 use services::member::Member;
@@ -13,7 +14,7 @@ use tokio::sync::oneshot;
 
 /// Served requests are stored in `folder` until they are paid.
 pub async fn start(member: &Member, folder: &Path) -> Result<(RelayMiner, Arc<Admission>), RelayError> {
-    let prices = BTreeMap::from([("capitals".to_owned(), 1)]);
+    let prices = BTreeMap::from([("capitals".to_owned(), Amount::new("eur", 1))]);
     let (miner, admission) = RelayMiner::of_member(member, folder, prices);
     miner.start(Ct::new()).await?;
     Ok((miner, admission))

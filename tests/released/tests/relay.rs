@@ -139,7 +139,7 @@ async fn start_shop(files: &MemberFiles, bank: &Member, address: &str) -> (Proce
 API: {{ListenAddress: '127.0.0.1:{}'}}
 Operations: {{ListenAddress: '127.0.0.1:{}'}}
 Channel: {{Connection: {}}}
-Relay: {{Services: ['numbers=custom:counter:{address}']}}
+Relay: {{Services: ['numbers=custom:counter:{address}'], LowestPrices: ['numbers=eur={PRICE}']}}
 ",
         ports::free().unwrap(),
         ports::free().unwrap(),
@@ -161,7 +161,7 @@ Relay: {{Services: ['numbers=custom:counter:{address}']}}
     let shop = Process::start(command(""), Log::append(&files.folder.join("agent.log")).unwrap()).unwrap();
     for line in [
         format!("relay service set numbers eur --price {PRICE} --bond 10"),
-        "relay stake eur 100".to_owned(),
+        "relay stake eur 100 --key stake".to_owned(),
         format!("relay offer numbers tcp://{address} --piece 16KB"),
     ] {
         until(&line, async || {

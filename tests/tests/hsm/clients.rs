@@ -62,14 +62,14 @@ async fn agent_keeps_unsigned_message_across_kill() {
     bank.launch();
     bank.wait_until_ready();
     let balance = |bank: &Agent| String::from_utf8(bank.run(&["balance", "--json"]).stdout).unwrap();
-    bank.succeed(&["asset", "issue", EURO, "7000000"]);
+    bank.succeed(&["asset", "issue", EURO, "7000000", "--key", "first"]);
     assert_has(&balance(&bank), "7000000");
 
     let operations: Address = bank.operations().to_string().parse().unwrap();
     let caller = Caller::plain(&operations);
     for (amount, sum, is_killed) in [("10", "7000010", false), ("200", "7000210", true)] {
         hsm.unplug();
-        let mut issue = bank.spawn(&["asset", "issue", EURO, amount]);
+        let mut issue = bank.spawn(&["asset", "issue", EURO, amount, "--key", amount]);
         let statement = || String::from_utf8(bank.run(&["statement"]).stdout).unwrap();
         until("a message that waits", TIMEOUT, || {
             statement().contains("open issue")

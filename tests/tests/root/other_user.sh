@@ -69,9 +69,9 @@ denied() {
     text=$(cd / && "${other[@]}" ordain-agent "${@:2}" --agent 127.0.0.1:9380 2>&1) || code=$?
     [[ $code == "$1" && $text == *'access denied'* ]]
 }
-denied 1 asset transfer eur 5 --to shop
-denied 1 payment open shop eur --own 5
+denied 1 balance
 # An earlier command with the same key or invoice may have paid.
+denied 4 payment open shop eur --own 5 --key order-17
 denied 4 asset transfer eur 5 --to shop --key order-17
 denied 4 payment send shop 5 --key order-17
 denied 4 payment send shop 5 --invoice 00
@@ -98,7 +98,7 @@ start_agent ORDAIN_AGENT_RELAY_GATEWAY_TLS_{ENABLED=true,CERTIFICATE="$tls/serve
 reported() { [[ $(curl --silent --noproxy '*' 127.0.0.1:9381/metrics | grep -c 'days_left{role="admin"}') == "$1" ]]; }
 ordain-agent setup submit setup.yaml --agent 127.0.0.1:9380
 ordain-agent relay service set prices eur --price 3 --bond 300 --agent 127.0.0.1:9380
-ordain-agent relay gateway prices --agent 127.0.0.1:9380 &
+ordain-agent relay gateway prices --highest-price eur=3 --agent 127.0.0.1:9380 &
 eventually reported 1
 kill $!
 eventually reported 0

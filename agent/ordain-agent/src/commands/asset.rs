@@ -52,9 +52,6 @@ enum Action {
         /// Accept an account that has no checksum and has not appeared on the channel yet.
         #[arg(long)]
         new_account: bool,
-        /// Issue even if an identical issuance is still pending.
-        #[arg(long)]
-        again: bool,
         #[command(flatten)]
         key: KeyArg,
         #[command(flatten)]
@@ -81,9 +78,6 @@ enum Action {
         /// Accept an account that has no checksum and has not appeared on the channel yet.
         #[arg(long)]
         new_account: bool,
-        /// Transfer even if a transfer with the same note is still pending.
-        #[arg(long)]
-        again: bool,
         #[command(flatten)]
         key: KeyArg,
         #[command(flatten)]
@@ -101,9 +95,6 @@ enum Action {
         /// Payout destination (at most 64 bytes, visible to all members).
         #[arg(long, value_name = "WHERE")]
         to: String,
-        /// Redeem even if an identical redemption is still pending.
-        #[arg(long)]
-        again: bool,
         #[command(flatten)]
         key: KeyArg,
         #[command(flatten)]
@@ -118,7 +109,7 @@ impl Args {
             Action::Issue { key, limit, .. }
             | Action::Transfer { key, limit, .. }
             | Action::Redeem { key, limit, .. } => {
-                keys::connect(limit.get().bound(agent.connect()), key.key.is_some()).await
+                keys::connect(limit.get().bound(agent.connect()), key.may_repeat()?).await
             }
         }
     }
@@ -135,8 +126,7 @@ impl Args {
                 amount,
                 to,
                 new_account,
-                again,
-                key: KeyArg { key },
+                key,
                 limit,
             } => {
                 let paid = Paid::new(amount, &asset, to.as_deref().unwrap_or_default());
@@ -147,7 +137,6 @@ impl Args {
                     account: to.map(|to| to.name).unwrap_or_default(),
                     asset,
                     amount,
-                    once: !again,
                 };
                 (Operation::Issue(request), key, limit, "issued", paid)
             }
@@ -157,8 +146,7 @@ impl Args {
                 to,
                 note,
                 new_account,
-                again,
-                key: KeyArg { key },
+                key,
                 limit,
             } => {
                 let paid = Paid::new(amount, &asset, &to);
@@ -170,7 +158,6 @@ impl Args {
                     amount,
                     note,
                     known_only: to.known_only,
-                    once: !again,
                 };
                 (Operation::Transfer(request), key, limit, "transferred", paid)
             }
@@ -178,8 +165,7 @@ impl Args {
                 asset,
                 amount,
                 to,
-                again,
-                key: KeyArg { key },
+                key,
                 limit,
             } => {
                 let paid = Paid::new(amount, &asset, &to);
@@ -188,12 +174,11 @@ impl Args {
                     asset,
                     amount,
                     to,
-                    once: !again,
                 };
                 (Operation::Redeem(request), key, limit, "redeemed", paid)
             }
         };
-        let response = orders::send(&api, &channel, order, key, limit.get()).await?;
+        let response = orders::send(&api, &channel, order, &key.into_name(), limit.get()).await?;
         let paid = Paid::read(&response).unwrap_or(paid);
         Receipts::read(&response).print(&format!("{verb} {paid}"), paid.add_to(json!({})))
     }

@@ -46,12 +46,17 @@ pub(crate) struct Args {
 /// payment channels. It requests the latest states from its partners and guards, and closes each payment channel with
 /// the latest one. New payment channels can be opened immediately.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "Example:
-  ordain-agent restore /mnt/backup/agent-2026-01-31")]
+#[command(after_long_help = "Examples:
+  ordain-agent restore /mnt/backup/agent-2026-01-31
+  ordain-agent restore --reconciled")]
 pub(crate) struct RestoreArgs {
     /// Directory that contains the backup.
-    #[arg(value_name = "DIR")]
-    folder: PathBuf,
+    #[arg(value_name = "DIR", required_unless_present = "reconciled")]
+    folder: Option<PathBuf>,
+    /// Tell the running agent that your applications will repeat no operation from between the backup and the restore.
+    /// Until then, an operation that may be such a repetition gets an unknown outcome.
+    #[arg(long, conflicts_with = "folder")]
+    reconciled: bool,
 }
 
 impl Args {
@@ -175,8 +180,18 @@ async fn request_records(agent: &AgentArgs, channel: String, to: &Store) -> Resu
 
 impl RestoreArgs {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
+        let Some(source) = self.folder else {
+            let request = ChannelRequest {
+                channel: agent.channel(),
+            };
+            agent.connect().await?.confirm_reconciled(request).await?;
+            return output::result(
+                "operations with new keys are no longer held back",
+                &json!({"reconciled": true}),
+            );
+        };
         let config = agent.settings()?;
-        let key = key_file::read(&self.folder.join(KEY)).map_err(Failure::new)?;
+        let key = key_file::read(&source.join(KEY)).map_err(Failure::new)?;
         let has_key = key_file::read(&config.account_key).is_ok_and(|own| own.account() == key.account());
         if !has_key {
             refuse_existing(&config.account_key)?;
@@ -186,7 +201,7 @@ impl RestoreArgs {
             let name = channel.name()?;
             let folder = config.folder.join(&name);
             refuse_existing(&folder)?;
-            folders.push((channel, self.folder.join(&name), folder));
+            folders.push((channel, source.join(&name), folder));
         }
         for (channel, backup, folder) in folders {
             create(&folder)?;
@@ -204,7 +219,7 @@ impl RestoreArgs {
             create(folder)?;
         }
         if !has_key {
-            copy(&self.folder.join(KEY), &config.account_key)?;
+            copy(&source.join(KEY), &config.account_key)?;
         }
         output::result(
             "backup restored; start the agent to close its existing payment channels, and monitor progress \

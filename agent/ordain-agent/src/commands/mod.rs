@@ -13,6 +13,7 @@ pub(crate) mod doctor;
 pub(crate) mod escrow;
 pub(crate) mod events;
 mod freshness;
+mod invoice;
 mod keys;
 pub(crate) mod listeners;
 pub(crate) mod module;

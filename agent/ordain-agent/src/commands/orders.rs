@@ -6,7 +6,7 @@ use std::pin::pin;
 use cli::Failure;
 use serde_json::{Value, json};
 use services::account::{Account, Checksum};
-use services::state::operations::{KEY_ID, random_key};
+use services::state::operations::KEY_ID;
 use tokio::signal;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Response, Status};
@@ -90,30 +90,43 @@ pub(super) fn describe(order: &OpenOrder) -> String {
     format!("open: {kind} of {amount} {asset} to {to}{note}: {waits_for}")
 }
 
-/// Sends an order, reports progress, and cancels the order on Ctrl-C if possible. An order without a chosen key gets a
-/// random one, which identifies it among identical orders.
+/// Sends an order, reports progress, and cancels the order on Ctrl-C if possible.
 pub(super) async fn send(
     api: &Agent,
     channel: &str,
     order: Operation,
-    chosen: Option<String>,
+    key: &str,
     limit: Limit,
 ) -> Result<Response<Done>, Failure> {
-    let is_chosen = chosen.is_some();
-    if !is_chosen {
-        limit.check_before_call()?;
-    }
-    let key = chosen.unwrap_or_else(random_key);
-    let mut response = pin!(call(api.clone(), order.clone(), &key, is_chosen));
+    let mut response = pin!(call(api.clone(), order.clone(), key));
     let progress = report_progress(api.clone(), channel, &order);
     let sending = async {
         tokio::select! {
             response = &mut response => response,
             never = progress => match never {},
-            Ok(()) = signal::ctrl_c() => Err(cancel(&mut api.clone(), channel, &order, &key).await),
+            Ok(()) = signal::ctrl_c() => Err(cancel(&mut api.clone(), channel, &order, key).await),
         }
     };
-    Box::pin(wait(api, channel, limit, sending, &keys::undecided_hint(&key))).await
+    Box::pin(wait(api, channel, limit, sending, &keys::undecided_hint(key))).await
+}
+
+/// Makes a call that has this key and waits for a block.
+pub(super) async fn send_with_key<T>(
+    api: &Agent,
+    channel: &str,
+    limit: Limit,
+    call: impl Future<Output = Result<T, Status>>,
+    key: &str,
+) -> Result<T, Failure> {
+    let hint = keys::undecided_hint(key);
+    let sending = async {
+        tokio::select! {
+            biased;
+            response = call => response.map_err(|status| keys::failure(status, key)),
+            interrupted = outcome::interruption() => Err(interrupted.hint(&hint)),
+        }
+    };
+    Box::pin(wait(api, channel, limit, sending, &hint)).await
 }
 
 /// Makes a call that has no key and waits for a block. `command` shows its outcome.
@@ -145,20 +158,14 @@ async fn wait<T>(
     limit.call(call, explain, hint).await
 }
 
-async fn call(
-    mut api: Agent,
-    order: Operation,
-    key: &str,
-    is_chosen: bool,
-) -> Result<Response<Done>, Failure> {
+async fn call(mut api: Agent, order: Operation, key: &str) -> Result<Response<Done>, Failure> {
     let request = RunOnceRequest {
         key: key.to_owned(),
         operation: Some(order),
-        distinct_by_key: is_chosen,
     };
     api.run_once(request)
         .await
-        .map_err(|status| keys::failure(status, key, is_chosen))
+        .map_err(|status| keys::failure(status, key))
 }
 
 /// Returns an order's kind, amount and asset.

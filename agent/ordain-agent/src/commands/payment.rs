@@ -6,15 +6,15 @@ use clap::Subcommand;
 use cli::{Failure, output};
 use serde_json::{Value, json};
 
+use super::keys::KeyArg;
 use super::payment_channels::{find, list};
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, AgentArgs, arguments, closed, contracts, keys, orders, outcome, received, send, sub};
 use crate::api::v1::{
-    ChannelRequest, OpenPaymentChannelRequest, PaymentChannel, PaymentChannelBalance, PaymentChannelRequest,
-    RequestPaymentRequest, SubChannel,
+    ChannelRequest, OpenPaymentChannelRequest, Payment, PaymentChannel, PaymentChannelBalance,
+    PaymentChannelRequest, RequestPaymentRequest, SubChannel,
 };
-use crate::in_flight::describe;
 use crate::lookup::partner;
 
 /// Pay another member through a payment channel. Payments complete in milliseconds, without waiting for a block.
@@ -38,7 +38,7 @@ enum Action {
     /// Open a payment channel with another member.
     #[command(after_long_help = "Examples:
   ordain-agent payment open south eur --own 10000
-  ordain-agent payment open south eur --own 10000 --theirs 10000 --window 6h")]
+  ordain-agent payment open south eur --own 10000 --theirs 10000 --window 6h --key south-2026")]
     Open {
         /// Name of the partner, as in the agent's settings.
         partner: String,
@@ -53,6 +53,8 @@ enum Action {
         /// Dispute window: how long each party may challenge an outdated state. A unilateral close takes at least this long.
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = arguments::duration)]
         window: Duration,
+        #[command(flatten)]
+        key: KeyArg,
         #[command(flatten)]
         limit: Limit,
     },
@@ -112,10 +114,13 @@ enum Action {
 impl Args {
     async fn connect(&self, agent: &AgentArgs) -> Result<Agent, Failure> {
         match &self.action {
-            Action::Send(args) => keys::connect(args.limit.bound(agent.connect()), args.may_repeat()).await,
+            Action::Send(args) => keys::connect(args.limit.bound(agent.connect()), args.may_repeat()?).await,
             Action::Close { limit, .. } => limit.bound(agent.connect_urgently()).await,
-            Action::Open { limit, .. } | Action::Finish { limit, .. } => limit.bound(agent.connect()).await,
-            Action::Sub(args) => args.limit().bound(agent.connect()).await,
+            Action::Open { key, limit, .. } => {
+                keys::connect(limit.bound(agent.connect()), key.may_repeat()?).await
+            }
+            Action::Finish { limit, .. } => limit.bound(agent.connect()).await,
+            Action::Sub(args) => keys::connect(args.limit().bound(agent.connect()), args.may_repeat()?).await,
             _ => agent.connect().await,
         }
     }
@@ -130,8 +135,10 @@ impl Args {
                 own,
                 theirs,
                 window,
+                key,
                 limit,
             } => {
+                let key = key.into_name();
                 let subject = Subject::Opening(partner.clone());
                 let mut waiting = CommandWaiter::new(&api, &channel, subject, limit);
                 let request = OpenPaymentChannelRequest {
@@ -141,11 +148,9 @@ impl Args {
                     own,
                     theirs,
                     window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
+                    key: key.clone(),
                 };
-                let opening = api.open_payment_channel(request);
-                let outcome_hint = "the agent will keep trying, and the payment channel will open if the partner signs within \
-                     30 s and the ordering channel accepts it; check the result with ordain-agent payment list";
-                let reply = waiting.work(opening, outcome_hint).await?;
+                let reply = waiting.keyed(api.open_payment_channel(request), &key).await?;
                 Receipts::read(&reply).print_id(&reply.get_ref().id)
             }
             Action::Send(args) => args.run(&mut api, channel).await,
@@ -237,6 +242,23 @@ async fn print_list(api: &mut Agent, channel: &str, json: bool) -> Result<(), Fa
     }
     open.iter()
         .try_for_each(|order| output::line(orders::describe(order)))
+}
+
+/// Returns a human-readable description of a payment in `channel`.
+fn describe(channel: &PaymentChannel, payment: &Payment) -> String {
+    let text = format!(
+        "a payment of {} {} to {}",
+        payment.amount,
+        payment.asset,
+        partner(channel)
+    );
+    if payment.reference.is_empty() {
+        return text;
+    }
+    format!(
+        "{text}, '{}'",
+        String::from_utf8_lossy(&payment.reference).escape_debug()
+    )
 }
 
 /// Returns a human-readable line for a sub-channel of `channel`. The table omits sub-channel balances.

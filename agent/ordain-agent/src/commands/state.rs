@@ -117,6 +117,9 @@ pub(crate) async fn show(agent: &AgentArgs, json: bool) -> Result<(), Failure> {
         let digests = channel.digests.into_iter();
         let rows: Vec<_> = digests.map(|digest| [digest.module, digest.digest]).collect();
         output::table(["module", "digest"], &rows)?;
+        for finding in channel.findings.iter().filter(|finding| !finding.next.is_empty()) {
+            output::line(format_args!("{}; next: {}", finding.what, finding.next))?;
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use cli::Failure;
 use serde_json::json;
 
+use super::keys::KeyArg;
 use super::receipts::Receipts;
 use super::waiting::{CommandWaiter, Limit, Subject};
 use super::{Agent, arguments, payment_channels};
@@ -13,7 +14,7 @@ const OUTCOME_HINT: &str = "the operation will still complete as soon as possibl
 /// Move part of a payment channel's balance into a sub-channel, whose payments do not block other payments.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  SUB=$(ordain-agent payment sub open south eur --own 1000)
+  SUB=$(ordain-agent payment sub open south eur --own 1000 --key game-1)
   ordain-agent payment send south 250 --sub $SUB
   ordain-agent payment sub settle south $SUB")]
 pub(super) struct Args {
@@ -38,6 +39,8 @@ enum Action {
         #[arg(long, value_name = "AMOUNT", default_value_t = 0, value_parser = arguments::amount)]
         theirs: u64,
         #[command(flatten)]
+        key: KeyArg,
+        #[command(flatten)]
         limit: Limit,
     },
     /// Close a sub-channel, and return its balances to the payment channel.
@@ -59,6 +62,13 @@ impl Args {
         limit
     }
 
+    pub(super) fn may_repeat(&self) -> Result<bool, Failure> {
+        match &self.action {
+            Action::Open { key, .. } => key.may_repeat(),
+            Action::Settle { .. } => Ok(false),
+        }
+    }
+
     pub(super) async fn run(self, api: &mut Agent, channel: String) -> Result<(), Failure> {
         match self.action {
             Action::Open {
@@ -66,20 +76,22 @@ impl Args {
                 asset,
                 own,
                 theirs,
+                key,
                 limit,
             } => {
-                let id = payment_channels::find(api, &channel, &with, limit).await?.id;
-                let mut waiting = CommandWaiter::new(api, &channel, Subject::Channel(id.clone()), limit);
-                waiting.until_possible("the sub-channel was not opened").await?;
+                // The agent selects the payment channel, because the first command's may be closed by now.
+                let found = payment_channels::find(api, &channel, &with, limit).await;
+                let subject = Subject::Channel(found.map(|found| found.id).unwrap_or_default());
+                let (mut waiting, key) = (CommandWaiter::new(api, &channel, subject, limit), key.into_name());
                 let request = OpenSubChannelRequest {
                     channel,
-                    id,
+                    id: with,
                     asset,
                     own,
                     theirs,
+                    key: key.clone(),
                 };
-                let opening = api.open_sub_channel(request);
-                let opened = waiting.work(opening, OUTCOME_HINT).await?;
+                let opened = waiting.keyed(api.open_sub_channel(request), &key).await?;
                 Receipts::default().print_id(&opened.into_inner().sub)
             }
             Action::Settle { with, sub, limit } => {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
 use super::waiting::{Limit, OptionalLimit};
 use super::{AgentArgs, arguments, outcome};
@@ -55,11 +56,13 @@ enum Action {
         #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = arguments::duration)]
         window: Duration,
         #[command(flatten)]
+        key: KeyArg,
+        #[command(flatten)]
         limit: Limit,
     },
     /// Offer an exchange to the partner, replacing any earlier offer.
     #[command(after_long_help = "Example:
-  ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m")]
+  ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m --key deal-17")]
     Offer {
         #[command(flatten)]
         terms: Terms,
@@ -126,12 +129,16 @@ struct Terms {
     /// Amount to receive from the partner.
     #[arg(long, value_name = "ASSET=AMOUNT", value_parser = money)]
     get: SwapAmount,
+    #[command(flatten)]
+    key: KeyArg,
 }
 
 impl Terms {
-    async fn resolve(self, api: &Api) -> Result<(String, Option<SwapExchange>), Failure> {
+    /// Returns the key, the swap channel and the exchange. The agent selects the swap channel, because the first
+    /// command's may be closed by now.
+    fn split(self) -> (String, String, Option<SwapExchange>) {
         let (give, get) = (Some(self.give), Some(self.get));
-        Ok((find(api, &self.with).await?, Some(SwapExchange { give, get })))
+        (self.key.into_name(), self.with, Some(SwapExchange { give, get }))
     }
 }
 
@@ -151,17 +158,21 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl Args {
+    async fn connect(&self, agent: &AgentArgs) -> Result<Channel, Failure> {
+        let (limit, may_repeat) = match &self.action {
+            Action::List { .. } => return agent.transport().await,
+            Action::Close { limit, .. } => return limit.get().bound(agent.urgent_transport()).await,
+            Action::Open { key, limit, .. } => (*limit, key.may_repeat()?),
+            Action::Offer { terms, limit, .. } => (limit.get(), terms.key.may_repeat()?),
+            Action::Accept { terms, limit } => (*limit, terms.key.may_repeat()?),
+            Action::Withdraw { limit, .. } => (limit.get(), false),
+            Action::Finish { limit, .. } => (*limit, false),
+        };
+        keys::connect(limit.bound(agent.transport()), may_repeat).await
+    }
+
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let api = &SwapsClient::new(match self.action {
-            Action::Close { limit, .. } => limit.get().bound(agent.urgent_transport()).await?,
-            Action::Offer { limit, .. } | Action::Withdraw { limit, .. } => {
-                limit.get().bound(agent.transport()).await?
-            }
-            Action::Open { limit, .. } | Action::Accept { limit, .. } | Action::Finish { limit, .. } => {
-                limit.bound(agent.transport()).await?
-            }
-            Action::List { .. } => agent.transport().await?,
-        });
+        let api = &SwapsClient::new(self.connect(agent).await?);
         let mut caller = api.clone();
         match self.action {
             Action::Open {
@@ -169,16 +180,18 @@ impl Args {
                 own,
                 theirs,
                 window,
+                key,
                 limit,
             } => {
+                let key = key.into_name();
                 let opening = caller.open_swap_channel(OpenSwapChannelRequest {
                     partner: partner.clone(),
                     own,
                     theirs,
                     window_ms: millis(window),
+                    key: key.clone(),
                 });
-                let next = "the agent will keep trying to open the swap channel; cancel with ordain-agent swap close";
-                let response = wait(api, &partner, limit, opening, next).await?;
+                let response = wait_keyed(api, &partner, limit, opening, &key).await?;
                 Receipts::read(&response).print_id(&response.get_ref().id)
             }
             Action::Offer {
@@ -186,20 +199,7 @@ impl Args {
                 valid_for,
                 limit,
             } => Box::pin(offer(api, terms, valid_for, limit.get())).await,
-            Action::Accept { terms, limit } => {
-                let (id, exchange) = limit.bound(terms.resolve(api)).await?;
-                let with = id.clone();
-                let accepting = caller.accept_exchange(AcceptExchangeRequest { id, exchange });
-                let next = "the exchange may still complete; check with ordain-agent swap list, or stop waiting with swap close";
-                let version = wait(api, &with, limit, accepting, next)
-                    .await?
-                    .into_inner()
-                    .version;
-                Receipts::default().print(
-                    &format!("exchanged; state {version}"),
-                    json!({"id": with, "version": version}),
-                )
-            }
+            Action::Accept { terms, limit } => Box::pin(accept(api, terms, limit)).await,
             Action::Withdraw { with, limit } => {
                 let id = limit.get().bound(find(api, &with)).await?;
                 let withdrawing = caller.withdraw_offer(SwapChannelRequest { id: id.clone() });
@@ -238,20 +238,71 @@ impl Args {
 }
 
 async fn offer(api: &Api, terms: Terms, valid_for: Duration, limit: Limit) -> Result<(), Failure> {
-    let (id, exchange) = limit.bound(terms.resolve(api)).await?;
+    let (key, with, exchange) = terms.split();
+    let id = limit.bound(find(api, &with)).await.ok();
     let valid_for_ms = millis(valid_for);
     let request = OfferExchangeRequest {
-        id: id.clone(),
+        id: with.clone(),
         exchange,
         valid_for_ms,
+        key: key.clone(),
     };
-    let next = "the offer may still be made; check with ordain-agent swap list";
-    wait(api, &id, limit, api.clone().offer_exchange(request), next).await?;
+    Box::pin(wait_keyed(
+        api,
+        &with,
+        limit,
+        api.clone().offer_exchange(request),
+        &key,
+    ))
+    .await?;
     output::result(
         format_args!("offered for {}", format::duration(valid_for_ms)),
         &json!({"id": id, "valid_for_ms": valid_for_ms}),
     )
     .map_err(outcome::undecided)
+}
+
+async fn accept(api: &Api, terms: Terms, limit: Limit) -> Result<(), Failure> {
+    let (key, with, exchange) = terms.split();
+    let id = limit.bound(find(api, &with)).await.ok();
+    let request = AcceptExchangeRequest {
+        id: with.clone(),
+        exchange,
+        key: key.clone(),
+    };
+    let response = Box::pin(wait_keyed(
+        api,
+        &with,
+        limit,
+        api.clone().accept_exchange(request),
+        &key,
+    ))
+    .await?;
+    let version = response.into_inner().version;
+    Receipts::default().print(
+        &format!("exchanged; state {version}"),
+        json!({"id": id, "version": version}),
+    )
+}
+
+/// Like [`wait`], for a call with a key.
+async fn wait_keyed<T>(
+    api: &Api,
+    with: &str,
+    limit: Limit,
+    call: impl Future<Output = Result<T, Status>>,
+    key: &str,
+) -> Result<T, Failure> {
+    let hint = keys::undecided_hint(key);
+    let explain = async { Ok(limit.timed_out(&delay_reason(list(api).await?, with)).hint(&hint)) };
+    let call = async {
+        tokio::select! {
+            biased;
+            response = call => response.map_err(|status| keys::failure(status, key)),
+            interrupted = outcome::interruption() => Err(interrupted.hint(&hint)),
+        }
+    };
+    limit.call(call, explain, &hint).await
 }
 
 /// Waits for a call on the swap channel named by `with`. `next` is the hint to show on timeout.

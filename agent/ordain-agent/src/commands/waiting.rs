@@ -6,7 +6,7 @@ use cli::Failure;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 
-use super::{Agent, arguments, outcome, payment_channels};
+use super::{Agent, arguments, keys, outcome, payment_channels};
 use crate::api::v1::PaymentChannel;
 use crate::format::duration;
 
@@ -55,6 +55,11 @@ impl OptionalLimit {
 impl Limit {
     pub(super) fn deadline(self) -> Instant {
         self.begin + self.timeout
+    }
+
+    /// Excludes the time that the user has spent at a prompt.
+    pub(super) fn restart(&mut self) {
+        self.begin = Instant::now();
     }
 
     fn has_expired(self) -> bool {
@@ -174,6 +179,17 @@ impl CommandWaiter {
         self.limit.check_before_call()?;
         self.wait(work, outcome_hint, &outcome::check_with("payment list"))
             .await
+    }
+
+    /// Makes a call with a key, which is safe to repeat.
+    pub(super) async fn keyed<T>(
+        &mut self,
+        call: impl Future<Output = Result<T, Status>>,
+        key: &str,
+    ) -> Result<T, Failure> {
+        let hint = keys::undecided_hint(key);
+        let response = self.wait(async { Ok(call.await) }, &hint, &hint).await?;
+        response.map_err(|status| keys::failure(status, key))
     }
 
     /// Waits for the agent's response. `check_hint` replaces `outcome_hint` if the request may not have arrived.

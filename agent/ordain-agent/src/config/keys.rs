@@ -49,12 +49,13 @@ const KEYS: &[Key] = &[
     key("Channel.HopDelta", Kind::Duration, "1h"),
     // This agent's guards, as `HOST:PORT`. Choose machines that fail independently of this machine.
     key("Channel.Guards", Kind::Texts, ""),
-    // Number of guards with different accounts that must confirm each state. The partner does not count among several
-    // guards. A swap channel uses the higher value of its two channels.
+    // Number of guards with different accounts that must confirm each state. Neither this agent nor the partner counts.
+    // A swap channel uses the higher value of its two channels.
     key("Channel.GuardConfirmations", Kind::Count, "1"),
     // MSP IDs of the organisations for which this agent acts as a guard.
     key("Channel.GuardFor", Kind::Texts, ""),
-    // Behaviour of payments while too few guards respond: `wait`, or `go on` to continue without protection.
+    // With `wait`, payments wait for the guards, and an agent with too few `Guards` opens no payment channel and accepts
+    // no payment. `go on` continues without protection.
     key("Channel.WithoutGuard", Kind::Choice(&["wait", "go on"]), "wait"),
     // How long the agent accepts payments and metered requests, and confirms states as a guard, while the orderers are
     // unreachable.
@@ -77,7 +78,7 @@ const KEYS: &[Key] = &[
     // The services that this member sells, as `NAME=URL`: the service's name on the channel and the URL of the backend.
     // Credentials in the URL are sent as basic authentication. `custom:SERVER[:ARGUMENT]` selects a custom server.
     key("Relay.Services", Kind::Texts, ""),
-    // Minimum price at which a request is served, as `NAME=ASSET=AMOUNT`. If unset, any price in any asset is accepted.
+    // Minimum price at which a request is served, as `NAME=ASSET=AMOUNT`. A service without one is not sold.
     key("Relay.LowestPrices", Kind::Texts, ""),
     // Accounts of buyers on whose behalf this agent challenges every claim that the buyer has not challenged. Each
     // buyer must list this agent's account in its `Relay.Gateway.Challengers`.
@@ -122,14 +123,14 @@ const KEYS: &[Key] = &[
     key("Relay.Gateway.TLS.ClientRootCAs", FILES, ""),
     // Checks certificate validity at a time this far in the past.
     key("Relay.Gateway.TLS.TLSHandshakeTimeShift", Kind::Duration, "0s"),
-    // Accounts of the allowed suppliers. If unset, any supplier of the service is allowed.
+    // Accounts of the allowed suppliers. If unset, requests go only to the owner of the service.
     key("Relay.Gateway.Suppliers", Kind::Texts, ""),
-    // Maximum price of a request, as `ASSET=AMOUNT`. If unset, any price is accepted.
+    // Maximum price of a request, as `ASSET=AMOUNT`. If unset, the gateway buys nothing.
     key("Relay.Gateway.HighestPrice", Kind::Text, ""),
     // Highest sampling difficulty that gateways accept; 1 disables sampling.
     key("Relay.Gateway.HighestDifficulty", Kind::Count, "1"),
-    // Maximum number of pieces that the gateway pays for per response, if the supplier sells in pieces.
-    key("Relay.Gateway.MostPieces", Kind::Count, "100"),
+    // Maximum number of pieces that the gateway pays for per response, if the supplier sells in pieces. Each costs the price of a request.
+    key("Relay.Gateway.MostPieces", Kind::Count, "1"),
     // Amount staked from the account's balance for each session, as `ASSET=AMOUNT`. If unset, you must stake manually.
     key("Relay.Gateway.Stake", Kind::Text, ""),
     // Challenges every claim above this amount, given as `ASSET=AMOUNT`, and every claim in another asset. If unset,

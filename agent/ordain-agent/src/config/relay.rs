@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use ::settings::{Assembly, Effective, Listen, ServerTls};
-use relayer::asset::Amount;
-use relayer::gateway::{GatewayAssets, GatewaySettings};
+use relayer::asset::{Amount, AmountError, MissingLimits};
+use relayer::gateway::GatewaySettings;
 use relayer::proxy::BackEndSettings;
 use relayer::{ListenerSettings, Timeouts};
 use services::Account;
@@ -17,6 +17,10 @@ pub(crate) const ASSET_METADATA: &str = "ordain-asset";
 /// Metadata key that carries the service's difficulty in a `SetService` call.
 pub(crate) const DIFFICULTY_METADATA: &str = "ordain-difficulty";
 
+const CHALLENGE_ABOVE: &str = "Relay.Gateway.ChallengeAbove";
+const HIGHEST_PRICE: &str = "Relay.Gateway.HighestPrice";
+const STAKE: &str = "Relay.Gateway.Stake";
+
 /// Settings of metered services on a channel.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RelayConfig {
@@ -24,8 +28,6 @@ pub(crate) struct RelayConfig {
     pub(crate) listener: ListenerSettings,
     /// Services that this member sells, by name.
     pub(crate) services: BTreeMap<String, BackEndSettings>,
-    /// Services that have a minimum price, with the asset of that price.
-    pub(crate) price_assets: BTreeMap<String, Option<String>>,
     /// PEM files with CA certificates for the services' back ends, in addition to the system roots.
     pub(crate) root_cas: Vec<PathBuf>,
     /// The gateway that starts with the agent.
@@ -38,7 +40,7 @@ pub(crate) struct RelayConfig {
     pub(crate) calls_loopback: bool,
     /// Host names of the gateways, and of web pages that may use them.
     pub(crate) hosts: Vec<String>,
-    /// Claims above this amount are always challenged. Applies to all gateways.
+    /// Claims above this amount are always challenged. Applies to all gateways. A bare number has an empty asset.
     pub(crate) challenge_above: Option<Amount>,
     /// Accounts that may challenge claims in this member's sessions. Applies to all gateways.
     pub(crate) challengers: BTreeSet<Account>,
@@ -56,18 +58,12 @@ pub(crate) struct RelayConfig {
 
 impl RelayConfig {
     /// Merges the settings of one gateway with those shared by all gateways.
-    pub(crate) fn complete(
-        &self,
-        gateway: GatewaySettings,
-        asset: Option<String>,
-    ) -> (GatewaySettings, GatewayAssets) {
-        let own = gateway.challenge_above.map(|value| Amount {
-            asset: asset.clone(),
-            value,
-        });
-        let challenge_above = own.or_else(|| self.challenge_above.clone());
-        let settings = GatewaySettings {
-            challenge_above: challenge_above.as_ref().map(|amount| amount.value),
+    pub(crate) fn complete(&self, mut gateway: GatewaySettings) -> GatewaySettings {
+        if gateway.challenge_above.is_none() {
+            gateway.challenge_above.clone_from(&self.challenge_above);
+            require_asset(&mut gateway, CHALLENGE_ABOVE, self.challenge_above.as_ref());
+        }
+        GatewaySettings {
             patience: self.timeouts,
             challengers: self.challengers.iter().copied().collect(),
             pieces_max: self.most_pieces,
@@ -75,12 +71,7 @@ impl RelayConfig {
             calls_loopback: self.calls_loopback,
             hosts: self.hosts.clone(),
             ..gateway
-        };
-        let assets = GatewayAssets {
-            payment: asset,
-            challenge: challenge_above.and_then(|amount| amount.asset),
-        };
-        (settings, assets)
+        }
     }
 }
 
@@ -89,10 +80,8 @@ pub(crate) struct GatewayConfig {
     /// Listen address for this member's applications.
     pub(crate) listen: Listen,
     pub(crate) settings: GatewaySettings,
-    /// Amount staked for each session, or 0 if the user stakes manually.
+    /// Amount staked for each session in the asset of the maximum price, or 0 if the user stakes manually.
     pub(crate) stake: u64,
-    /// The asset named in the gateway's amounts. If `None`, the first asset seen for the service is used.
-    pub(crate) asset: Option<String>,
 }
 
 pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
@@ -102,7 +91,7 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
     };
     let timeouts = timeouts(assembly);
     let mut services = services(assembly, timeouts);
-    let price_assets = lowest_prices(assembly, &mut services);
+    lowest_prices(assembly, &mut services);
     if !services.is_empty() && listener.tls.is_none() && !listener.listen.is_loopback() {
         assembly.warn(format!(
             "Relay.TLS.Enabled is false and Relay.ListenAddress is {}: anyone on the network path can read \
@@ -113,14 +102,13 @@ pub(super) fn relay(assembly: &mut Assembly<'_>) -> RelayConfig {
     RelayConfig {
         listener,
         services,
-        price_assets,
         root_cas: assembly.paths("Relay.TLS.RootCAs"),
         gateway: gateway(assembly),
         gateway_tls: assembly.tls("Relay.Gateway.TLS"),
         supplier_root_cas: assembly.paths("Relay.Gateway.RootCAs"),
         calls_loopback: assembly.values.flag("Relay.Gateway.CallsLoopback"),
         hosts: assembly.values.list("Relay.Gateway.Hosts").to_vec(),
-        challenge_above: amount(assembly, "Relay.Gateway.ChallengeAbove"),
+        challenge_above: amount(assembly, CHALLENGE_ABOVE),
         challengers: accounts(assembly, "Relay.Gateway.Challengers", CHALLENGERS_MAX),
         challenge_for: accounts(assembly, "Relay.ChallengeFor", usize::MAX),
         highest_difficulty: assembly.values.number("Relay.Gateway.HighestDifficulty"),
@@ -138,6 +126,7 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
         let (name, url) = service.filter(|(name, _)| !name.is_empty()).unwrap_or_default();
         let back_end = BackEndSettings {
             patience: timeouts,
+            price_min: Err(missing_lowest_price(name, "AMOUNT")),
             ..BackEndSettings::new(url)
         };
         if let Err(error) = back_end.check_url() {
@@ -155,24 +144,22 @@ fn services(assembly: &mut Assembly<'_>, timeouts: Timeouts) -> BTreeMap<String,
     services
 }
 
-/// Sets the minimum prices of `services`, and returns the asset of each minimum price.
-fn lowest_prices(
-    assembly: &mut Assembly<'_>,
-    services: &mut BTreeMap<String, BackEndSettings>,
-) -> BTreeMap<String, Option<String>> {
+/// Sets the minimum prices of `services`.
+fn lowest_prices(assembly: &mut Assembly<'_>, services: &mut BTreeMap<String, BackEndSettings>) {
     const PATH: &str = "Relay.LowestPrices";
-    let mut assets = BTreeMap::new();
     for text in assembly.values.list(PATH) {
         let price = text.split_once('=');
-        let price = price.and_then(|(name, price)| Some((name.trim(), price.parse::<Amount>().ok()?)));
+        let price = price.and_then(|(name, price)| Some((name.trim(), parse_amount(price).ok()?)));
         let Some((name, price)) = price.filter(|(name, _)| !name.is_empty()) else {
             let form = "expected SERVICE=ASSET=AMOUNT, such as weather=eur=3";
             assembly.problem(PATH, format!("invalid entry '{text}' in {PATH}: {form}"));
             continue;
         };
         if let Some(service) = services.get_mut(name) {
-            service.price_min = price.value;
-            assets.insert(name.to_owned(), price.asset);
+            service.price_min = match price.asset.as_str() {
+                "" => Err(missing_lowest_price(name, &price.value.to_string())),
+                _ => Ok(price),
+            };
         } else {
             assembly.problem(
                 PATH,
@@ -180,14 +167,32 @@ fn lowest_prices(
             );
         }
     }
-    assets
+}
+
+fn missing_lowest_price(service: &str, amount: &str) -> MissingLimits {
+    MissingLimits(vec![format!("`Relay.LowestPrices: [{service}=ASSET={amount}]`")])
+}
+
+/// Gives a bare number an empty asset. It is not an error, because the agent must start to settle its sessions.
+fn parse_amount(text: &str) -> Result<Amount, AmountError> {
+    let bare = text.trim().parse().map(|value| Amount::new("", value));
+    bare.or_else(|_| text.parse())
+}
+
+/// Stops `gateway` from buying if `amount`, the value of the setting `path`, is a bare number.
+fn require_asset(gateway: &mut GatewaySettings, path: &str, amount: Option<&Amount>) {
+    if let Some(bare) = amount.filter(|amount| amount.asset.is_empty()) {
+        let mut missing = gateway.price_max.clone().err().unwrap_or_default();
+        missing.0.push(format!("`{path}: ASSET={}`", bare.value));
+        gateway.price_max = Err(missing);
+    }
 }
 
 /// Returns `None` if the key is not set.
 fn amount(assembly: &mut Assembly<'_>, path: &str) -> Option<Amount> {
     let text = Some(assembly.values.text(path)).filter(|text| !text.is_empty())?;
     let invalid = |error| assembly.problem(path, format!("{path} is '{text}', but {error}"));
-    text.parse::<Amount>().map_err(invalid).ok()
+    parse_amount(text).map_err(invalid).ok()
 }
 
 fn accounts(assembly: &mut Assembly<'_>, path: &str, max: usize) -> BTreeSet<Account> {
@@ -231,13 +236,13 @@ fn timeouts(assembly: &mut Assembly<'_>) -> Timeouts {
 fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
     let listen = assembly.listen("Relay.Gateway.ListenAddress");
     let suppliers = suppliers(assembly);
-    let price_max = amount(assembly, "Relay.Gateway.HighestPrice");
-    let stake = amount(assembly, "Relay.Gateway.Stake");
-    let asset = Amount::common_asset(price_max.iter().chain(&stake)).unwrap_or_else(|error| {
-        let what = format!("Relay.Gateway.HighestPrice and Relay.Gateway.Stake: {error}");
-        assembly.problem("Relay.Gateway.Stake", what);
-        None
-    });
+    let (price_max, stake) = (amount(assembly, HIGHEST_PRICE), amount(assembly, STAKE));
+    let named = [&price_max, &stake].map(|amount| amount.as_ref().filter(|amount| !amount.asset.is_empty()));
+    if let [Some(price), Some(stake)] = named
+        && let Err(error) = price.check_asset(stake)
+    {
+        assembly.problem(STAKE, format!("{HIGHEST_PRICE} and {STAKE}: {error}"));
+    }
     let values = assembly.values;
     let service = values.text("Relay.Gateway.Service");
     if service.is_empty() {
@@ -251,15 +256,15 @@ fn gateway(assembly: &mut Assembly<'_>) -> Option<GatewayConfig> {
         );
         assembly.problem("Relay.Gateway.ListenAddress", what);
     }
+    let mut settings = GatewaySettings::new(service);
+    settings.suppliers = suppliers;
+    settings.price_max = price_max.clone().map_or(settings.price_max, Ok);
+    require_asset(&mut settings, HIGHEST_PRICE, price_max.as_ref());
+    require_asset(&mut settings, STAKE, stake.as_ref());
     Some(GatewayConfig {
         listen,
-        settings: GatewaySettings {
-            suppliers,
-            price_max: price_max.map(|price| price.value),
-            ..GatewaySettings::new(service)
-        },
+        settings,
         stake: stake.map_or(0, |stake| stake.value),
-        asset,
     })
 }
 
@@ -331,7 +336,7 @@ Relay:
   ListenAddress: '0.0.0.0:9054'
   TLS: {Enabled: true, Certificate: relay.crt, PrivateKey: relay.key, RootCAs: [inside.pem]}
   Services: ['weather=http://127.0.0.1:8080/v2', 'maps = https://maps.inside']
-  LowestPrices: ['weather=3']
+  LowestPrices: ['weather=eur=3']
   AnswerTime: 5s
 ";
         let config = parse(text).unwrap();
@@ -339,12 +344,11 @@ Relay:
         let relay = &config.channels[0].relay;
         let weather = &relay.services["weather"];
         assert_eq!(
-            (weather.url.as_str(), weather.price_min),
-            ("http://127.0.0.1:8080/v2", 3)
+            (weather.url.as_str(), &weather.price_min),
+            ("http://127.0.0.1:8080/v2", &Ok(Amount::new("eur", 3)))
         );
         assert_eq!(weather.patience.answer, Duration::from_secs(5));
         assert_eq!(weather.patience.connect, Timeouts::default().connect);
-        assert_eq!(relay.services["maps"].price_min, 0);
         let tls = relay.listener.tls.as_ref().unwrap();
         assert_eq!(tls.certificate, Path::new("/etc/relay.crt"));
         assert_eq!(relay.root_cas, [Path::new("/etc/inside.pem")]);
@@ -360,20 +364,19 @@ Relay:
     fn a_gateway_has_a_service_and_limits() {
         let account = Account([7; 32]);
         let text = format!(
-            "Relay: {{Gateway: {{Service: weather, Suppliers: [{account}], HighestPrice: 5, ChallengeAbove: 0, Stake: 900, \
-             RootCAs: [members.pem], CallsLoopback: true, Hosts: [prices.inside]}}}}"
+            "Relay: {{Gateway: {{Service: weather, Suppliers: [{account}], HighestPrice: eur=5, ChallengeAbove: usd=70, \
+             Stake: eur=900, RootCAs: [members.pem], CallsLoopback: true, Hosts: [prices.inside]}}}}"
         );
         let relay = parse(&text).unwrap().channels.remove(0).relay;
-        let gateway = relay.gateway.unwrap();
+        let gateway = relay.gateway.clone().unwrap();
         assert_eq!(gateway.settings.service, "weather");
         assert_eq!(gateway.settings.suppliers, [account]);
-        assert_eq!((gateway.settings.price_max, gateway.stake), (Some(5), 900));
-        assert_eq!(gateway.asset, None);
+        let settings = relay.complete(gateway.settings);
         assert_eq!(
-            relay.challenge_above,
-            "0".parse().ok(),
-            "each claim is challenged"
+            (settings.price_max, gateway.stake),
+            (Ok(Amount::new("eur", 5)), 900)
         );
+        assert_eq!(settings.challenge_above, Some(Amount::new("usd", 70)));
         assert_eq!(relay.supplier_root_cas, [Path::new("/etc/members.pem")]);
         assert_eq!(
             (relay.calls_loopback, relay.hosts),
@@ -382,26 +385,35 @@ Relay:
     }
 
     #[test]
-    fn every_amount_can_name_its_asset() {
-        let text = "
-Relay:
-  Services: ['a=http://a', 'b=http://b', 'c=http://c']
-  LowestPrices: ['a=gold=2', 'b=4']
-  Gateway: {Service: weather, HighestPrice: eur=5, Stake: eur=900, ChallengeAbove: usd=70}
-";
+    fn service_without_a_named_lowest_price_is_not_sold() {
+        let text = "Relay: {Services: ['a=http://a', 'b=http://b'], LowestPrices: ['b=4']}";
         let relay = parse(text).unwrap().channels.remove(0).relay;
-        let named = |asset: &str| Some(asset.to_owned());
-        let expected = [("a".to_owned(), named("gold")), ("b".to_owned(), None)];
-        assert_eq!(relay.price_assets, expected.into());
-        assert_eq!(relay.services["a"].price_min, 2);
-        let gateway = relay.gateway.clone().unwrap();
-        assert_eq!(gateway.stake, 900);
-        let (settings, assets) = relay.complete(gateway.settings, gateway.asset);
-        assert_eq!(
-            (settings.price_max, settings.challenge_above),
-            (Some(5), Some(70))
-        );
-        assert_eq!((assets.payment, assets.challenge), (named("eur"), named("usd")));
+        for (name, corrected) in [("a", "[a=ASSET=AMOUNT]"), ("b", "[b=ASSET=4]")] {
+            let advice = relay.services[name].price_min.clone().unwrap_err().advice(None);
+            assert!(advice.contains(corrected), "{advice}");
+        }
+    }
+
+    #[test]
+    fn gateway_with_a_missing_or_bare_limit_buys_nothing() {
+        for (limits, corrected) in [
+            ("Stake: eur=9", &["HighestPrice: ASSET=AMOUNT"][..]),
+            ("HighestPrice: 5, Stake: eur=9", &["HighestPrice: ASSET=5"]),
+            ("HighestPrice: eur=5, Stake: 9", &["Stake: ASSET=9"]),
+            (
+                "HighestPrice: eur=5, ChallengeAbove: 7",
+                &["ChallengeAbove: ASSET=7"],
+            ),
+            ("Stake: 9", &["HighestPrice: ASSET=AMOUNT", "Stake: ASSET=9"]),
+        ] {
+            let text = format!("Relay: {{Gateway: {{Service: weather, {limits}}}}}");
+            let relay = parse(&text).unwrap().channels.remove(0).relay;
+            let settings = relay.complete(relay.gateway.clone().unwrap().settings);
+            let expected = corrected
+                .iter()
+                .map(|setting| format!("`Relay.Gateway.{setting}`"));
+            assert_eq!(settings.price_max, Err(MissingLimits(expected.collect())));
+        }
     }
 
     #[test]
@@ -418,9 +430,9 @@ Relay:
     #[test]
     fn timeouts_and_size_limits_apply_to_every_gateway() {
         let text = "Relay: {ConnectTime: 3s, AnswerTime: 4m, IdleTime: 5m, Gateway: {LargestRequest: 20 MB, MostPieces: 7}}";
-        for (text, minutes, bytes, pieces) in [(text, 4, 20 << 20, 7), ("", 1, 4 << 20, 100)] {
+        for (text, minutes, bytes, pieces) in [(text, 4, 20 << 20, 7), ("", 1, 4 << 20, 1)] {
             let relay = parse(text).unwrap().channels.remove(0).relay;
-            let (gateway, _) = relay.complete(GatewaySettings::new("model"), None);
+            let gateway = relay.complete(GatewaySettings::new("model"));
             assert_eq!(gateway.patience.answer, Duration::from_mins(minutes));
             assert_eq!(gateway.patience, relay.timeouts);
             assert_eq!((gateway.body_bytes_max, gateway.pieces_max), (bytes, pieces));

@@ -215,7 +215,8 @@ impl DemoNetwork {
                 .collect(),
             guards: is_shop.then(|| bank.listen.to_string()).into_iter().collect(),
             guard_for: vec![MEMBERS[2].to_owned()],
-            without_guard: WithoutGuard::Wait,
+            // Only the shop has a guard, and it also trades with that guard.
+            without_guard: WithoutGuard::GoOn,
             terms: Terms {
                 forward: BTreeMap::from([(ASSET.to_owned(), route::FARE)]),
                 shortest_window: Duration::ZERO,

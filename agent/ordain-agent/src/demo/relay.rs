@@ -5,7 +5,7 @@
 //!                        └── challenges claims ──> channel <── claims, proofs ──┘
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Instant;
 
@@ -79,9 +79,11 @@ pub(super) async fn run(network: DemoNetwork, difficulty: u64) -> Result<(), Fai
     catch_up(&customer, &shop).await?;
     let gateways = Gateways::new(&customer, &config, None);
     let gateway = GatewayConfig {
-        asset: None,
         listen: loopback()?,
-        settings: GatewaySettings::new(SERVICE),
+        settings: GatewaySettings {
+            price_max: Ok(Amount::new(ASSET, PRICE)),
+            ..GatewaySettings::new(SERVICE)
+        },
         stake: STAKE,
     };
     let address = gateways.open(gateway).await.map_err(Failure::new)?;
@@ -176,19 +178,22 @@ fn loopback() -> Result<Listen, Failure> {
 
 /// Returns the config shared by supplier and application.
 fn config(url: &str, highest_difficulty: u64) -> Result<RelayConfig, Failure> {
+    let back_end = BackEndSettings {
+        price_min: Ok(Amount::new(ASSET, PRICE)),
+        ..BackEndSettings::new(url)
+    };
     Ok(RelayConfig {
         challengers: BTreeSet::new(),
         challenge_for: BTreeSet::new(),
         listener: ListenerSettings::new(loopback()?),
-        services: [(SERVICE.to_owned(), BackEndSettings::new(url))].into(),
+        services: [(SERVICE.to_owned(), back_end)].into(),
         root_cas: Vec::new(),
         gateway: None,
         gateway_tls: None,
         supplier_root_cas: Vec::new(),
         calls_loopback: true,
         hosts: Vec::new(),
-        price_assets: BTreeMap::new(),
-        challenge_above: Some(Amount::default()), // challenge every claim, so that the demo shows a proof
+        challenge_above: Some(Amount::new(ASSET, 0)), // challenge every claim, so that the demo shows a proof
         highest_difficulty,
         most_pieces: 1,
         largest_request: 1 << 20,

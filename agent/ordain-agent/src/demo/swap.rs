@@ -9,7 +9,7 @@ use cli::Failure;
 use devnet::{Node, members};
 use indicatif::HumanCount;
 use protos::ChannelId;
-use services::member::{Member, PaymentError};
+use services::member::{Member, PaymentError, WithoutGuard};
 use services::modules::swap_channel::{self, Agreement, CLOSE};
 use services::modules::{Rules, setup};
 use services::swaps::{Amount, Exchange, Stage, SwapError, SwapLedger, SwapOpening, Swaps};
@@ -165,6 +165,9 @@ impl SwapDemo {
         let start = async |index: usize| {
             let mut settings = self.networks[index].settings(name);
             settings.terms.accept = BTreeMap::from([(LEDGERS[index].1.to_owned(), DEPOSITS[index])]);
+            if !settings.guards.is_empty() {
+                settings.without_guard = WithoutGuard::Wait;
+            }
             let guard_for = settings.guard_for.clone();
             let member = Member::start(settings, Rules::default()).await;
             let member = member.map_err(Failure::new)?;

@@ -19,7 +19,7 @@ pub(super) struct Api {
 }
 
 impl Api {
-    /// Calls a method such as `Agent/Transfer`, and returns its first response.
+    /// Calls a method such as `Agent/RunOnce`, and returns its first response.
     pub(super) async fn call<R: Message + Default>(
         &self,
         method: &str,
@@ -33,7 +33,7 @@ impl Api {
         self.call(method, request).await
     }
 
-    async fn first_response(&self, method: &str, request: Vec<u8>) -> Result<Bytes, Status> {
+    pub(super) async fn first_response(&self, method: &str, request: Vec<u8>) -> Result<Bytes, Status> {
         let response = self.exchange(method, &request).await;
         match &response {
             Ok(_) => self.coverage.note(method),

@@ -11,6 +11,8 @@ use tracing::info;
 
 use super::chain::{Chain, DOLLAR, EURO, FRANC, GOLD, YEN};
 use super::intentions::Intentions;
+use super::member::STAKE;
+use super::member::keys::KeyedCalls;
 use super::member::names::Names;
 use super::network::{MEMBER, key};
 use super::partner::Partner;
@@ -30,6 +32,7 @@ pub(super) struct Books {
     /// The number of the next payment to read from the agent's log.
     pub(super) next_payment: u64,
     pub(super) intentions: Intentions,
+    pub(super) keyed_calls: KeyedCalls,
     pub(super) names: Names,
     /// The first response that the member has found to be wrong.
     violation: Option<&'static str>,
@@ -47,8 +50,6 @@ pub(super) struct Books {
     pub(super) was_rolled_back: bool,
     /// Whether that happened without `restore`. Only the audit knows this.
     pub(super) was_rolled_back_silently: bool,
-    /// Whether the operator has imported a snapshot, so that statements are incomplete.
-    pub(super) has_imported: bool,
     /// Whether the member has repeated every key at the end, and none was undecided.
     pub(super) has_repeated_keys: bool,
 }
@@ -105,6 +106,9 @@ impl Books {
         }
         if let Some(reference) = &self.duplicate {
             return Err(format!("the payment {reference:?} was reported twice"));
+        }
+        if chains[0].stakes_of(key(MEMBER).account(), STAKE) > self.keyed_calls.count("Relay/Stake") {
+            return Err("a repeated key has staked twice".to_owned());
         }
         let spent = self.intentions.audit(chains[0], partner, self.was_rolled_back)?;
         let holdings = |name| chains.iter().map(|chain| holdings(chain, name)).sum::<u64>();

@@ -13,8 +13,9 @@ use protos::wire::common::{
 };
 use protos::{BlockNumber, SealedBlock, block};
 use services::fold::{self, Fold, Writes};
-use services::modules::{Rules, RulesVersion, asset, clock, setup};
-use services::wire::asset::{AssetMessage, Issue, Redeemed, Total, asset_message};
+use services::modules::batch::items_in;
+use services::modules::{Rules, RulesVersion, asset, clock, relay, setup};
+use services::wire::asset::{AssetMessage, Booked, Issue, Redeemed, Total, asset_message};
 use services::wire::clock::{ClockMessage, Tick, clock_message};
 use services::wire::settlement::AdjudicatorEvent;
 use services::wire::setup::asset::Source;
@@ -66,7 +67,7 @@ pub(super) struct Chain {
 
 impl Chain {
     /// Creates a chain whose setup makes the partner the issuer of `assets`.
-    pub(super) fn new(network: &Arc<Network>, assets: &[&str]) -> Self {
+    pub(super) fn new(network: &Arc<Network>, assets: &[&str], version: RulesVersion) -> Self {
         let mut chain = Self {
             network: Arc::clone(network),
             blocks: vec![network.genesis.clone()],
@@ -77,10 +78,9 @@ impl Chain {
             fold: Fold::new(network.tag(), rules()),
             state: BTreeMap::new(),
         };
-        let kind = Some(setup_message::Kind::Setup(sign_setup(
-            network,
-            &first_setup(assets),
-        )));
+        let mut first = first_setup(assets);
+        version.name_in(&mut first);
+        let kind = Some(setup_message::Kind::Setup(sign_setup(network, &first)));
         assert_eq!(
             chain.send(PARTNER, setup::NAME, &SetupMessage { kind }),
             Some(Code::Ok)
@@ -144,10 +144,16 @@ impl Chain {
 
     /// Orders the messages to the `asset` module again that were rejected for lack of funds or were never ordered.
     pub(super) fn replay_failed_orders(&mut self) {
-        let rejected = self
-            .envelopes
-            .iter()
-            .filter(|(_, code)| *code == Some(Code::InsufficientFunds));
+        // The code of a batch does not show those of its items.
+        let is_batch = |envelope: &Bytes| {
+            let message = Message::read(envelope.clone()).unwrap();
+            items_in(&message.module, &message.data)
+                .iter()
+                .any(|item| !item.key.is_empty())
+        };
+        let all = self.envelopes.iter();
+        let rejected =
+            all.filter(|(envelope, code)| *code == Some(Code::InsufficientFunds) || is_batch(envelope));
         let failed = rejected.map(|(envelope, _)| envelope).chain(&self.withheld);
         let is_order = |envelope: &&Bytes| Message::read((*envelope).clone()).unwrap().module == asset::NAME;
         for envelope in failed.filter(is_order).cloned().collect::<Vec<_>>() {
@@ -191,6 +197,14 @@ impl Chain {
     pub(super) fn redemptions_to(&self, destination: &str) -> u64 {
         let redeemed = self.events::<Redeemed>("Redeemed");
         redeemed.filter(|redeemed| redeemed.to == destination).count() as u64
+    }
+
+    /// Returns how often the account has staked exactly this amount.
+    pub(super) fn stakes_of(&self, account: Account, amount: u64) -> usize {
+        let is_stake = |booked: &Booked| {
+            booked.reason == relay::NAME && booked.account == account.to_bytes() && booked.taken == amount
+        };
+        self.events("Booked").filter(is_stake).count()
     }
 
     /// Returns the events of a payment channel or sub-channel.

@@ -119,8 +119,10 @@ fn variants(proto: &str) -> Vec<(String, u32)> {
     for line in proto.lines() {
         match line.trim_end_matches(';').split_whitespace().collect::<Vec<_>>()[..] {
             ["package", name] => package = name.trim_start_matches("ordain."),
-            // `CommitMessage` continues the `oneof` of `RelayMessage`.
-            ["message", name, "{"] => (message, is_variant) = (name, name == "CommitMessage"),
+            // These continue the `oneof` of `RelayMessage` and `AssetMessage`.
+            ["message", name, "{"] => {
+                (message, is_variant) = (name, ["CommitMessage", "BatchMessage"].contains(&name));
+            }
             ["oneof", ..] => is_variant = message.ends_with("Message") || message == "Request",
             ["}"] => is_variant = false,
             [_, field, "=", number] if is_variant => {

@@ -1,4 +1,4 @@
-//! The member's intentions to move money. Each must move it at most once, must have moved it if the agent reported it as
+//! The member's intentions to move money, which it repeats blindly. Each must move it at most once, must have moved it if the agent reported it as
 //! done, and must not have moved it if the agent reported every attempt as failed. Identical orders are
 //! audited together.
 
@@ -25,14 +25,12 @@ pub(super) enum Kind {
 pub(super) struct Intention {
     pub(super) kind: Kind,
     pub(super) amount: u64,
-    pub(super) has_key: bool,
     /// The index of the first intention with an identical order, whose payee this one shares.
     pub(super) same_as: Option<usize>,
     /// When the member stops waiting, and cancels the order or closes the payment channel.
     pub(super) timeout: Option<Duration>,
     /// The request of the latest attempt. `None` if the next step is a new attempt.
     pub(super) request: Option<Operation>,
-    pub(super) calls: u64,
     /// A contradiction that the member has noticed.
     pub(super) problem: Option<String>,
     attempts_left: u64,
@@ -47,10 +45,6 @@ pub(super) struct Intention {
     is_in_copy: bool,
     /// Whether the agent's records of this intention were lost. Only the audit knows this.
     is_forgotten: bool,
-    /// Whether the member has made a call since the agent last lost its records.
-    is_called: bool,
-    /// How often the money may have moved if the intention is forgotten: once with each set of records that saw a call.
-    movements_max: u64,
 }
 
 impl Intention {
@@ -60,7 +54,7 @@ impl Intention {
             Kind::Redeem => 300,
             Kind::Pay => 9,
         };
-        let [style, timeout, attempts, ..] = random.to_be_bytes();
+        let [_, timeout, attempts, ..] = random.to_be_bytes();
         let timeouts = [
             None,
             None,
@@ -74,11 +68,9 @@ impl Intention {
         Self {
             kind,
             amount: 1 + random % amount_max,
-            has_key: style.is_multiple_of(2),
             timeout: timeouts[usize::from(timeout) % timeouts.len()].map(Duration::from_millis),
             same_as: None,
             request: None,
-            calls: 0,
             problem: None,
             attempts_left: u64::from(attempts % 2),
             is_done: None,
@@ -87,26 +79,19 @@ impl Intention {
             is_abandoned: false,
             is_in_copy: false,
             is_forgotten: false,
-            is_called: false,
-            movements_max: 0,
         }
     }
 
     /// Returns the key of the current attempt.
-    pub(super) fn key(&self, index: usize) -> Option<String> {
-        self.has_key.then(|| format!("{index}.{}", self.attempts_left))
-    }
-
-    pub(super) fn note_call(&mut self) {
-        self.calls += 1;
-        self.movements_max += u64::from(!self.is_called);
-        self.is_called = true;
+    pub(super) fn key(&self, index: usize) -> String {
+        format!("{index}.{}", self.attempts_left)
     }
 
     /// Returns the least and the most times that the money may have moved.
     fn movements(&self) -> (u64, u64) {
         match self.is_done {
-            _ if self.is_forgotten => (0, self.movements_max),
+            // An attempt that failed before it was sent is new to older records.
+            Some(false) if self.is_forgotten => (0, 1),
             Some(is_done) => (is_done.into(), is_done.into()),
             None => (0, 1),
         }
@@ -135,11 +120,11 @@ impl Intention {
         false
     }
 
-    fn check_reports(&self) -> Result<(), String> {
+    fn check_reports(&self, has_lost_records: bool) -> Result<(), String> {
         if self.is_forgotten {
             return Ok(());
         }
-        if self.is_unknown && !self.is_skipped {
+        if self.is_unknown && !self.is_skipped && !has_lost_records {
             return Err("its outcome is unknown, although no records were lost".to_owned());
         }
         self.problem.clone().map_or(Ok(()), Err)
@@ -184,11 +169,10 @@ impl Intentions {
         self.0.len() - 1
     }
 
-    /// Adds an order with a new key that is identical to the last order with a key, if there is one.
+    /// Adds an order with a new key that is identical to the last order, if there is one.
     pub(super) fn add_identical(&mut self) -> Option<usize> {
-        let is_keyed_order =
-            |other: &Intention| other.has_key && other.kind != Kind::Pay && !other.is_forgotten;
-        let index = self.0.iter().rposition(is_keyed_order)?;
+        let is_order = |other: &Intention| other.kind != Kind::Pay && !other.is_forgotten;
+        let index = self.0.iter().rposition(is_order)?;
         let Intention {
             kind,
             amount,
@@ -197,7 +181,6 @@ impl Intentions {
         } = self.0[index];
         Some(self.add(Intention {
             amount,
-            has_key: true,
             same_as: same_as.or(Some(index)),
             ..Intention::new(kind, 0)
         }))
@@ -216,7 +199,6 @@ impl Intentions {
         (0..self.0.len()).filter(is_unfinished).collect()
     }
 
-    /// The manual forbids repeating a key after a restore.
     pub(super) fn abandon(&mut self) {
         for intention in &mut self.0 {
             intention.is_abandoned = true;
@@ -238,13 +220,13 @@ impl Intentions {
     pub(super) fn note_lost_records(&mut self) {
         for intention in &mut self.0 {
             intention.is_forgotten |= !intention.is_in_copy;
-            intention.is_called = false;
         }
     }
 
     /// `has_forked` is set if the partner has signed conflicting states, so that versions do not identify payments.
     pub(super) fn audit(&self, chain: &Chain, partner: &Partner, has_forked: bool) -> Result<Spent, String> {
         let mut spent = Spent::default();
+        let has_lost_records = self.0.iter().any(|intention| intention.is_forgotten);
         for (index, intention) in self.0.iter().enumerate() {
             let Intention {
                 kind,
@@ -267,14 +249,17 @@ impl Intentions {
             };
             match kind {
                 Kind::Transfer | Kind::Redeem => spent.dollars += amount * times,
-                Kind::Pay if intention.is_forgotten => spent.euros += amount * intention.calls,
-                Kind::Pay if intention.is_done != Some(false) => spent.euros += amount,
+                Kind::Pay if intention.is_forgotten || intention.is_done != Some(false) => {
+                    spent.euros += amount;
+                }
                 Kind::Pay | Kind::Issue => {}
             }
             if kind == Kind::Pay && (has_forked || intention.is_forgotten) {
                 continue;
             }
-            let checked = group.iter().try_for_each(|member| member.check_reports());
+            let checked = group
+                .iter()
+                .try_for_each(|member| member.check_reports(has_lost_records));
             let checked = checked.and_then(|()| check_movements(&group, was_signed, times));
             checked.map_err(|problem| format!("intention {index} ({kind:?} of {amount}): {problem}"))?;
         }
@@ -283,19 +268,16 @@ impl Intentions {
 }
 
 #[test]
-fn forgotten_order_adds_one_movement_for_each_set_of_records() {
+fn order_moves_money_once_however_often_records_are_lost() {
     let mut all = Intentions::default();
     let original = all.add(Intention::new(Kind::Transfer, 0));
-    all.get(original).note_call();
     all.get(original).note_done();
     all.note_copy();
-    let identical = all.add_identical().unwrap();
-    for most in [2, 3] {
-        all.get(identical).note_call();
-        all.get(identical).note_call();
+    all.add_identical().unwrap();
+    for _ in 0..2 {
         all.note_lost_records();
         let group: Vec<_> = all.0.iter().collect();
         let allowed = (0..9).filter(|times| check_movements(&group, false, *times).is_ok());
-        assert!(allowed.eq(1..=most));
+        assert!(allowed.eq(1..=2));
     }
 }

@@ -23,7 +23,7 @@
 //!
 //! They hold under these assumptions from `docs/services/trust.md`, which the scenarios respect:
 //!
-//! - The channel uses the newest rules, and its clock runs at the configured rate.
+//! - The channel uses rules version 3 or later, and its clock runs at the configured rate.
 //! - At most one orderer is faulty at a time, and it forges blocks or censors only on a BFT channel. It withholds an
 //!   envelope for at most one beat, and orders unsigned envelopes only on a Raft channel. Two orderers have all blocks.
 //! - In the last two minutes of a dispute window, the member's agent runs, or all but k - 1 of its guards do, where k

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
+use services::modules::RulesVersion;
 
 use super::agent::Outage;
 use super::member::Action;
@@ -325,6 +326,15 @@ impl Feature {
 }
 
 impl Setting {
+    /// Channels send single orders until their administrators raise the rules.
+    pub(super) fn rules(&self) -> RulesVersion {
+        if self.seed.is_multiple_of(3) {
+            RulesVersion::V3
+        } else {
+            RulesVersion::NEWEST
+        }
+    }
+
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }

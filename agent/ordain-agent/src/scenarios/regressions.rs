@@ -23,7 +23,7 @@ fn run_with(coverage: &Coverage, is_bft: bool, guards: usize, events: &[(u64, Ev
             is_bft,
             guards,
             confirmations: 1,
-            features: vec![Feature::Payments, Feature::Orders],
+            features: vec![Feature::Payments, Feature::Orders, Feature::Restores],
             partner_answers_recall: false,
             block_time: Duration::from_millis(150),
         };
@@ -123,8 +123,22 @@ fn pending_and_identical_orders_are_decided_after_a_restart() {
 }
 
 #[test]
+fn orders_that_are_repeated_after_a_restore_are_paid_once() {
+    for outage in [&[Outage::Restore], &[Outage::Rollback]] {
+        let mut events = vec![(0, Event::MemberEarns)];
+        for delay in [5000, 0] {
+            events.extend(
+                [Action::Transfer, Action::Issue, Action::Redeem].map(|order| (delay, Member(order))),
+            );
+        }
+        events.push((100, MemberOutage(outage)));
+        run_with(&Coverage::default(), false, 1, &events);
+    }
+}
+
+#[test]
 fn rejected_issuance_that_is_signed_again_is_decided() {
-    // Only some issuances have a key and an asset that the setup lacks.
+    // Only some issuances have an asset that the setup lacks.
     let events = [
         (30_000, Member(Action::Issue)),
         (100, MemberOutage(&[Outage::Renew])),

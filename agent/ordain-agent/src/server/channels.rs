@@ -49,6 +49,8 @@ pub(crate) struct Channels {
     running: BTreeMap<String, Channel>,
     /// Channels that failed to start, with the reason.
     broken: BTreeMap<String, String>,
+    /// The name of the first channel in the settings, which stores the keys of operations on swap channels.
+    pub(super) first: String,
     /// Swap channels, each of which spans two running channels.
     pub(crate) swaps: Option<Swaps>,
 }
@@ -84,6 +86,9 @@ impl Channels {
                 let message = format!("two connection files in the settings refer to channel {name}");
                 return Err(in_settings(Failure::new(message))
                     .hint("remove one of them from Channel or FurtherChannels"));
+            }
+            if channels.first.is_empty() {
+                channels.first.clone_from(&name);
             }
             let folder = config.folder.join(&name);
             match Channel::start(settings, &folder, key, program, &name, &counters).await {

@@ -10,7 +10,6 @@ use services::modules::sums::WrongSum;
 use services::modules::{RulesVersion, setup};
 use services::replica::Difference;
 use services::replica::gate::Closed;
-use services::state::operations::Pending;
 use services::store::StoreError;
 use services::wire::setup::Setup;
 
@@ -83,7 +82,7 @@ impl Snapshot {
         let member = &channel.member;
         let position = member.replica().position().borrow().clone();
         let setup = member.replica().read(setup::current)?;
-        let open = member.submitter().open(Pending::All);
+        let open = member.submitter().open();
         let creator = member.submitter().client().signer().creator();
         let payment_channels = member.payments().list().into_iter();
         let restored = payment_channels.filter(|channel| channel.stage == "restored");

@@ -12,8 +12,7 @@ use super::channels::{Channel, Channels};
 use super::outcomes::{self, payment_error, undecided};
 use super::{names, receipts};
 use crate::api::v1::{
-    PayCheckedInvoiceRequest, PayInvoiceRequest, PayInvoiceResponse, RequestPaymentRequest,
-    RequestPaymentResponse,
+    PayCheckedInvoiceRequest, PayInvoiceResponse, RequestPaymentRequest, RequestPaymentResponse,
 };
 use crate::refusal::failed;
 
@@ -30,14 +29,6 @@ pub(super) async fn request(
     })
 }
 
-pub(super) async fn pay_unchecked(
-    channels: &Channels,
-    request: &PayInvoiceRequest,
-) -> Result<Response<PayInvoiceResponse>, Status> {
-    let channel = channels.get(&request.channel)?;
-    pay(channel, &read(channel, &request.invoice)?, &request.via).await
-}
-
 pub(super) async fn pay_checked(
     channels: &Channels,
     request: &PayCheckedInvoiceRequest,
@@ -51,7 +42,13 @@ pub(super) async fn pay_checked(
             "an earlier attempt has paid this invoice or may still pay it, but {}",
             refusal.message()
         ))),
-        Err(refusal) => Err(outcomes::refused(refusal)),
+        Err(refusal) => match payments.check_lost(None).await {
+            Ok(()) => Err(outcomes::refused(refusal)),
+            Err(lost) => {
+                let refusal = Status::invalid_argument(format!("{}. Besides, {lost}", refusal.message()));
+                Err(outcomes::mark(refusal, &lost.outcome()))
+            }
+        },
     }
 }
 
@@ -130,7 +127,15 @@ async fn pay(
     via: &[String],
 ) -> Result<Response<PayInvoiceResponse>, Status> {
     let payments = channel.member.payments();
+    // A member that knows the receipt could claim a second payment, so the payee's refusal is no protection.
+    // The lost payment may have taken any route.
+    if !payments.may_pay(&invoice.hash) {
+        payments.check_lost(None).await.map_err(payment_error)?;
+    }
     let receipt = payments.send_over(via, invoice).await;
+    if receipt.is_err() && !payments.may_pay(&invoice.hash) {
+        payments.check_lost(None).await.map_err(payment_error)?;
+    }
     // The call may have waited for a concurrent payment of another invoice.
     let paid = recorded_payment(payments, invoice)?;
     let receipt = receipt.map_err(|error| {

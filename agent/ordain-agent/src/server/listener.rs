@@ -19,9 +19,9 @@ use supervisor::Task;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
+use tonic::{Code, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 use tonic_reflection::server::Builder;
@@ -57,6 +57,9 @@ pub(super) const LIMITS: Limits = Limits {
 
 /// The health service is open to every client.
 const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
+
+const UNKNOWN_CALL: &str = "the agent has no such call. To issue, transfer or redeem, call RunOnce with a key; to pay an \
+     invoice, call PayCheckedInvoice with its payee and amount";
 
 const KEEPALIVE: Keepalive = Keepalive {
     server_interval_min: Duration::from_secs(10),
@@ -95,6 +98,7 @@ impl Serve for Services {
                 return Status::permission_denied(refusal.to_string()).into_http();
             }
             match routes.oneshot(request).await {
+                Ok(response) if is_unknown_call(&response) => Status::unimplemented(UNKNOWN_CALL).into_http(),
                 Ok(response) => sanitized(response),
                 Err(never) => match never {},
             }
@@ -112,6 +116,11 @@ impl Serve for Services {
     fn connected(&self) -> OpenConnection {
         self.metrics.grpc.connected()
     }
+}
+
+fn is_unknown_call(response: &Response<Body>) -> bool {
+    let status = Status::from_header_map(response.headers());
+    status.is_some_and(|status| status.code() == Code::Unimplemented && status.message().is_empty())
 }
 
 /// Sanitizes the gRPC status message. The status is in the headers if the call fails immediately, and otherwise in the

@@ -10,7 +10,6 @@ use metrics::registry::Registry;
 use metrics::{Counter, Gauge, grpc, text};
 use sdk::tls::expiry::{absent_roles, days_by_role};
 use services::modules::setup;
-use services::state::operations::Pending;
 
 use super::channels::{Channel, Channels, Counters};
 use super::findings::Snapshot;
@@ -195,9 +194,7 @@ impl Metrics {
             self.contracts.with(&[name]).set_count(snapshot.contracts.len());
             self.voting.sample(name, &snapshot.voting);
         }
-        self.open
-            .with(&[name])
-            .set_count(member.submitter().open(Pending::All).len());
+        self.open.with(&[name]).set_count(member.submitter().open().len());
         self.payment_channels
             .with(&[name])
             .set_count(member.payments().list().len());

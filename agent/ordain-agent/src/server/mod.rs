@@ -36,6 +36,7 @@ mod contracts;
 pub(crate) mod findings;
 mod freshness;
 mod invoices;
+mod keys;
 mod listener;
 mod metrics;
 mod modules;

@@ -1,9 +1,9 @@
 //! Orders for the `asset` module, their recipients, and the list of pending orders.
 
 use services::account::Account;
-use services::member::{self, AssetOrder, Member};
+use services::member::{AssetOrder, Member};
 use services::modules::{asset, setup};
-use services::state::operations::{Key, Outcome, Paid, Pending};
+use services::state::operations::{Key, Outcome};
 use services::state::receipt;
 use services::wire::asset::Total;
 use services::wire::setup::asset::Source;
@@ -17,92 +17,33 @@ use crate::refusal::failed;
 /// An order's outcome, or the reason why it was refused before anything was sent.
 type OrderResult = Result<Outcome, Status>;
 
-pub(super) async fn issue(
-    member: &Member,
-    request: &IssueRequest,
-    key: Option<Key>,
-    among: Pending,
-) -> OrderResult {
+pub(super) async fn issue(member: &Member, request: &IssueRequest, key: Key) -> OrderResult {
     let to = match request.account.as_str() {
         "" => member.account(),
         named => recipient(member, "account", named, request.known_only)?,
     };
     let order = AssetOrder::Issue { to };
-    send(
-        member,
-        order,
-        (&request.asset, request.amount),
-        request.once,
-        key,
-        among,
-    )
-    .await
+    send(member, order, (&request.asset, request.amount), key).await
 }
 
-pub(super) async fn transfer(
-    member: &Member,
-    request: &TransferRequest,
-    key: Option<Key>,
-    among: Pending,
-) -> OrderResult {
+pub(super) async fn transfer(member: &Member, request: &TransferRequest, key: Key) -> OrderResult {
     let order = AssetOrder::Transfer {
         to: recipient(member, "to", &request.to, request.known_only)?,
         note: &request.note,
     };
-    send(
-        member,
-        order,
-        (&request.asset, request.amount),
-        request.once,
-        key,
-        among,
-    )
-    .await
+    send(member, order, (&request.asset, request.amount), key).await
 }
 
-pub(super) async fn redeem(
-    member: &Member,
-    request: &RedeemRequest,
-    key: Option<Key>,
-    among: Pending,
-) -> OrderResult {
+pub(super) async fn redeem(member: &Member, request: &RedeemRequest, key: Key) -> OrderResult {
     let next = member.replica().position().borrow().height;
     let setup = member.replica().read(|state| setup::for_block(state, next));
     checks::redemption(&setup.map_err(failed)?, request).map_err(Status::invalid_argument)?;
     let order = AssetOrder::Redeem { to: &request.to };
-    send(
-        member,
-        order,
-        (&request.asset, request.amount),
-        request.once,
-        key,
-        among,
-    )
-    .await
+    send(member, order, (&request.asset, request.amount), key).await
 }
 
-async fn send(
-    member: &Member,
-    order: AssetOrder<'_>,
-    (asset, amount): (&str, u64),
-    once: bool,
-    key: Option<Key>,
-    among: Pending,
-) -> OrderResult {
-    if let (Some(key), AssetOrder::Issue { to } | AssetOrder::Transfer { to, .. }) = (&key, order) {
-        key.set_paid(Paid {
-            payee: to.to_bytes(),
-            asset: asset.to_owned(),
-            amount,
-        });
-    }
-    let check = |new: &member::OpenOrder, open: Vec<member::OpenOrder>| {
-        if once { check_once(new, open) } else { Ok(()) }
-    };
-    let sending = match member.queue(order, (asset, amount), key, among, check) {
-        Ok(sending) => sending,
-        Err(reason) => return Ok(Outcome::Duplicate(reason)),
-    };
+async fn send(member: &Member, order: AssetOrder<'_>, (asset, amount): (&str, u64), key: Key) -> OrderResult {
+    let sending = member.send_order(order.to_item(asset, amount), Some(key));
     let explain = |code| {
         let reason = member
             .replica()
@@ -143,28 +84,6 @@ fn recipient(member: &Member, field: &str, text: &str, known_only: bool) -> Resu
     Ok(account)
 }
 
-/// Orders are compared by note, and also by amount if the note is empty.
-fn is_duplicate(new: &member::OpenOrder, open: &member::OpenOrder) -> bool {
-    let is_same_order = open.kind == new.kind && open.asset == new.asset && open.to == new.to;
-    is_same_order && open.note == new.note && (!new.note.is_empty() || open.amount == new.amount)
-}
-
-/// Rejects an order while an identical one is pending.
-fn check_once(new: &member::OpenOrder, open: Vec<member::OpenOrder>) -> Result<(), String> {
-    let Some(open) = open.into_iter().find(|open| is_duplicate(new, open)) else {
-        return Ok(());
-    };
-    let note = match open.note.as_str() {
-        "" => String::new(),
-        note => format!(" with the note '{note}'"),
-    };
-    Err(format!(
-        "the {} of {} {} to {}{note} is pending and will still be executed: {}. \
-         Next: wait for it, or pass --again to submit a second one",
-        open.kind, open.amount, open.asset, open.to, open.waits_for
-    ))
-}
-
 /// Explains a rejection with the balance, the issuer or the unknown asset.
 fn rejection_reason(
     state: &StateTx<'_>,
@@ -202,38 +121,4 @@ fn rejection_reason(
     Some(format!(
         "{total} {name} are in circulation, and the limit in the setup is {limit}"
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn open(kind: &str, to: &str, amount: u64, note: &str) -> member::OpenOrder {
-        member::OpenOrder {
-            id: "order/0".to_owned(),
-            kind: kind.to_owned(),
-            asset: "eur".to_owned(),
-            amount,
-            to: to.to_owned(),
-            note: note.to_owned(),
-            may_be_ordered: true,
-            waits_for: String::new(),
-        }
-    }
-
-    /// The first order's caller has disconnected, so a retry would be executed twice.
-    #[test]
-    fn duplicate_of_a_pending_order_is_detected() {
-        let transfer = open("transfer", "south", 5, "rent");
-        let redemption = open("redeem", "DE02", 5, "");
-        let is_repeated = |kind, (to, amount, note)| {
-            let pending = vec![transfer.clone(), redemption.clone()];
-            check_once(&open(kind, to, amount, note), pending).is_err()
-        };
-        assert!(is_repeated("redeem", ("DE02", 5, "")));
-        assert!(!is_repeated("redeem", ("DE02", 6, "")));
-        assert!(!is_repeated("redeem", ("DE03", 5, "")));
-        assert!(is_repeated("transfer", ("south", 6, "rent")));
-        assert!(!is_repeated("transfer", ("south", 5, "")));
-    }
 }

@@ -16,8 +16,9 @@ use crate::api::OUTCOME;
 use crate::api::v1::Done;
 use crate::refusal::{FAILED, UNDECIDED, UNKNOWN, failed, refuse_because};
 
-const LOST: &str = "the outcome is unknown, because the agent has lost the records that would show it; check the \
-     statement and the balance, or ask the recipient";
+const LOST: &str = "the outcome is unknown, because the agent has lost the records that would show it; this key will \
+     move nothing now. Next: check the statement and the balance, or ask the recipient. After a restore, reconcile your \
+     records, run ordain-agent restore --reconciled, and use a new key for each operation that is missing";
 
 /// Converts the result of an order, which the submitter has decided. `reason` explains a rejection.
 pub(super) fn order_outcome(
@@ -27,6 +28,7 @@ pub(super) fn order_outcome(
     match result {
         Ok(code) => Outcome::from_code(code, receipt, reason(code)),
         Err(error @ (MemberError::TakenBack(_) | MemberError::Behind(_))) => Outcome::failed(error),
+        Err(MemberError::Lost) => Outcome::Lost,
         Err(error) => Outcome::Undecided(error.to_string()),
     }
 }
@@ -39,21 +41,7 @@ pub(super) fn payment_error(error: PaymentError) -> Status {
 
 /// Adds the outcome of a swap channel's operation to the `status` of its error.
 pub(super) fn swap_error(status: Status, error: &SwapError) -> Status {
-    let outcome = match error {
-        SwapError::Terms(error) => error.outcome(),
-        SwapError::Unknown { .. }
-        | SwapError::NoAsset { .. }
-        | SwapError::AmbiguousAsset { .. }
-        | SwapError::AmbiguousPartner { .. }
-        | SwapError::NotTwoLedgers
-        | SwapError::NoModule { .. }
-        | SwapError::NotOpen(_)
-        | SwapError::Impossible
-        | SwapError::NotOffered
-        | SwapError::Withdrawn => Outcome::failed(error),
-        _ => Outcome::Undecided(error.to_string()),
-    };
-    mark(status, &outcome)
+    mark(status, &error.outcome())
 }
 
 /// Adds the outcome of a module's message to the `status` of its error.
@@ -68,17 +56,15 @@ pub(super) fn message_error(status: Status, error: &MessageError) -> Status {
 /// refused before anything was sent.
 pub(super) async fn finish(
     member: &Member,
-    key: Option<Key>,
+    key: &Key,
     result: Result<Outcome, Status>,
 ) -> Result<Response<Done>, Status> {
     let mut outcome = result
         .clone()
         .unwrap_or_else(|refusal| Outcome::failed(refusal.message()));
-    if let Some(key) = key {
-        key.finish(&outcome).await.map_err(failed)?;
-        if matches!(outcome, Outcome::Undecided(_)) {
-            outcome = key.decision().map_err(failed)?.unwrap_or(outcome);
-        }
+    key.finish(&outcome).await.map_err(failed)?;
+    if matches!(outcome, Outcome::Undecided(_)) {
+        outcome = key.decision().map_err(failed)?.unwrap_or(outcome);
     }
     result.map_err(|refusal| mark(refusal, &outcome))?;
     respond(member, &outcome)
@@ -91,9 +77,7 @@ pub(super) fn respond(member: &Member, outcome: &Outcome) -> Result<Response<Don
             code: Some(code),
             reason,
         } => refuse_because(*code, Some(reason.as_str()).filter(|reason| !reason.is_empty())),
-        Outcome::Failed { reason, .. } | Outcome::Undecided(reason) | Outcome::Duplicate(reason) => {
-            failed(reason)
-        }
+        Outcome::Failed { reason, .. } | Outcome::Undecided(reason) => failed(reason),
         Outcome::Lost => failed(LOST),
     };
     Err(mark(status, outcome))
@@ -105,14 +89,33 @@ pub(super) fn refused(refusal: Status) -> Status {
     mark(refusal, &outcome)
 }
 
+/// Whether a call with a key has failed permanently, or was refused before it used the key.
+pub(super) fn has_failed(status: &Status) -> bool {
+    let is_refused = matches!(
+        status.code(),
+        tonic::Code::InvalidArgument | tonic::Code::NotFound
+    );
+    status
+        .metadata()
+        .get(OUTCOME)
+        .map_or(is_refused, |outcome| outcome == FAILED)
+}
+
+pub(super) fn is_unknown(status: &Status) -> bool {
+    status
+        .metadata()
+        .get(OUTCOME)
+        .is_some_and(|outcome| outcome == UNKNOWN)
+}
+
 pub(super) fn undecided(reason: String) -> Status {
     mark(failed(&reason), &Outcome::Undecided(reason))
 }
 
-fn mark(mut status: Status, outcome: &Outcome) -> Status {
+pub(super) fn mark(mut status: Status, outcome: &Outcome) -> Status {
     let value = MetadataValue::from_static(match outcome {
         Outcome::Failed { .. } => FAILED,
-        Outcome::Lost | Outcome::Duplicate(_) => UNKNOWN,
+        Outcome::Lost => UNKNOWN,
         Outcome::Done(_) | Outcome::Undecided(_) => UNDECIDED,
     });
     status.metadata_mut().insert(OUTCOME, value);

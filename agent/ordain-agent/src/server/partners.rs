@@ -14,7 +14,9 @@ pub(crate) struct PartnersStatus {
     copies: BTreeSet<String>,
     other_agents: Vec<OtherAgent>,
     guards: Vec<GuardTrouble>,
-    /// Partners that are also this agent's only guard.
+    /// The settings require guards, but list too few.
+    lacks_guards: bool,
+    /// Partners whose payment channels have too few other guards.
     only_guards: BTreeSet<String>,
 }
 
@@ -24,6 +26,7 @@ impl PartnersStatus {
             copies: payments.closed_as_copies(),
             other_agents: payments.other_agents(),
             guards: payments.guard_troubles(),
+            lacks_guards: payments.lacks_guards(),
             only_guards: payments.partners_as_only_guard(),
         }
     }
@@ -47,11 +50,23 @@ impl PartnersStatus {
         });
         let unguarded = self.only_guards.iter().map(|partner| {
             let what = format!(
-                "the only guard is {partner} itself, so payment channels with {partner} are unguarded while this agent is offline"
+                "{partner} does not count as a guard of its own payment channels, and the other guards are too few, so \
+                 these channels accept payments only with `Channel.WithoutGuard: go on`"
             );
             finding::warning(Code::PartnerIsOnlyGuard, location, what, "add an agent of another organisation to Channel.Guards")
         });
-        others.chain(guards).chain(copies).chain(unguarded).collect()
+        let missing = self.lacks_guards.then(|| {
+            let what = "the agent has too few guards, so it opens no payment channel and accepts no payment";
+            let next = "set `Channel.Guards: [HOST:PORT]` to agents that list this organisation in Channel.GuardFor, or \
+                 accept the risk with `Channel.WithoutGuard: go on`; then restart the agent";
+            finding::warning(Code::TooFewGuards, location, what, next)
+        });
+        others
+            .chain(guards)
+            .chain(copies)
+            .chain(missing)
+            .chain(unguarded)
+            .collect()
     }
 }
 
@@ -108,6 +123,7 @@ mod tests {
         for (is_stopped, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
             let status = PartnersStatus {
                 copies: BTreeSet::new(),
+                lacks_guards: false,
                 only_guards: BTreeSet::new(),
                 other_agents: vec![other(is_stopped)],
                 guards: vec![guard(is_stopped)],

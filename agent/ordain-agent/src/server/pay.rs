@@ -1,196 +1,161 @@
-//! The `Pay` call: each message carries many payments, and several messages are processed concurrently.
-
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::sync::Arc;
+//! Payments with keys. Each message of the `Pay` call carries many, and several messages are processed concurrently.
 
 use bytes::Bytes;
-use cli::Failure;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, ready};
+use futures::future::join_all;
 use services::member::PaymentError;
-use services::state::operations::{Key, Outcome, Paid, Pending};
+use services::state::operations::{Claim, Key, Outcome, Paid};
 use services::wire::payments::Pay;
 use tonic::Status;
 
 use super::channels::{Channel, Channels};
-use super::parse::id;
-use super::{names, outcomes, payments};
-use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment, SinglePayment};
-use crate::{in_flight, lookup};
+use super::payments::{self, Selected};
+use super::{once, outcomes};
+use crate::api::v1::run_once_request::Operation;
+use crate::api::v1::{PayRequest, PayResponse, PayResult, Payment, RunOnceRequest, SinglePayment};
 
 /// Maximum number of payments per message.
 const PAYMENTS_MAX: usize = 10_000;
 
-/// The state of a call.
-pub(super) struct PayCall {
-    channels: Arc<Channels>,
-    /// The assets of each payment channel, in the order in which its state lists them. The assets never change.
-    assets: BTreeMap<Bytes, Vec<String>>,
-}
-
-/// Payments in a payment channel or a sub-channel.
-struct PreparedPayments {
-    id: Bytes,
-    sub: Option<Bytes>,
-    payments: Vec<Pay>,
-}
-
-impl PreparedPayments {
-    async fn pay(self, channel: &Channel) -> Vec<Result<(), PaymentError>> {
-        let Self { id, sub, payments } = self;
-        let paid = channel
-            .member
-            .payments()
-            .pay_until_decided(&id, sub.as_ref(), payments, None)
-            .await;
-        let good = paid.iter().filter(|paid| paid.is_ok()).count();
-        channel.sent.add(u64::try_from(good).unwrap_or(u64::MAX));
-        paid
-    }
-}
-
 /// Makes a single payment whose outcome is stored under `key`. An error means that nothing was sent.
-pub(super) async fn once(
-    channel: &Channel,
-    request: &SinglePayment,
-    key: Key,
-    among: Pending,
-) -> Result<Outcome, Status> {
-    if request.to.is_empty() {
-        return Err(Status::invalid_argument(
-            "the field to is empty; specify a payment channel or partner",
-        ));
-    }
-    let not_found = |failure: Failure| Status::not_found(failure.to_string());
-    let partners = channel.member.payments().partner_names();
-    let listed = names::apply(&[channel.member.payments()], &request.to, payments::list(channel))?;
-    let found = lookup::find(listed, &request.to, &partners).map_err(not_found)?;
+pub(super) async fn once(channel: &Channel, request: &SinglePayment, key: Key) -> Result<Outcome, Status> {
     let payment = request.payment.clone().unwrap_or_default();
-    let sub = match request.sub.as_str() {
-        "" => None,
-        name => Some(id(&lookup::sub_channel(&found, name).map_err(not_found)?)?),
-    };
-    let assets: Vec<_> = found
-        .balances
+    let mut outcomes = send(channel, (&request.to, &request.sub), &[(&payment, key)]).await?;
+    Ok(outcomes.pop().unwrap_or(Outcome::Lost))
+}
+
+/// Makes payments whose keys are unused. If any payment is invalid, none of them is made.
+async fn send(
+    channel: &Channel,
+    (to, sub): (&str, &str),
+    keyed: &[(&Payment, Key)],
+) -> Result<Vec<Outcome>, Status> {
+    let payments = channel.member.payments();
+    let selected = payments::select(channel, to, sub);
+    let partner = payments::partner(channel, to, &selected);
+    if let Err(error) = payments.check_lost(partner).await {
+        return Ok(vec![error.outcome(); keyed.len()]);
+    }
+    let selected = selected?;
+    let pays = keyed
         .iter()
-        .map(|balance| balance.asset.clone())
-        .collect();
-    let (id, pay) = (id(&found.id)?, pay(&payment, &assets)?);
+        .map(|(payment, key)| prepare(&selected, payment, key));
+    let pays = pays.collect::<Result<_, _>>()?;
+    let keys: Vec<_> = keyed.iter().map(|(_, key)| key.clone()).collect();
+    let paid = payments
+        .pay_until_decided(&selected.id, selected.sub.as_ref(), pays, keys)
+        .await;
+    let good = paid.iter().filter(|paid| paid.is_ok()).count();
+    channel.sent.add(u64::try_from(good).unwrap_or(u64::MAX));
+    // The records may have turned out to be an old copy in the meantime.
+    let lost = if good < paid.len() {
+        payments.check_lost(partner).await.err()
+    } else {
+        None
+    };
+    let outcome = |paid: Result<(), PaymentError>| match paid {
+        Ok(()) => Outcome::Done(None),
+        Err(error) => lost.as_ref().unwrap_or(&error).outcome(),
+    };
+    Ok(paid.into_iter().map(outcome).collect())
+}
+
+fn prepare(selected: &Selected, payment: &Payment, key: &Key) -> Result<Pay, Status> {
+    let pay = pay(payment, &selected.assets)?;
     key.set_paid(Paid {
-        payee: hex::decode(&found.partner).unwrap_or_default().into(),
-        asset: assets.get(pay.asset as usize).cloned().unwrap_or_default(),
+        payee: Bytes::copy_from_slice(&selected.partner.0),
+        asset: selected
+            .assets
+            .get(pay.asset as usize)
+            .cloned()
+            .unwrap_or_default(),
         amount: pay.amount,
     });
-    let is_duplicate =
-        |other: &Pay| request.once && in_flight::repeats(&payment, &other.reference, other.amount);
-    let attempt = || async {
-        let payments = channel.member.payments();
-        let paying =
-            payments.pay_unless_pending((&id, sub.as_ref()), pay.clone(), key.clone(), among, is_duplicate);
-        paying.await.map_err(
-            |(
-                asset,
-                Pay {
-                    amount, reference, ..
-                },
-            )| {
-                in_flight::describe(
-                    &found,
-                    &Payment {
-                        asset,
-                        amount,
-                        reference,
-                    },
-                )
-            },
-        )
-    };
-    Ok(match in_flight::unless_pending(&payment, None, attempt).await {
-        Ok(Ok(())) => {
-            channel.sent.inc();
-            Outcome::Done(None)
+    Ok(pay)
+}
+
+/// Handles one message of the `Pay` call. The payments with unused keys are made together. The others follow as single
+/// payments, because waiting for one key while holding others could deadlock.
+pub(super) async fn message(channels: &Channels, request: PayRequest) -> Result<PayResponse, Status> {
+    if request.payments.len() > PAYMENTS_MAX {
+        let text = format!(
+            "a message may contain at most {PAYMENTS_MAX} payments; no payment in this message was made"
+        );
+        return Ok(refused(request.payments.len(), &text));
+    }
+    let channel = channels.get(&request.channel)?;
+    let (mut positions, mut unused, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    for (position, payment) in request.payments.iter().enumerate() {
+        let (_, arguments) = once::split(operation(&request, payment));
+        let claim = channel.member.submitter().keys().claim(&payment.key, &arguments);
+        if let Some(Ok(Claim::New(key))) = claim.now_or_never() {
+            key.set_streamed();
+            positions.push(position);
+            unused.push((payment, key));
+        } else {
+            others.push(position);
         }
-        Ok(Err(error)) => error.outcome(),
-        Err(refusal) => Outcome::Duplicate(format!("{refusal}. Next: {}", in_flight::HINT)),
+    }
+    let mut results = vec![PayResult::default(); request.payments.len()];
+    for (position, result) in positions
+        .into_iter()
+        .zip(pay_unused(channel, &request, unused).await)
+    {
+        results[position] = pay_result(result)?;
+    }
+    let repeat = |position: &usize| {
+        let payment = &request.payments[*position];
+        let (key, operation) = (payment.key.clone(), Some(operation(&request, payment)));
+        once::run(channels, RunOnceRequest { key, operation })
+    };
+    for (position, result) in others.iter().zip(join_all(others.iter().map(repeat)).await) {
+        results[*position] = pay_result(result.map(drop))?;
+    }
+    Ok(PayResponse { results })
+}
+
+async fn pay_unused(
+    channel: &Channel,
+    request: &PayRequest,
+    unused: Vec<(&Payment, Key)>,
+) -> Vec<Result<(), Status>> {
+    let sent = send(channel, (&request.id, &request.sub), &unused).await;
+    let mut results = vec![Ok(()); unused.len()];
+    // The write that completes a payment also stores its outcome.
+    let failures = results
+        .iter_mut()
+        .zip(unused)
+        .enumerate()
+        .filter_map(|(index, (result, (_, key)))| {
+            let outcome = sent
+                .as_ref()
+                .map(|outcomes| outcomes[index].clone())
+                .map_err(Status::clone);
+            (!matches!(outcome, Ok(Outcome::Done(_)))).then_some(async move {
+                *result = outcomes::finish(&channel.member, &key, outcome).await.map(drop);
+            })
+        });
+    join_all(failures.collect::<Vec<_>>()).await;
+    results
+}
+
+fn operation(request: &PayRequest, payment: &Payment) -> Operation {
+    Operation::Pay(SinglePayment {
+        channel: request.channel.clone(),
+        to: request.id.clone(),
+        sub: request.sub.clone(),
+        payment: Some(payment.clone()),
     })
 }
 
-/// An undecided payment gets no result, and ends the call.
-fn pay_result(paid: Result<(), PaymentError>) -> Result<PayResult, Status> {
+/// A payment whose outcome is undecided or unknown gets no result, and ends the call.
+fn pay_result(paid: Result<(), Status>) -> Result<PayResult, Status> {
     let error = match paid {
         Ok(()) => String::new(),
-        Err(error) if matches!(error.outcome(), Outcome::Failed { .. }) => error.to_string(),
-        Err(error) => return Err(outcomes::payment_error(error)),
+        Err(status) if outcomes::has_failed(&status) => status.message().to_owned(),
+        Err(status) => return Err(status),
     };
     Ok(PayResult { error })
-}
-
-impl PayCall {
-    pub(super) fn new(channels: Arc<Channels>) -> Self {
-        Self {
-            channels,
-            assets: BTreeMap::new(),
-        }
-    }
-
-    /// Makes the payments of one message. If the message is invalid, each payment gets the error and the call
-    /// continues.
-    pub(super) fn pay(
-        &mut self,
-        request: Result<PayRequest, Status>,
-    ) -> BoxFuture<'static, Result<PayResponse, Status>> {
-        let request = match request {
-            Ok(request) => request,
-            Err(status) => return ready(Err(status)).boxed(),
-        };
-        let count = request.payments.len();
-        let prepared = match self.prepare(&request) {
-            Ok(prepared) => prepared,
-            Err(status) => return ready(Ok(refused(count, status.message()))).boxed(),
-        };
-        let channels = Arc::clone(&self.channels);
-        async move {
-            let paid = prepared.pay(channels.get(&request.channel)?).await;
-            let results = paid.into_iter().map(pay_result).collect::<Result<_, _>>()?;
-            Ok::<_, Status>(PayResponse { results })
-        }
-        .boxed()
-    }
-
-    /// Validates the payments in a message. If any payment is invalid, none of them is made.
-    fn prepare(&mut self, request: &PayRequest) -> Result<PreparedPayments, Status> {
-        if request.payments.len() > PAYMENTS_MAX {
-            let text = format!(
-                "a message may contain at most {PAYMENTS_MAX} payments; no payment in this message was made"
-            );
-            return Err(Status::invalid_argument(text));
-        }
-        let id = id(&request.id)?;
-        let assets = self.assets_of(&request.channel, &id)?;
-        let payments = request.payments.iter().map(|payment| pay(payment, assets));
-        let payments = payments.collect::<Result<_, _>>()?;
-        let sub = match request.sub.as_str() {
-            "" => None,
-            sub => Some(self::id(sub)?),
-        };
-        Ok(PreparedPayments { id, sub, payments })
-    }
-
-    fn assets_of(&mut self, channel: &str, id: &Bytes) -> Result<&[String], Status> {
-        let assets = match self.assets.entry(id.clone()) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let payments = self.channels.get(channel)?.member.payments().list();
-                let found = payments.into_iter().find(|info| info.id == *id);
-                let unknown = || format!("this agent has no payment channel {}", hex::encode(id));
-                let found = found.ok_or_else(|| Status::not_found(unknown()))?;
-                let assets = found.assets.into_iter().map(|balance| balance.asset);
-                new.insert(assets.collect())
-            }
-        };
-        Ok(assets.as_slice())
-    }
 }
 
 fn refused(count: usize, why: &str) -> PayResponse {
@@ -233,6 +198,7 @@ mod tests {
             asset: asset.to_owned(),
             amount: 5,
             reference: Bytes::from_static(b"order 7"),
+            key: String::new(),
         };
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let (one, two) = (names(&["eur"]), names(&["eur", "points"]));

@@ -1,4 +1,4 @@
-//! Findings about rejected orders, voter set changes and incomplete statements.
+//! Findings about rejected orders, lost keys, voter set changes and incomplete statements.
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ const VOTER_DELAY_MIN: Duration = Duration::from_hours(1);
 #[derive(Debug, Default)]
 struct RulesStatus {
     replayable_order: Option<u64>,
+    has_lost_keys: bool,
     /// Time until a change to the escrow's voter set takes effect.
     voter_change_ms: Option<u64>,
     has_short_voter_delay: bool,
@@ -24,11 +25,13 @@ struct RulesStatus {
 
 pub(super) fn findings(member: &Member, channel: &str) -> Result<Vec<Finding>, StoreError> {
     let (replayable_order, bookings_from) = (member.replayable_order()?, member.replica().bookings_from()?);
+    let has_lost_keys = member.submitter().keys().has_lost(b"")?;
     let status = member.replica().read(|state| {
         let setup = setup::current(state);
         let beats = voter_delay::pending_until(state).map(|until| until.saturating_sub(clock::beat(state)));
         RulesStatus {
             replayable_order,
+            has_lost_keys,
             voter_change_ms: beats.map(|beats| beats.saturating_mul(setup.interval_ms)),
             has_short_voter_delay: RulesVersion::of(&setup) >= RulesVersion::V3
                 && voter_delay::has_escrow(state, &setup)
@@ -50,6 +53,13 @@ impl RulesStatus {
             let next = "transfer a small amount to the account so that the agent can void the order. Check the \
                  statement before you repeat the order";
             findings.push(finding::warning(Code::OrderReplayable, location, what, next));
+        }
+        if self.has_lost_keys {
+            let what = "the keys of some operations were lost with the agent's newer records, so similar operations get \
+                 an unknown outcome";
+            let next = "reconcile your applications' records with the statement and the recipients, then run \
+                 ordain-agent restore --reconciled";
+            findings.push(finding::warning(Code::KeysLost, location, what, next));
         }
         if let Some(millis) = self.voter_change_ms {
             let what = format!(
@@ -86,12 +96,19 @@ mod tests {
         assert!(RulesStatus::default().findings("here").is_empty());
         let status = RulesStatus {
             replayable_order: Some(4),
+            has_lost_keys: true,
             voter_change_ms: Some(60_000),
             has_short_voter_delay: true,
             bookings_from: 9,
         };
         let findings = status.findings("here");
-        let expected = ["order 4 ", "change in about 1", "voter_delay", "from block 9 "];
+        let expected = [
+            "order 4 ",
+            "were lost",
+            "change in about 1",
+            "voter_delay",
+            "from block 9 ",
+        ];
         assert_eq!(findings.len(), expected.len());
         for (finding, part) in findings.iter().zip(expected) {
             assert!(finding.what.contains(part), "{}", finding.what);

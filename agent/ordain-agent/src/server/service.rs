@@ -1,15 +1,12 @@
 //! The service `ordain.agent.v1.Agent`: validates each request and passes it to the channel's member.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use hoist_futures::hoist_futures;
 use prost::Message as _;
-use services::member::Opening;
 use services::modules::{asset, setup, voter_delay};
-use services::state::operations::Pending;
 use services::wire::asset::Total;
 use services::wire::setup::Setup;
 use services::wire::setup::asset::Source;
@@ -19,27 +16,21 @@ use tonic::{Request, Response, Status, Streaming};
 use super::channels::Channels;
 use super::outcomes::payment_error;
 use super::parse::{account, id};
-use super::pay::PayCall;
-use super::{
-    checks, contracts, invoices, names, once, orders, outcomes, payments, receipts, status, streams,
-};
+use super::{checks, contracts, invoices, names, once, orders, pay, payments, receipts, status, streams};
 use crate::api::v1::agent_server::Agent;
 use crate::api::v1::{
     Asset, Balance, ChannelRequest, Done, GetSetupResponse, GetStatusRequest, GetStatusResponse,
-    IssueRequest, ListAssetsResponse, ListBalancesRequest, ListBalancesResponse, ListContractsResponse,
+    ListAssetsResponse, ListBalancesRequest, ListBalancesResponse, ListContractsResponse,
     ListFindingsResponse, ListOpenOrdersResponse, ListPaymentChannelsResponse, OpenPaymentChannelRequest,
     OpenPaymentChannelResponse, OpenSubChannelRequest, OpenSubChannelResponse, PayCheckedInvoiceRequest,
-    PayInvoiceRequest, PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
+    PayInvoiceResponse, PayRequest, PayResponse, PaymentChannelRequest, ReadEventsRequest,
     ReadEventsResponse, ReadPaymentsRequest, ReadPaymentsResponse, ReadRecordsResponse, ReadStatementRequest,
-    ReadStatementResponse, RedeemRequest, RequestPaymentRequest, RequestPaymentResponse, RunOnceRequest,
-    SubChannelRequest, SubmitSetupRequest, TakeBackOrderRequest, TakeBackOrderResponse, TransferRequest,
-    WatchPaymentsResponse,
+    ReadStatementResponse, RequestPaymentRequest, RequestPaymentResponse, RunOnceRequest, SubChannelRequest,
+    SubmitSetupRequest, TakeBackOrderRequest, TakeBackOrderResponse, WatchPaymentsResponse,
 };
 use crate::lookup;
 use crate::refusal::{accept, failed};
 
-/// Default dispute window of a payment channel.
-const WINDOW: Duration = Duration::from_hours(24);
 /// State key of the pending setup.
 const NEXT_SETUP: &[u8] = b"next";
 /// Maximum number of messages per call that are processed concurrently. gRPC flow control holds back the rest.
@@ -148,26 +139,14 @@ impl Agent for Service {
         }))
     }
 
-    async fn issue(&self, request: Request<IssueRequest>) -> RpcResult<Done> {
-        let member = &self.channels.get(&request.get_ref().channel)?.member;
-        let result = orders::issue(member, request.get_ref(), None, Pending::All).await;
-        outcomes::finish(member, None, result).await
-    }
-
-    async fn transfer(&self, request: Request<TransferRequest>) -> RpcResult<Done> {
-        let member = &self.channels.get(&request.get_ref().channel)?.member;
-        let result = orders::transfer(member, request.get_ref(), None, Pending::All).await;
-        outcomes::finish(member, None, result).await
-    }
-
-    async fn redeem(&self, request: Request<RedeemRequest>) -> RpcResult<Done> {
-        let member = &self.channels.get(&request.get_ref().channel)?.member;
-        let result = orders::redeem(member, request.get_ref(), None, Pending::All).await;
-        outcomes::finish(member, None, result).await
-    }
-
     async fn run_once(&self, request: Request<RunOnceRequest>) -> RpcResult<Done> {
         once::run(&self.channels, request.into_inner()).await
+    }
+
+    async fn confirm_reconciled(&self, request: Request<ChannelRequest>) -> RpcResult<Done> {
+        let member = &self.channels.get(&request.get_ref().channel)?.member;
+        member.confirm_reconciled().await.map_err(failed)?;
+        Ok(Response::new(Done {}))
     }
 
     async fn list_open_orders(&self, request: Request<ChannelRequest>) -> RpcResult<ListOpenOrdersResponse> {
@@ -222,28 +201,15 @@ impl Agent for Service {
         &self,
         request: Request<OpenPaymentChannelRequest>,
     ) -> RpcResult<OpenPaymentChannelResponse> {
-        let request = request.into_inner();
-        let channel = self.channels.get(&request.channel)?;
-        let opening = Opening {
-            partner: request.partner,
-            asset: request.asset,
-            own: request.own,
-            theirs: request.theirs,
-            window: match request.window_ms {
-                0 => WINDOW,
-                millis => Duration::from_millis(millis),
-            },
-        };
-        let payments = channel.member.payments();
-        let id = payments.open(opening).await.map_err(payment_error)?;
-        let response = Response::new(OpenPaymentChannelResponse { id: hex::encode(&id) });
-        Ok(receipts::attach_change(response, &channel.member, &id))
+        payments::open(&self.channels, request.into_inner()).await
     }
 
     async fn pay(&self, request: Request<Streaming<PayRequest>>) -> RpcResult<Self::PayStream> {
-        let mut payer = PayCall::new(Arc::clone(&self.channels));
-        let requests = request.into_inner();
-        let responses = requests.map(move |request| payer.pay(request));
+        let channels = Arc::clone(&self.channels);
+        let responses = request.into_inner().map(move |request| {
+            let channels = Arc::clone(&channels);
+            async move { pay::message(&channels, request?).await }
+        });
         // Messages already read from the client get a response even during shutdown.
         Ok(Response::new(responses.buffered(CONCURRENT_MESSAGES_MAX).boxed()))
     }
@@ -302,10 +268,6 @@ impl Agent for Service {
         invoice.map(Response::new)
     }
 
-    async fn pay_invoice(&self, request: Request<PayInvoiceRequest>) -> RpcResult<PayInvoiceResponse> {
-        invoices::pay_unchecked(&self.channels, request.get_ref()).await
-    }
-
     async fn pay_checked_invoice(
         &self,
         request: Request<PayCheckedInvoiceRequest>,
@@ -317,7 +279,7 @@ impl Agent for Service {
         &self,
         request: Request<OpenSubChannelRequest>,
     ) -> RpcResult<OpenSubChannelResponse> {
-        let opened = payments::open_sub(&self.channels, request.get_ref()).await;
+        let opened = payments::open_sub(&self.channels, request.into_inner()).await;
         opened.map(Response::new)
     }
 

@@ -1,7 +1,6 @@
 //! Implements the `GetStatus` and `ListFindings` calls.
 
 use client::diagnostics::{Code, Finding, Severity};
-use services::state::operations::Pending;
 use services::store::StoreError;
 use tonic::Status;
 
@@ -99,7 +98,7 @@ fn running(channels: &Channels, name: &str, channel: &Channel) -> Result<v1::Cha
         orderer_height: snapshot.orderer_height,
         beat: position.beat,
         next_event: position.next_event,
-        open_submissions: u32::try_from(member.submitter().open(Pending::All).len()).unwrap_or(u32::MAX),
+        open_submissions: u32::try_from(member.submitter().open().len()).unwrap_or(u32::MAX),
         digests: digests.collect(),
         findings: findings.into_iter().map(finding).collect(),
     })

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::diagnostics::Finding;
 use hoist_futures::hoist_futures;
+use services::member::Payments;
+use services::state::operations::{Key, Outcome, Paid};
 use services::swaps::{Amount, Exchange, Holding, SwapChannelInfo, SwapError, SwapOpening, Swaps};
 use tonic::{Request, Response, Status};
 
 use super::channels::{Channel, Channels};
 use super::contracts::millis;
 use super::parse::id;
-use super::{names, receipts};
+use super::{keys, names, once, outcomes, receipts};
 use crate::api::v1::{self, Done, swaps_server};
 use crate::finding::{self, Code};
 use crate::format::short;
@@ -30,6 +33,49 @@ impl Service {
         swaps.ok_or_else(|| failed("the agent is not following any channel"))
     }
 
+    fn payments(&self) -> Vec<&Payments> {
+        let channels = self.channels.running();
+        channels.map(|(_, channel)| channel.member.payments()).collect()
+    }
+
+    /// Runs `operation` if the key is unused, and returns what it has stored with its success. `with` is the partner or
+    /// the swap channel.
+    async fn once<F: Future<Output = Result<(), Status>>>(
+        &self,
+        (name, arguments): (&str, &[u8]),
+        with: &str,
+        operation: impl FnOnce(Key) -> F,
+    ) -> Result<Paid, Status> {
+        let member = &self.channels.get(&self.channels.first)?.member;
+        let check = || names::partner(&self.payments(), with).map(drop);
+        let run = async |key| match operation(key).await {
+            Ok(()) => Ok(Outcome::Done(None)),
+            Err(status) if outcomes::has_failed(&status) => Err(status),
+            Err(status) if outcomes::is_unknown(&status) => Ok(Outcome::Lost),
+            Err(status) => Ok(Outcome::Undecided(status.message().to_owned())),
+        };
+        keys::run(member, (name, arguments), check, run).await?;
+        once::result(member, name)
+    }
+
+    /// Finds the swap channel for an exchange with an unused key.
+    fn select(&self, with: &str) -> Result<Bytes, Status> {
+        let (swaps, channels) = (self.swaps()?, self.payments());
+        let listed = names::apply(&channels, with, swaps.list().into_iter().map(to_api).collect())?;
+        let reserved: Vec<_> = channels
+            .iter()
+            .flat_map(|payments| payments.partner_names())
+            .collect();
+        let found = lookup::find(listed, with, &reserved);
+        let partner = found.as_ref().ok().and_then(|found| found.partner.parse().ok());
+        swaps
+            .check_lost(partner.or(names::partner(&channels, with)?))
+            .map_err(status)?;
+        id(&found
+            .map_err(|failure| Status::not_found(failure.to_string()))?
+            .id)
+    }
+
     /// Adds a receipt from each of the two ordering channels that the swap channel `id` spans.
     fn with_receipts<T>(&self, response: Response<T>, id: &[u8]) -> Response<T> {
         let attach =
@@ -46,13 +92,18 @@ impl swaps_server::Swaps for Service {
         request: Request<v1::OpenSwapChannelRequest>,
     ) -> RpcResult<v1::OpenSwapChannelResponse> {
         let request = request.into_inner();
+        let arguments = once::arguments("swap", &request);
         let opening = SwapOpening {
-            partner: request.partner,
+            partner: request.partner.clone(),
             own: request.own.into_iter().map(read_amount).collect(),
             theirs: request.theirs.into_iter().map(read_amount).collect(),
             window: Duration::from_millis(request.window_ms),
         };
-        let id = self.swaps()?.open(&opening).await.map_err(status)?;
+        let open = async |key| self.swaps()?.open_once(opening, key).await.map_err(status);
+        let id = self
+            .once((&request.key, &arguments), &request.partner, open)
+            .await?
+            .payee;
         let response = Response::new(v1::OpenSwapChannelResponse { id: hex::encode(&id) });
         Ok(self.with_receipts(response, &id))
     }
@@ -62,8 +113,7 @@ impl swaps_server::Swaps for Service {
         request: Request<v1::ListSwapChannelsRequest>,
     ) -> RpcResult<v1::ListSwapChannelsResponse> {
         let listed = self.swaps()?.list().into_iter().map(to_api).collect();
-        let channels = self.channels.running();
-        let channels: Vec<_> = channels.map(|(_, channel)| channel.member.payments()).collect();
+        let channels = self.payments();
         let swap_channels = names::apply(&channels, &lookup::wanted_name(&request), listed)?;
         let partners = channels.iter().flat_map(|payments| payments.partner_names());
         let message = |swap_channels| v1::ListSwapChannelsResponse { swap_channels };
@@ -75,10 +125,18 @@ impl swaps_server::Swaps for Service {
         if request.valid_for_ms == 0 {
             return Err(Status::invalid_argument("valid_for_ms must be greater than 0"));
         }
-        let id = id(&request.id)?;
+        let arguments = once::arguments("offer", &request);
         let exchange = read_exchange(request.exchange)?;
         let valid_for = Duration::from_millis(request.valid_for_ms);
-        done(self.swaps()?.offer(&id, &exchange, valid_for).await)
+        let offer = async |key| {
+            let id = self.select(&request.id)?;
+            self.swaps()?
+                .offer_once(id, exchange, valid_for, key)
+                .await
+                .map_err(status)
+        };
+        self.once((&request.key, &arguments), &request.id, offer).await?;
+        Ok(Response::new(Done {}))
     }
 
     async fn accept_exchange(
@@ -86,9 +144,16 @@ impl swaps_server::Swaps for Service {
         request: Request<v1::AcceptExchangeRequest>,
     ) -> RpcResult<v1::AcceptExchangeResponse> {
         let request = request.into_inner();
-        let id = id(&request.id)?;
+        let arguments = once::arguments("accept", &request);
         let exchange = read_exchange(request.exchange)?;
-        let version = self.swaps()?.accept(&id, &exchange).await.map_err(status)?;
+        let accept = async |key| {
+            let id = self.select(&request.id)?;
+            self.swaps()?.accept_once(id, exchange, key).await.map_err(status)
+        };
+        let version = self
+            .once((&request.key, &arguments), &request.id, accept)
+            .await?
+            .amount;
         Ok(Response::new(v1::AcceptExchangeResponse { version }))
     }
 
@@ -152,7 +217,7 @@ fn status(error: SwapError) -> Status {
         | SwapError::NotTwoLedgers => Status::invalid_argument(error.to_string()),
         _ => failed(&error),
     };
-    super::outcomes::swap_error(status, &error)
+    outcomes::swap_error(status, &error)
 }
 
 fn read_amount(amount: v1::SwapAmount) -> Amount {

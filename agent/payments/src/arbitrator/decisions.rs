@@ -4,8 +4,8 @@
 //! | lock | action |
 //! |---|---|
 //! | incoming, preimage known, about to expire | reveal the preimage, which secures the funds without a close |
-//! | revealed in time, but not settled by the partner | close the payment channel after a grace period |
-//! | outgoing, expired, but not cancelled by the partner | close the payment channel after a grace period |
+//! | incoming, revealed in time, but not settled by the partner | close the payment channel after a grace period |
+//! | outgoing, expired, but not settled or cancelled by the partner | close the payment channel after a grace period |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::contract::HashFacts;
 use super::times::Times;
 use crate::Family;
 use crate::preimages::Hash;
-use crate::watch::duties::{Duty, is_in_time};
+use crate::watch::duties::Duty;
 use state::modules::settlement::states::canonical;
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Lock, Part, Register};
@@ -68,7 +68,7 @@ impl Decisions {
                 continue; // a malformed lock is never signed
             };
             if lock.from() == part {
-                decisions.add_outgoing(hash, lock, times, &known(&hash));
+                decisions.add_outgoing(hash, lock, times);
             } else {
                 decisions.add_incoming(hash, lock, times, &known(&hash));
             }
@@ -76,10 +76,7 @@ impl Decisions {
         decisions
     }
 
-    fn add_outgoing(&mut self, hash: Hash, lock: &Lock, times: &Times, known: &HashFacts) {
-        if is_in_time(lock, known.revealed) {
-            return; // the funds belong to the partner, who must claim them
-        }
+    fn add_outgoing(&mut self, hash: Hash, lock: &Lock, times: &Times) {
         if times.now >= lock.expiry {
             self.owed.insert(hash, times.grace_period(lock.expiry));
         } else {

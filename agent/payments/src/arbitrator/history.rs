@@ -3,6 +3,7 @@
 //! | key | record |
 //! |---|---|
 //! | `history/totals` | [`CloseTotals`] |
+//! | `history/skipped` | the lowest number for new records, after a restore |
 //! | `history/at/{number}` | [`ClosedChannel`] |
 //! | `history/id/{payment channel}` | the channel's record number |
 //!
@@ -26,6 +27,7 @@ use state::store::{Store, StoreError, View};
 pub const CLOSED_KEPT: u64 = 10_000;
 
 const TOTALS: &[u8] = b"history/totals";
+const SKIPPED: &[u8] = b"history/skipped";
 const RECORDS: &[u8] = b"history/at/";
 const NUMBERS: &[u8] = b"history/id/";
 
@@ -51,12 +53,19 @@ impl CloseHistory {
         }))
     }
 
-    /// Skips all numbers that may have been used since the records in `store` were backed up.
+    /// Skips all numbers that may have been used since the records in `store` were copied. Does not write the totals,
+    /// which a running history may be updating.
     pub(crate) async fn skip_numbers(store: &Store) -> Result<(), StoreError> {
-        let mut totals: CloseTotals = store.read(TOTALS)?.unwrap_or_default();
-        totals.next = first_number_after_restore(totals.next);
-        let record = (TOTALS.to_vec(), Some(totals.encode_to_vec()));
+        let next = Self::new(store.clone(), CLOSED_KEPT).totals()?.next;
+        let record = (
+            SKIPPED.to_vec(),
+            Some(first_number_after_restore(next).encode_to_vec()),
+        );
         store.write(Writes::from([record])).await
+    }
+
+    pub(crate) fn contains(store: &Store, id: &[u8]) -> Result<bool, StoreError> {
+        Ok(store.get(&number_key(id))?.is_some())
     }
 
     /// Returns up to `max` records, starting at number `first`.
@@ -96,7 +105,10 @@ impl CloseHistory {
 
     /// Returns the totals, including payment channels evicted from the history.
     pub fn totals(&self) -> Result<CloseTotals, StoreError> {
-        Ok(self.read(&self.0.store.view()?, TOTALS)?.unwrap_or_default())
+        let view = self.0.store.view()?;
+        let mut totals: CloseTotals = self.read(&view, TOTALS)?.unwrap_or_default();
+        totals.next = totals.next.max(self.read(&view, SKIPPED)?.unwrap_or(0));
+        Ok(totals)
     }
 
     fn read<M: Message + Default>(&self, view: &View, key: &[u8]) -> Result<Option<M>, StoreError> {

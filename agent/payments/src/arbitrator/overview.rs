@@ -163,7 +163,9 @@ impl<'a> ChannelInput<'a> {
             let is_known = self.parts.preimages.get(&hash).is_some();
             let next = match (decisions.owed.contains_key(&hash), is_incoming) {
                 (true, true) => "the partner settles the payment, or the agent closes the payment channel",
-                (true, false) => "the partner cancels the payment, or the agent closes the payment channel",
+                (true, false) => {
+                    "the partner settles or cancels the payment, or the agent closes the payment channel"
+                }
                 (false, true) if is_known => {
                     "the partner settles the payment, or the agent claims it on the channel"
                 }

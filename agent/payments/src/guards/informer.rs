@@ -12,15 +12,13 @@ use tokio_util::sync::CancellationToken;
 use super::{GuardStatus, GuardedMember, Informer, Progress, WantedStates, failed, keep_informed, start};
 use crate::watch::{PublishError, SignedState, StatesPub, WatchError, Watcher as _, remote};
 use crate::wire::guard::Watched;
-use state::account::Account;
 use state::modules::settlement::states::{Id, LEDGER_STATE, SUB_STATE, canonical, channel_id, sub_id};
-use state::wire::settlement::{LedgerState, Params, Signed, Sub, SubState};
+use state::wire::settlement::{LedgerState, Params, Part, Signed, Sub, SubState};
 
 pub(super) struct PaymentInformer<M> {
     pub(super) member: M,
     pub(super) guard: remote::Watcher,
     pub(super) params: Params,
-    pub(super) partner: Option<Account>,
     pub(super) wanted: watch::Receiver<WantedStates>,
     /// The statuses of all guards. This guard's status is at `index`.
     pub(super) statuses: watch::Sender<Vec<GuardStatus>>,
@@ -110,6 +108,9 @@ impl<M: GuardedMember> PaymentInformer<M> {
         }
         let id = channel_id(&self.params);
         let kept = self.guard.record(CancellationToken::new(), id.clone()).await;
+        let account = self.member.guard_account(&self.guard);
+        let parties = [Part::Leader, Part::Follower].map(|part| self.params.account(part));
+        self.change_status(|status| status.identify(account, parties));
         let kept = kept.map_err(|error| failed(&error))?.unwrap_or_default();
         if self.compare(&kept) {
             self.member.found_unknown_state(id, kept);
@@ -122,12 +123,9 @@ impl<M: GuardedMember> PaymentInformer<M> {
     /// Returns whether the guard's record has a state that the member lacks.
     fn compare(&self, kept: &Watched) -> bool {
         let is_ahead = has_unknown_state(&self.params, &self.wanted.borrow(), kept);
-        let account = self.member.guard_account(&self.guard);
         self.change_status(|status| {
             status.is_compared = true;
-            status.account = account;
             status.is_ahead = is_ahead;
-            status.is_partner = account.is_some() && account == self.partner;
         });
         is_ahead
     }

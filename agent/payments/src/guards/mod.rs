@@ -7,6 +7,7 @@
 //! ```
 
 mod informer;
+mod shortage;
 mod status;
 mod sync;
 
@@ -23,8 +24,9 @@ use crate::watch::{PublishError, SignedState, StatesPub, WatchError, Watcher, lo
 use crate::wire::guard::Watched;
 use crate::wire::payments::Pair as Record;
 use informer::PaymentInformer;
+pub(crate) use shortage::{check_guards, lacks_guards};
 use state::account::Account;
-use state::modules::settlement::states::{Id, channel_id, other, sub_id};
+use state::modules::settlement::states::{Id, channel_id, sub_id};
 use state::replica::gate::Current;
 use state::tasks::TaskGroup;
 use state::wire::settlement::{LedgerState, Params, ShownSub, Signed, Sub};
@@ -46,10 +48,11 @@ impl crate::Payments {
     }
 }
 
-/// The policy for payments while no remote guard responds.
+/// The policy for payments while too few remote guards respond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutGuard {
-    /// Payments wait, so that a guard has each state before it takes effect.
+    /// Payments wait, so that a guard has each state before it takes effect. A member that lists too few guards opens
+    /// no channel and accepts no payment.
     #[default]
     Wait,
     /// Payments continue. This agent must then be online to refute an outdated state.
@@ -145,7 +148,6 @@ impl Guards {
                 member: member.clone(),
                 guard: guard.clone(),
                 params: params.clone(),
-                partner: params.account(other(record.part())),
                 wanted: wanted.subscribe(),
                 statuses: statuses.clone(),
                 index,
@@ -256,7 +258,13 @@ impl GuardedChannel {
 
     /// Returns whether payments take effect only after a remote guard has confirmed them.
     pub(super) fn needs_confirmation(&self) -> bool {
-        !self.remote_guards.is_empty() && self.without == WithoutGuard::Wait
+        self.without == WithoutGuard::Wait
+    }
+
+    /// Returns whether confirmations are needed but impossible. Incoming payments must then be refused, and nothing
+    /// else waits for the guards.
+    pub(super) fn lacks_guards(&self) -> bool {
+        self.needs_confirmation() && GuardStatus::are_too_few(&self.statuses.borrow(), self.required)
     }
 
     /// Returns true if enough remote guards have confirmed the newest states, or if no confirmation is required.
@@ -283,15 +291,15 @@ impl GuardedChannel {
     pub(super) fn is_compared(&self) -> bool {
         let all = self.statuses.borrow();
         let has_required = GuardStatus::count(&all, |status| status.is_compared) >= self.required;
-        let is_enough =
-            Instant::now() >= self.comparison_deadline && (has_required || !self.needs_confirmation());
+        let is_optional = !self.needs_confirmation() || GuardStatus::are_too_few(&all, self.required);
+        let is_enough = Instant::now() >= self.comparison_deadline && (has_required || is_optional);
         !GuardStatus::any_ahead(&all)
             && (self.is_new || is_enough || all.iter().all(|status| status.is_compared))
     }
 
-    /// Returns whether the record is not an old copy and a guard has confirmed its latest states.
+    /// Returns whether the record is not an old copy and no confirmation of its latest states is pending.
     pub(super) fn is_verified(&self) -> bool {
-        self.is_compared() && self.is_confirmed()
+        self.is_compared() && (self.is_confirmed() || self.lacks_guards())
     }
 
     pub(super) async fn compared(&self) {
@@ -306,8 +314,11 @@ impl GuardedChannel {
         }
     }
 
-    pub(super) fn has_only_partner(&self) -> bool {
-        matches!(self.statuses.borrow()[..], [only] if only.is_partner)
+    /// Whether too few guards remain because one of them is `partner`.
+    pub(super) fn relies_on(&self, partner: Account) -> bool {
+        let all = self.statuses.borrow();
+        all.iter().any(|status| status.account == Some(partner))
+            && GuardStatus::are_too_few(&all, self.required)
     }
 
     /// Returns the reason why payments are waiting for a remote guard.
@@ -315,16 +326,16 @@ impl GuardedChannel {
         if self.is_old_copy() {
             return Some("a guard has a newer state, so this agent's records are an old copy".to_owned());
         }
-        if self.is_confirmed() {
+        if self.is_confirmed() || self.lacks_guards() {
             return None;
         }
         let all = self.statuses.borrow();
         let guards = self.remote_guards.iter().zip(all.iter()).enumerate();
         let reasons = guards.filter_map(|(index, (guard, status))| {
             let name = guard.name();
-            if !status.counts(&all) {
+            if status.is_party {
                 return Some(format!(
-                    "the guard {name} is also the partner in this payment channel, so it does not count as a guard"
+                    "the guard {name} is also a party to this payment channel, so it does not count as a guard"
                 ));
             }
             if self.required > 1 && status.account.is_some() && all[..index].iter().any(|other| other.account == status.account) {
@@ -360,7 +371,9 @@ impl GuardedChannel {
         let number = self.change_wanted(change);
         let mut statuses = self.statuses.subscribe();
         let is_decided = |all: &Vec<GuardStatus>| {
-            GuardStatus::confirmations(all, number) >= self.required || GuardStatus::any_ahead(all)
+            GuardStatus::confirmations(all, number) >= self.required
+                || GuardStatus::any_ahead(all)
+                || GuardStatus::are_too_few(all, self.required)
         };
         let decided = async { statuses.wait_for(is_decided).await.is_ok() };
         match self.without {

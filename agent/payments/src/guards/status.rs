@@ -10,22 +10,27 @@ pub(crate) struct GuardStatus {
     pub(crate) is_compared: bool,
     /// The guard has a signed state that the member lacks.
     pub(crate) is_ahead: bool,
-    pub(crate) is_partner: bool,
+    /// The guard has the account of the member or the partner. It does not count, because it cannot defend the
+    /// member against the partner while the member is offline.
+    pub(crate) is_party: bool,
     pub(crate) account: Option<Account>,
 }
 
 impl GuardStatus {
-    /// Returns whether this guard's confirmation counts. The partner would not defend the member against the partner's
-    /// own actions, so the partner's confirmation counts only if there is no other guard.
-    pub(super) fn counts(&self, all: &[Self]) -> bool {
-        !self.is_partner || all.len() == 1
+    /// Records the guard's account, which is `None` until the guard has been reached.
+    pub(crate) fn identify(&mut self, account: Option<Account>, parties: [Option<Account>; 2]) {
+        self.account = account;
+        self.is_party = account.is_some() && parties.contains(&account);
+    }
+
+    /// Whether `required` confirmations are impossible even if all guards respond.
+    pub(super) fn are_too_few(all: &[Self], required: usize) -> bool {
+        Self::count(all, |_| true) < required
     }
 
     /// Returns the number of guards that satisfy `condition`. An agent with several addresses counts once.
     pub(super) fn count(all: &[Self], condition: impl Fn(&Self) -> bool) -> usize {
-        let counted = all
-            .iter()
-            .filter(|status| status.counts(all) && condition(status));
+        let counted = all.iter().filter(|status| !status.is_party && condition(status));
         let mut accounts: Vec<_> = counted.map(|status| status.account).collect();
         accounts.sort_unstable();
         accounts.dedup_by(|one, other| one.is_some() && one == other);

@@ -88,7 +88,7 @@ pub(crate) fn sub_nonce(part: Part, number: u64) -> Bytes {
 }
 
 /// Returns the number of the latest request from `part` that the state includes.
-pub(super) fn done(state: &LedgerState, part: Part) -> u64 {
+pub(crate) fn done(state: &LedgerState, part: Part) -> u64 {
     match part {
         Part::Leader => state.leader_done,
         Part::Follower => state.follower_done,

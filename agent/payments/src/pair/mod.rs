@@ -230,7 +230,7 @@ impl Pair {
         }
         let ids: Vec<Id> = self.subs.keys().cloned().collect();
         for id in ids {
-            let outside = self.sub_context(&id);
+            let outside = self.sub_context(&id, outside);
             if let Some(series) = self.usable(&id) {
                 steps.subs.insert(id, series.process_requests(&outside));
             }
@@ -253,7 +253,7 @@ impl Pair {
                 steps.ledger = self.ledger.received(kind, &outside);
             }
             Some(id) => {
-                let outside = self.sub_context(id);
+                let outside = self.sub_context(id, outside);
                 if let Some(series) = self.usable(id) {
                     steps.subs.insert(id.clone(), series.received(kind, &outside));
                 }
@@ -323,10 +323,11 @@ impl Pair {
     }
 
     /// Returns the context for a sub-channel.
-    fn sub_context(&self, id: &Id) -> PairContext {
+    fn sub_context(&self, id: &Id, parent: &PairContext) -> PairContext {
         let sub = self.subs.get(id).and_then(|series| series.record.sub.as_ref());
         PairContext {
             is_settling: sub.is_some_and(|sub| self.ledger.wants_to_settle(&sub.nonce)),
+            lacks_guards: parent.lacks_guards,
             ..PairContext::default()
         }
     }

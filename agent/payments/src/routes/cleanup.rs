@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 
-use super::attempts::{attempt_key, incoming_key};
+use super::attempts::{attempt_key, incoming_key, refunded_key};
 use super::{MAX_LOCK_LIFETIME, invoice_key};
 use crate::Payments;
 use crate::preimages::{Hash, Preimage, hash};
@@ -152,9 +152,10 @@ impl Payments {
             };
             if value != ATTEMPT {
                 hashes.push(hash);
-                writes.extend([invoice_key, attempt_key, incoming_key].map(|key_of| (key_of(&hash), None)));
-            } else if !self.may_pay(&hash) {
-                writes.insert(attempt_key(&hash), None);
+                let keys = [invoice_key, attempt_key, incoming_key, refunded_key];
+                writes.extend(keys.map(|key_of| (key_of(&hash), None)));
+            } else if !self.may_pay(&hash) && matches!(self.0.preimages.try_get(&hash), Ok(None)) {
+                writes.extend([attempt_key, refunded_key].map(|key_of| (key_of(&hash), None)));
             }
             writes.insert(entry, None);
         }

@@ -9,9 +9,11 @@ use tokio::time::{sleep, timeout};
 
 use super::next::{Facts, LockAction};
 use super::registry::ChannelLock;
+use crate::guards::check_guards;
 use crate::pair::LockStatus;
 use crate::pair::changes::REASON_BYTES_MAX;
 use crate::preimages::{Hash, Preimage, hash};
+use crate::watch::channel::submission_key;
 use crate::watch::guard::delay;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, CancelLock, SettleLock};
@@ -22,14 +24,19 @@ use state::modules::settlement::{self, revealed_at};
 use state::modules::{clock, setup};
 use state::store::StoreError;
 use state::wire::replica::Event;
-use state::wire::settlement::Revealed;
+use state::wire::settlement::settlement_message::Kind;
+use state::wire::settlement::{Reveal, Revealed, SettlementMessage};
 
 /// How long the next hop may take to sign.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the next hop may take to settle a lock whose receipt it has sent. A reveal costs a transaction.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Interval between checks of all locks while there is no new beat.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum number of events read per batch.
 const EVENTS_MAX: usize = 1000;
+const TOO_FEW_GUARDS: &str = "the payee or a member on the route has too few guards; it must set \
+    `Channel.Guards: [HOST:PORT]` or `Channel.WithoutGuard: go on`";
 
 impl Payments {
     /// Drives all hash locks while the agent runs.
@@ -119,9 +126,32 @@ impl Payments {
         for (id, channel_lock) in case.places {
             if channel_lock.lock.is_incoming {
                 self.start_action(*hash, id, channel_lock, &facts);
+            } else if let Some(receipt) = preimage.filter(|_| facts.revealed.is_none())
+                && facts.now < channel_lock.lock.expiry
+                && self.0.locks.begin(hash, &id)
+            {
+                self.0.task_group.spawn(self.clone().complete(id, receipt));
             }
         }
         Ok(())
+    }
+
+    /// Reveals the receipt of this member's own payment unless the lock is settled soon. The lock then pays the next hop
+    /// even if that member stays offline.
+    async fn complete(self, id: Id, receipt: Preimage) {
+        let hash = hash(&receipt);
+        sleep(SETTLE_TIME).await;
+        if self.may_return(&hash).unwrap_or(true) && !self.is_foreign(&hash).unwrap_or(false) {
+            let preimage = Bytes::copy_from_slice(&receipt);
+            let kind = Some(Kind::Reveal(Reveal { preimage }));
+            let message = SettlementMessage { kind };
+            let (key, submitter) = (submission_key(&message), &self.0.submitter);
+            let revealing = submitter.submit_unrecorded(key.as_bytes(), settlement::NAME, &message);
+            if let Err(error) = revealing.await {
+                tracing::warn!("cannot reveal the receipt of a payment (retrying at the next beat): {error}");
+            }
+        }
+        self.0.locks.end(&hash, &id);
     }
 
     /// Stores a preimage that was revealed on the ordering channel.
@@ -141,7 +171,9 @@ impl Payments {
 
     /// Completes this member's own payment once its result is known.
     fn notify_payers(&self, hash: &Hash, preimage: Option<Preimage>, facts: &Facts) {
+        let is_claimed = |expiry| facts.revealed.is_some_and(|beat| beat < expiry);
         let outcome = match preimage {
+            Some(_) if !facts.outgoing.is_none_or(is_claimed) => return,
             Some(receipt) => Ok(receipt),
             None if facts.outgoing.is_some() || facts.revealed.is_some() => return,
             None => {
@@ -153,13 +185,23 @@ impl Payments {
     }
 
     fn start_action(&self, hash: Hash, id: Id, channel_lock: ChannelLock, facts: &Facts) {
-        let next = LockAction::of(&channel_lock.lock, facts);
+        let mut next = LockAction::of(&channel_lock.lock, facts);
+        let is_new_risk = channel_lock.is_open && matches!(next, LockAction::Accept | LockAction::PassOn);
+        if is_new_risk && self.handle(&id).is_ok_and(|handle| handle.guarded.lacks_guards()) {
+            next = LockAction::GiveBack(TOO_FEW_GUARDS.to_owned());
+        }
         let is_needed = match next {
             LockAction::Wait => false,
             // The guards need the preimage even if signing has stopped.
             LockAction::Settle => true,
             // After a restore the payer may know the preimage already. A payment channel that is not open pays nothing.
-            LockAction::Accept => channel_lock.is_open || matches!(self.in_state(&id), Ok(Some(_))),
+            // A record that is merely unverified waits, because its guards may turn out to be too few.
+            LockAction::Accept => {
+                let has_stopped = self
+                    .handle(&id)
+                    .is_ok_and(|handle| handle.family.borrow().is_over);
+                channel_lock.is_open || (has_stopped && matches!(self.in_state(&id), Ok(Some(_))))
+            }
             LockAction::PassOn | LockAction::GiveBack(_) => channel_lock.is_open,
         };
         if !is_needed || !self.0.locks.begin(&hash, &id) {
@@ -249,6 +291,8 @@ impl Payments {
             route: behind.to_vec(),
             ..AddLock::default()
         };
+        // The next member could cancel the lock, and later claim it with the older state.
+        check_guards(&[self], self.partner(next)?).await?;
         self.lock_to(next, &lock.asset, onward).await
     }
 

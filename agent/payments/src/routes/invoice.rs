@@ -38,7 +38,7 @@ pub enum InvoiceError {
 }
 
 impl Invoice {
-    pub(super) fn new(key: &AccountKey, channel: &ChannelTag, asset: &str, amount: u64, hash: Hash) -> Self {
+    pub(crate) fn new(key: &AccountKey, channel: &ChannelTag, asset: &str, amount: u64, hash: Hash) -> Self {
         let mut invoice = Self {
             payee: key.account(),
             asset: asset.to_owned(),

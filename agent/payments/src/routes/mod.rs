@@ -99,10 +99,13 @@ impl Payments {
     }
 
     /// Pays an invoice through the hops in `route`, nearest first. Each hop is an account, or a name in the previous
-    /// hop's settings. If the route is empty, the payee must be a partner. Returns the preimage, which together with
-    /// the invoice proves the payment. Idempotent. Fails if this member has forwarded another payment with the same hash.
+    /// hop's settings. If the route is empty, the payee must be a partner. Once the amount cannot be refunded, returns
+    /// the preimage, which together with the invoice proves the payment. Idempotent. Fails if this member has forwarded
+    /// another payment with the same hash.
     pub async fn send_over(&self, route: &[String], invoice: &Invoice) -> Result<Preimage, PaymentError> {
-        if let Some(preimage) = self.0.preimages.try_get(&invoice.hash)? {
+        if let Some(preimage) = self.0.preimages.try_get(&invoice.hash)?
+            && !self.may_return(&invoice.hash)?
+        {
             return self.own_receipt(&invoice.hash, preimage);
         }
         if route.len() > ROUTE_MAX {
@@ -121,12 +124,16 @@ impl Payments {
                 }
             });
         }
+        self.0.locks.recheck(&invoice.hash);
         // The call may have waited for a lock that this member forwards.
         let preimage = outcome.await.map_err(|_| PaymentError::Stopping)??;
         self.own_receipt(&invoice.hash, preimage)
     }
 
     async fn begin_route(&self, route: &[String], invoice: &Invoice) -> Result<(), PaymentError> {
+        if self.0.preimages.try_get(&invoice.hash)?.is_some() {
+            return Ok(()); // an earlier lock has just ended
+        }
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
         self.current().await?; // a stale beat would make the lock expire too early and be refused
         self.record_attempt(invoice).await?;

@@ -96,7 +96,7 @@ impl Swaps {
         let channel = until(entry.clone(), is_decided).await?.channel;
         let is_half_signed = channel.record.pending.is_some() && channel.part == Part::Leader;
         let result = exchange_result(&before, &wanted, &channel.state(), is_half_signed);
-        let is_safe = |entry: &Entry| entry.channel.record.is_closing || self.is_guarded(entry);
+        let is_safe = |entry: &Entry| entry.channel.record.is_closing || !self.awaits_guards(entry);
         if until(entry, is_safe).await?.channel.record.is_restored {
             return Err(SwapError::Undecided); // the records have turned out to be an old copy
         }
@@ -152,6 +152,9 @@ impl Swaps {
             Stage::Open if channel.record.pending.is_some() => return Err(SwapError::Unanswered),
             Stage::Open => {}
             stage => return Err(SwapError::NotOpen(stage)),
+        }
+        if self.lacks_guards(channel) {
+            return Err(PaymentError::TooFewGuards.into());
         }
         let assets = self.assets(channel);
         let give = (exchange.give.index_in(&assets)?, exchange.give.amount);

@@ -1,5 +1,6 @@
 //! Swap channel errors.
 
+use state::operations::Outcome;
 use state::store::StoreError;
 
 use super::Stage;
@@ -38,6 +39,8 @@ pub enum SwapError {
     Terms(#[from] PaymentError),
     #[error("the swap channel was not opened: {0}; any deposits will be refunded")]
     NotOpened(String),
+    #[error("the swap channel was not opened, and it holds no deposit")]
+    Cancelled,
     #[error("the swap channel is {0}, so nothing was exchanged")]
     NotOpen(Stage),
     #[error(
@@ -64,4 +67,25 @@ pub enum SwapError {
     Store(#[from] StoreError),
     #[error("the agent is stopping")]
     Stopping,
+}
+
+impl SwapError {
+    /// Returns what this error proves about the request that it ends.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Self::Terms(error) => error.outcome(),
+            Self::Unknown { .. }
+            | Self::NoAsset { .. }
+            | Self::AmbiguousAsset { .. }
+            | Self::AmbiguousPartner { .. }
+            | Self::NotTwoLedgers
+            | Self::NoModule { .. }
+            | Self::Cancelled
+            | Self::NotOpen(_)
+            | Self::Impossible
+            | Self::NotOffered
+            | Self::Withdrawn => Outcome::failed(self),
+            _ => Outcome::Undecided(self.to_string()),
+        }
+    }
 }

@@ -275,7 +275,10 @@ impl Swaps {
         if self.watcher().is_watching(channel.agreement.id()) {
             return Some(crate::waiting::APPLICATION_OWNS.to_owned());
         }
-        if !self.is_guarded(entry) {
+        if self.lacks_guards(channel) {
+            return Some(crate::PaymentError::TooFewGuards.to_string());
+        }
+        if self.awaits_guards(entry) {
             return Some(match entry.guard_refusals.iter().flatten().next() {
                 Some(reason) => format!("a guard rejected the state: {reason}"),
                 None => {

@@ -5,11 +5,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::channel::Channel;
 use super::{Entry, SwapLedger, Swaps};
-use crate::WithoutGuard;
-use crate::guards::{COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _, Informer, Progress, keep_informed};
+use crate::guards::{
+    COMPARISON_TIMEOUT, GuardStatus, GuardedMember as _, Informer, Progress, keep_informed, lacks_guards,
+};
 use crate::watch::remote;
 use crate::wire::swaps::swap_message::Kind;
 use crate::wire::swaps::{SwapMessage, Watched};
+use crate::{Payments, WithoutGuard};
 use state::modules::swap_channel::Agreement;
 use state::wire::settlement::Signed;
 
@@ -66,7 +68,8 @@ impl Informer for SwapInformer<'_> {
         let account = self.guard.ledger.payments.guard_account(self.guard.watcher);
         let index = self.index;
         let noting = self.swaps.change_or_log(channel.agreement.id(), |entry| {
-            entry.guards[index].account = account;
+            let parties = [self.swaps.0.key.account(), entry.channel.partner()];
+            entry.guards[index].identify(account, parties.map(Some));
             entry.note_guard(index, response);
         });
         noting.await;
@@ -114,13 +117,25 @@ impl Swaps {
         }
     }
 
-    /// Returns whether enough connected guards have the latest state for the settings of both ledgers.
-    pub(super) fn is_guarded(&self, entry: &Entry) -> bool {
+    /// Returns this agent's members on the ledgers of a swap channel.
+    pub(super) fn members_of(&self, agreement: &Agreement) -> Vec<&Payments> {
+        let ledgers = self.ledgers_of(agreement).into_iter().flatten();
+        ledgers.map(|ledger| &ledger.payments).collect()
+    }
+
+    /// Whether the guards are too few for any exchange. The swap channel can still be finished.
+    pub(super) fn lacks_guards(&self, channel: &Channel) -> bool {
+        lacks_guards(&self.members_of(&channel.agreement), Some(channel.partner()))
+    }
+
+    /// Returns whether the settings of a ledger require more confirmations of the latest state, and the guards can
+    /// give them.
+    pub(super) fn awaits_guards(&self, entry: &Entry) -> bool {
         let confirmations = GuardStatus::confirmations(&entry.guards, entry.channel.state().version);
-        self.guards_of(&entry.channel.agreement).iter().all(|guard| {
-            let member = &guard.ledger.payments;
+        let is_guarded = self.members_of(&entry.channel.agreement).iter().all(|member| {
             member.0.guards.without == WithoutGuard::GoOn || confirmations >= member.required_confirmations()
-        })
+        });
+        !is_guarded && !self.lacks_guards(&entry.channel)
     }
 
     /// Whether all guards have had the chance to show that the records are an old copy.

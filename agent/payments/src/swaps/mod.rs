@@ -12,6 +12,7 @@
 //! | `view` | the state of a swap channel on its ledgers |
 //! | `duties` | the messages that members and guards submit to the ledgers; no I/O |
 //! | `calls`, `opening`, `info`, `error` | user requests, status and errors |
+//! | `keys` | requests that run at most once for each key |
 //! | `peers` | messages to and from partners |
 //! | `informer` | sends states to remote guards |
 //! | `watcher` | the loop that refutes old states and keeps both ledgers in sync |
@@ -33,6 +34,7 @@ mod error;
 mod guard;
 mod info;
 mod informer;
+mod keys;
 mod opening;
 mod peers;
 mod records;
@@ -61,6 +63,7 @@ pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
 use channel::Channel;
 pub use error::SwapError;
 pub use info::{Amount, Exchange, Holding, Stage, SwapChannelInfo};
+pub(crate) use keys::note_lost_swap;
 pub use opening::SwapOpening;
 pub(crate) use peers::Hook;
 pub(crate) use records::{has_record, mark_restored};

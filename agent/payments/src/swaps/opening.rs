@@ -4,19 +4,24 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use prost::Message as _;
+use tokio::sync::watch;
 
 use super::calls::until;
 use super::channel::Channel;
+use super::view::View;
 use super::{Amount, Entry, SwapError, SwapLedger, Swaps};
 use crate::PaymentError;
 use crate::arbitrator::swap::half_params;
+use crate::guards::check_guards;
 use crate::wire::swaps::Record;
 use state::account::Account;
 use state::fold::beats;
 use state::modules::settlement::states::Id;
 use state::modules::setup;
 use state::modules::swap_channel::{self, Agreement, OPEN};
+use state::operations::random_key;
 use state::wire::settlement::{Balances, Part, Signed};
 use state::wire::setup::Setup;
 use state::wire::swap_channel::{Ledger, Params};
@@ -68,7 +73,44 @@ impl Swaps {
     /// Opens a swap channel and returns its ID once both ordering channels hold the deposits. The opening continues
     /// even if the caller stops waiting.
     pub async fn open(&self, opening: &SwapOpening) -> Result<Id, SwapError> {
-        let agreement = self.agreement(opening)?;
+        let agreement = self.agreement(opening, &random_key())?;
+        self.propose(opening, agreement).await
+    }
+
+    /// Like [`open`](Self::open). The ID is derived from `key`, so that a repetition finds the first swap channel.
+    pub(super) async fn open_as(&self, opening: &SwapOpening, key: &str) -> Result<Id, SwapError> {
+        let is_ready = |ledger: &SwapLedger| ledger.payments.ready().now_or_never().is_some();
+        let behind = || PaymentError::Unresolved(PaymentError::NotCurrent.to_string());
+        let agreement = match self.agreement(opening, key) {
+            // The setups may be older than an earlier opening.
+            Err(_) if !self.0.ledgers.iter().all(is_ready) => return Err(behind().into()),
+            agreement => agreement?,
+        };
+        if let Ok(entry) = self.follow(agreement.id()) {
+            return self.until_opened(&agreement, entry).await;
+        }
+        for ledger in self.ledgers_of(&agreement).into_iter().flatten() {
+            ledger.payments.current().await.map_err(|_| behind())?;
+        }
+        let views = self.views(&agreement);
+        if views
+            .iter()
+            .any(|view| view.as_ref().is_none_or(|view| view.channel.is_some()))
+        {
+            return self.opening_result(&agreement, None);
+        }
+        self.propose(opening, agreement).await
+    }
+
+    async fn propose(&self, opening: &SwapOpening, agreement: Agreement) -> Result<Id, SwapError> {
+        if self
+            .link_to(&agreement, agreement.account(Part::Follower))
+            .is_none()
+        {
+            let name = opening.partner.clone();
+            return Err(PaymentError::NoPartner { name }.into());
+        }
+        check_guards(&self.members_of(&agreement), agreement.account(Part::Follower)).await?;
         for (ledger_index, ledger) in self.ledgers_of(&agreement).into_iter().flatten().enumerate() {
             ledger.payments.current().await?;
             ledger.check(&agreement, ledger_index)?;
@@ -88,18 +130,35 @@ impl Swaps {
             swaps.add(channel).await?;
             swaps.follow(&id)
         });
-        let is_decided = |entry: &Entry| entry.is_funded || entry.channel.has_stopped();
-        let entry = until(entry.await?, is_decided).await?;
-        if entry.channel.has_stopped() {
-            let reason = entry
-                .failure
-                .unwrap_or_else(|| "a member closed the swap channel".to_owned());
-            return Err(SwapError::NotOpened(reason));
-        }
-        Ok(agreement.id().clone())
+        self.until_opened(&agreement, entry.await?).await
     }
 
-    fn agreement(&self, opening: &SwapOpening) -> Result<Agreement, SwapError> {
+    async fn until_opened(
+        &self,
+        agreement: &Agreement,
+        entry: watch::Receiver<Entry>,
+    ) -> Result<Id, SwapError> {
+        let entry = until(entry, |entry| entry.is_funded || entry.channel.has_stopped()).await?;
+        self.opening_result(agreement, entry.failure)
+    }
+
+    /// An opening has succeeded if both ledgers have held the deposits, even if the swap channel has ended since.
+    fn opening_result(&self, agreement: &Agreement, failure: Option<String>) -> Result<Id, SwapError> {
+        let views = self.views(agreement);
+        let was_funded = |view: &Option<View>| {
+            let channel = view.as_ref().and_then(|view| view.channel.as_ref());
+            channel.is_some_and(|channel| !channel.is_cancelled())
+        };
+        match failure {
+            _ if views.iter().all(was_funded) => Ok(agreement.id().clone()),
+            None if View::are_closed(&views) => Err(SwapError::Cancelled),
+            reason => Err(SwapError::NotOpened(
+                reason.unwrap_or_else(|| "a member closed the swap channel".to_owned()),
+            )),
+        }
+    }
+
+    fn agreement(&self, opening: &SwapOpening, key: &str) -> Result<Agreement, SwapError> {
         let (mut assets, mut terms) = (Vec::new(), Vec::new());
         for ledger in &self.0.ledgers {
             let setup = ledger.setup()?;
@@ -127,23 +186,34 @@ impl Swaps {
                 *sum = sum.saturating_add(deposit.amount);
             }
         }
+        let named = |ledger: &&SwapLedger| {
+            ledgers
+                .first()
+                .is_some_and(|first| first.channel == ledger.tag().0[..])
+        };
+        let home = self
+            .0
+            .ledgers
+            .iter()
+            .find(named)
+            .ok_or(SwapError::NotTwoLedgers)?;
         let params = Params {
             leader: self.0.key.account().to_bytes(),
-            follower: self.connected(&opening.partner, &ledgers)?.to_bytes(),
+            follower: self.resolve(&opening.partner, &ledgers)?.to_bytes(),
             ledgers,
             first: Some(first),
-            nonce: Bytes::copy_from_slice(&rand::random::<[u8; 16]>()),
+            nonce: home.payments.nonce(key),
         };
         Agreement::read(&params.encode_to_vec().into()).ok_or(SwapError::NotTwoLedgers)
     }
 
-    fn connected(&self, partner: &str, terms: &[Ledger]) -> Result<Account, SwapError> {
+    fn resolve(&self, partner: &str, terms: &[Ledger]) -> Result<Account, SwapError> {
         if terms.len() != 2 {
             return Err(SwapError::NotTwoLedgers);
         }
         let is_named = |ledger: &&SwapLedger| terms.iter().any(|terms| terms.channel == ledger.tag().0[..]);
         let ledgers = || self.0.ledgers.iter().filter(is_named);
-        let account = ledgers().find_map(|ledger| ledger.payments.partner(partner).ok());
+        let account = ledgers().find_map(|ledger| ledger.payments.resolve(partner));
         let name = partner.to_owned();
         let Some(account) = account else {
             return Err(PaymentError::NoPartner { name }.into());
@@ -189,6 +259,8 @@ impl Swaps {
                 .check(&agreement, ledger_index)
                 .map_err(|error| error.to_string())?;
         }
+        let guarded = check_guards(&self.members_of(&agreement), from).await;
+        guarded.map_err(|error| error.to_string())?;
         let record = Record {
             params: Some(agreement.countersign(&self.0.key, OPEN, params)),
             partner: link.payments.name_of(from),

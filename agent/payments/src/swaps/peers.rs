@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use prost::Message as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use super::calls::now_ms;
 use super::view::View;
 use super::{Entry, POLL_INTERVAL, SwapLedger, Swaps};
+use crate::Payments;
 use crate::arbitrator::WeakArbitrator;
 use crate::wire::payments::PairMessage;
 use crate::wire::swaps::SwapMessage;
@@ -130,6 +132,7 @@ impl Swaps {
                 self.take_up_unknown().await;
                 self.forget_closed().await;
                 self.note_windows();
+                self.skip_numbers_of_old_copy().await;
             }
             for entry in self.entries() {
                 let id = entry.channel.agreement.id();
@@ -145,15 +148,26 @@ impl Swaps {
         // In stored records, an ID may belong to both the agent and an application.
         let is_own = !self.watcher().is_watching(entry.channel.agreement.id());
         // A state signed while no guard is reachable could stay known only to this agent for a long time.
-        let can_sign = is_current && is_own && self.is_guarded(entry) && self.have_guards_reported(entry);
+        let can_sign = is_current && is_own && !self.awaits_guards(entry) && self.have_guards_reported(entry);
         let channel = &mut entry.channel;
         let views = self.views(&channel.agreement);
-        if channel.record.pending.is_none() && now_ms() > channel.record.offer_until_ms {
+        if channel.record.pending.is_none()
+            && (now_ms() > channel.record.offer_until_ms || self.lacks_guards(channel))
+        {
             channel.record.offer = None;
         }
         channel.advance(&self.0.key, entry.partner_update.as_ref(), &views, can_sign);
         entry.is_funded = View::are_funded(&views);
         entry.is_closed = is_current && View::are_closed(&views) && entry.is_resolved == [true; 2];
+    }
+
+    /// The records of all ordering channels are in one directory, so evidence of an old copy applies to each.
+    async fn skip_numbers_of_old_copy(&self) {
+        let members = || self.0.ledgers.iter().map(|ledger| &ledger.payments);
+        let is_restored = |entry: &Entry| entry.channel.record.is_restored;
+        if members().any(Payments::has_skipped_numbers) || self.entries().iter().any(is_restored) {
+            join_all(members().map(Payments::skip_numbers_or_log)).await;
+        }
     }
 
     fn note_windows(&self) {
@@ -200,8 +214,7 @@ impl Swaps {
         let update = encode(channel.agreement.id(), Kind::Update(channel.update()));
         // If the partner received a signature before a guard had the state, the partner could register that state on
         // only one ledger.
-        self.is_guarded(entry)
-            .then(|| (*ledger.tag(), channel.partner(), update))
+        (!self.awaits_guards(entry)).then(|| (*ledger.tag(), channel.partner(), update))
     }
 }
 

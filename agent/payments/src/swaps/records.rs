@@ -124,6 +124,7 @@ impl Swaps {
             agreement, record, ..
         } = &entry.channel;
         if entry.is_closed || *record != before.channel.record {
+            self.note_lost(&before, &entry).await?;
             let old = &before.channel.record;
             let has_new_state = (&record.newest, &record.pending) != (&old.newest, &old.pending);
             *self.0.signing.lock() = has_new_state.then(|| id.clone());

@@ -7,7 +7,10 @@ use prost::Message as _;
 
 use super::{ChannelTask, Effects};
 use crate::ReceivedPayment;
+use crate::lost::note_lost_payment;
+use crate::pair::hash_of;
 use crate::preimages::Hash;
+use crate::wire::payments::request::Change;
 use crate::wire::payments::{Half, Pair as Record, Verdict};
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, sub_id};
@@ -74,6 +77,11 @@ impl ChannelTask {
             return Ok(());
         }
         let payout = self.payout(&self.id)?;
+        // A leader signs a proposal and the void state that replaces it, but no later version.
+        let unanswered = if self.pair.half().is_some() { 2 } else { 0 };
+        if payout.version > self.pair.complete().version.saturating_add(unanswered) {
+            self.payments.skip_numbers().await?;
+        }
         let cursor = cursor_key(&self.id);
         self.report_paid_early(&payout, effects).await?;
         let mut next: u64 = self.payments.0.store.read(&cursor)?.unwrap_or(0);
@@ -162,6 +170,51 @@ impl ChannelTask {
         Ok(changes
             .filter_map(|request| self.received(request, &locks))
             .collect())
+    }
+
+    /// Records whether the payout can contain payments that restored records lack.
+    pub(super) fn note_lost_in_payout(&self, writes: &mut Writes) -> Result<(), StoreError> {
+        let (record, known) = (self.pair.record(), self.pair.complete());
+        self.payments.note_seen(writes);
+        if record.is_restored
+            && (self.pair.is_unchecked() || self.payout(&self.id)?.version > known.version)
+            && self.payments.is_paid_beyond(record.part(), known)?
+        {
+            note_lost_payment(self.handle.partner, writes);
+        }
+        Ok(())
+    }
+
+    /// Records the outgoing locks that the payout has returned to this member.
+    pub(super) fn note_refunds(&self, writes: &mut Writes) -> Result<(), StoreError> {
+        let (record, payout, voided) = (
+            self.pair.record(),
+            self.payout(&self.id)?,
+            self.last_voided(None)?,
+        );
+        let paid = record
+            .half
+            .iter()
+            .chain(&voided)
+            .filter(|half| payout.has_paid(record, half));
+        let applied = paid
+            .flat_map(|half| &half.changes)
+            .filter(|request| !request.is_refused());
+        let changes = applied.filter_map(|request| request.change.as_ref());
+        let settling = changes.filter(|change| matches!(change, Change::SettleLock(_)));
+        let settled: Vec<_> = settling.filter_map(hash_of).collect();
+        for (hash, _) in self.pair.locks().iter().filter(|(_, lock)| !lock.is_incoming) {
+            let receiver = payout.events.iter().find_map(|(_, kind)| match kind {
+                Kind::LockDecided(lock) if lock.hash == hash[..] => Some(lock.to),
+                _ => None,
+            });
+            // A state that is newer than the records may have settled the lock.
+            let is_unsettled = !settled.contains(hash) && !record.is_restored;
+            if receiver.map_or(is_unsettled, |to| to == record.part) {
+                self.payments.note_refund(hash, writes);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the verdicts on this member's requests in the payout of the payment channel or a sub-channel. Returns

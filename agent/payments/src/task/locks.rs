@@ -94,7 +94,7 @@ impl ChannelTask {
         hashes: &BTreeSet<Hash>,
     ) -> Effects {
         if hashes.is_empty() {
-            return self.handle_commands(commands, &PairContext::default());
+            return self.handle_commands(commands, PairContext::default());
         }
         let payments = self.payments.clone();
         let mut registry = payments.0.locks.hold();
@@ -116,7 +116,7 @@ impl ChannelTask {
             *about = known;
             preimage.is_ok()
         });
-        let effects = self.handle_commands(commands, &context);
+        let effects = self.handle_commands(commands, context);
         let may_count = worst(effects.locks_before.clone(), &self.pair.locks());
         registry.set(&self.id, self.is_usable(), may_count);
         effects
@@ -146,18 +146,30 @@ impl ChannelTask {
         if !had_locks && !self.has_locks {
             return;
         }
-        let (own, registry) = (self.pair.record().part, &self.payments.0.locks);
-        for request in decided
-            .iter()
-            .filter(|request| request.part != own && !request.is_refused())
-        {
-            if let Some(Change::CancelLock(cancel)) = &request.change
-                && let Ok(hash) = Hash::try_from(&cancel.hash[..])
-            {
-                registry.note_return(&hash, &cancel.reason);
-            }
+        let registry = &self.payments.0.locks;
+        for (hash, reason) in self.cancelled(decided) {
+            registry.note_return(&hash, reason);
         }
+        let is_over = self.pair.record().is_over;
+        let stopped: Vec<_> = locks.keys().copied().filter(|_| is_over).collect();
         registry.set(&self.id, self.is_usable(), locks);
+        for hash in &stopped {
+            registry.recheck(hash);
+        }
+    }
+
+    /// Returns the outgoing locks that these requests cancel, each with the reason.
+    pub(super) fn cancelled<'a>(
+        &self,
+        decided: &'a [Request],
+    ) -> impl Iterator<Item = (Hash, &'a str)> + use<'a> {
+        let own = self.pair.record().part;
+        decided.iter().filter_map(move |request| match &request.change {
+            Some(Change::CancelLock(cancel)) if request.part != own && !request.is_refused() => {
+                Some((Hash::try_from(&cancel.hash[..]).ok()?, &cancel.reason[..]))
+            }
+            _ => None,
+        })
     }
 
     /// Releases the locks for forwarding once the guards have verified the record. For later states, the step that

@@ -29,7 +29,10 @@ use super::callers::{CallResults, Caller, Callers};
 use super::pair::{LockStatus, Pair, PairContext, RequestError, Steps};
 use super::received::early_key;
 use super::{ChannelHandle, PaymentError, Payments, ReceivedPayment, record_key, sub_key};
+use crate::lost::{may_have_paid, note_lost_payment};
+use crate::opening::note_id;
 use crate::preimages::Hash;
+use crate::subs::opened_sub;
 use crate::undecided::Queued;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;
@@ -55,8 +58,8 @@ const EARLY_MAX: usize = 10_000;
 /// Maximum number of partner messages deferred while signing is blocked. The partner resends dropped messages on a new
 /// connection.
 const DEFERRED_MAX: usize = 256;
-/// Maximum number of undecided payments with a key. This is the number of payments that fit into one state.
-pub(super) const KEYS_MAX: usize = 10_000;
+/// Limit of undecided payments with a key. A request that starts below the limit is accepted in full.
+pub(super) const KEYS_MAX: usize = 160_000;
 
 /// A command for the task. Large variants are boxed, because even an empty queue allocates dozens of slots.
 pub(super) enum Command {
@@ -89,8 +92,8 @@ pub(super) struct ChangeRequest {
 /// How long a caller waits for its results.
 pub(super) enum Waiting {
     UntilDispute,
-    /// The key belongs to the first change.
-    UntilDecided(Option<Key>),
+    /// Each key belongs to the change at its position.
+    UntilDecided(Vec<Key>),
 }
 
 /// A message from the partner, for a sub-channel if `sub` is set.
@@ -260,7 +263,8 @@ impl ChannelTask {
     }
 
     /// Handles the commands in order. Their effects are not stored or sent yet.
-    fn handle_commands(&mut self, commands: &mut Vec<Command>, context: &PairContext) -> Effects {
+    fn handle_commands(&mut self, commands: &mut Vec<Command>, mut context: PairContext) -> Effects {
+        context.lacks_guards = self.handle.guarded.lacks_guards();
         let mut effects = Effects {
             locks_before: self.pair.locks(),
             ..Effects::default()
@@ -273,7 +277,7 @@ impl ChannelTask {
             match command {
                 Command::Request(request) => self.request(*request, &mut effects),
                 Command::PeerMessage(message) => match &admitted {
-                    Some(admitted) => self.receive(*message, context, admitted, &mut effects),
+                    Some(admitted) => self.receive(*message, &context, admitted, &mut effects),
                     None => self.defer(message),
                 },
                 Command::Connected => {
@@ -297,7 +301,7 @@ impl ChannelTask {
             }
         }
         if let Some(admitted) = &admitted {
-            effects.steps.add(self.propose(context, admitted));
+            effects.steps.add(self.propose(&context, admitted));
         }
         effects
     }
@@ -356,11 +360,22 @@ impl ChannelTask {
 
     /// `is_old_copy` means that the states come from a guard and prove the record to be an old copy.
     fn compare(&mut self, newest: Newest, is_old_copy: bool, effects: &mut Effects) {
-        let was_restored = self.pair.record().is_restored;
+        let (was_restored, was_unchecked) = (self.pair.record().is_restored, self.pair.is_unchecked());
         if is_old_copy {
             effects.steps.add(self.pair.mark_old_copy());
         }
-        effects.steps.add(self.pair.compare(newest));
+        let known = self.pair.complete().clone();
+        let steps = self.pair.compare(newest);
+        // The partner can withhold a state until the payout, so the first comparison never rules out a payment.
+        let is_first = self.pair.record().is_restored && (was_unchecked || !was_restored);
+        // A sub-channel's states do not show who has requested them.
+        if is_first
+            || !steps.subs.is_empty()
+            || may_have_paid(self.pair.record().part(), &known, self.pair.complete())
+        {
+            note_lost_payment(self.handle.partner, &mut effects.writes);
+        }
+        effects.steps.add(steps);
         self.is_compared = true;
         if !was_restored && self.pair.record().is_restored {
             effects.is_old_copy = true;
@@ -386,7 +401,7 @@ impl ChannelTask {
             waiting,
             reply,
         } = request;
-        if matches!(waiting, Waiting::UntilDecided(Some(_))) && self.keys.len() >= KEYS_MAX {
+        if matches!(waiting, Waiting::UntilDecided(_)) && self.keys.len() >= KEYS_MAX {
             let results = vec![Err(PaymentError::PassedOver(Verdict::Full)); changes.len()];
             let _ = reply.send((0, results)); // the caller may have stopped waiting
             return;
@@ -394,13 +409,24 @@ impl ChannelTask {
         self.handle.undecided.take(queued);
         let mut caller = Caller::new(changes.len(), reply);
         caller.awaits_payout = matches!(waiting, Waiting::UntilDecided(_));
-        let mut key = match waiting {
-            Waiting::UntilDispute => None,
-            Waiting::UntilDecided(key) => key,
-        };
+        let mut keys = match waiting {
+            Waiting::UntilDispute => Vec::new(),
+            Waiting::UntilDecided(keys) => keys,
+        }
+        .into_iter();
         for change in changes {
+            let first = match &change {
+                Change::OpenSub(open) => open.first.clone(),
+                _ => None,
+            };
             let number = self.pair.request(sub.as_ref(), change);
-            if let (Some(key), Ok(number)) = (key.take(), number) {
+            if let (Some(key), Ok(number)) = (keys.next(), number) {
+                if first.is_some() {
+                    note_id(
+                        &key,
+                        opened_sub(&self.id, self.pair.record().part(), number, first),
+                    );
+                }
                 let slot = slot(&self.id, sub.as_ref(), number);
                 key.bind(&slot, &mut effects.writes);
                 self.keys.insert(slot, key);
@@ -419,7 +445,16 @@ impl ChannelTask {
 
     /// Stores the new states on disk and with a guard.
     async fn persist(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
-        self.persist_states(effects).await?;
+        if effects.is_old_copy {
+            // The local watcher must get the adopted states even while a full disk delays the first write.
+            let payments = self.payments.clone();
+            let (skipped, stored) =
+                tokio::join!(biased; payments.skip_numbers(), self.persist_states(effects));
+            skipped?;
+            stored?;
+        } else {
+            self.persist_states(effects).await?;
+        }
         if self.handle.guarded.is_old_copy() {
             // The guard's state may replace the new state, so the new state must not be sent or reported.
             let steps = &mut effects.steps;
@@ -446,6 +481,7 @@ impl ChannelTask {
         }
         if let Some(current) = &effects.removal {
             let mut writes = self.deletions(current);
+            writes.append(&mut effects.writes);
             let decided = self.decide_keys(&effects.decisions, &mut writes);
             // Adopting a newer state after a restore removes requests without their verdicts.
             let unknown = self.end_keys(&[], &PaymentError::Undecided, &mut writes);
@@ -459,6 +495,8 @@ impl ChannelTask {
     async fn note_payout(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
         self.report_collected(effects).await?;
         if effects.removal.is_some() {
+            self.note_refunds(&mut effects.writes)?;
+            self.note_lost_in_payout(&mut effects.writes)?;
             effects.decisions.extend(self.decided_by_payout()?);
         }
         Ok(())
@@ -467,6 +505,9 @@ impl ChannelTask {
     async fn persist_states(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
         let mut writes = self.writes(effects);
         writes.append(&mut effects.writes);
+        for (hash, _) in self.cancelled(&effects.steps.ledger.decided) {
+            self.payments.note_refund(&hash, &mut writes);
+        }
         effects.decisions = self.decided_by_states(effects);
         effects.decided_keys = self.decide_keys(&effects.decisions, &mut writes);
         let receiving = self.note_received(effects, &mut writes);
@@ -542,7 +583,7 @@ impl ChannelTask {
         if effects.removal.is_some() {
             self.handle.undecided.clear();
         } else {
-            self.handle.undecided.update(&self.id, &self.pair, &self.keys);
+            self.handle.undecided.update(&self.pair);
         }
         drop(effects.decided_keys);
         self.respond(effects.decisions);
@@ -601,7 +642,7 @@ impl ChannelTask {
             tracing::warn!("cannot delete a settled sub-channel (retrying at the next start): {error}");
         }
         drop(keys);
-        self.handle.undecided.update(&self.id, &self.pair, &self.keys);
+        self.handle.undecided.update(&self.pair);
         for sub in settled {
             if let Some(mut callers) = self.sub_callers.remove(&sub) {
                 callers.give_up(&why);

@@ -94,10 +94,6 @@ impl Channel for OneSession {
         RulesVersion::NEWEST
     }
 
-    fn offers(&self, _service: &str, _first: Account) -> Result<Vec<(Account, String)>, ChannelError> {
-        Ok(Vec::new())
-    }
-
     fn offer_of(&self, _service: &str, _supplier: Account) -> Result<Option<String>, ChannelError> {
         Ok(None)
     }

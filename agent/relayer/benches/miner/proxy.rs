@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use relayer::asset::Amount;
 use relayer::mining::EveryRelay;
 use relayer::proxy::{BackEndSettings, HttpProxy, RelayerProxySettings};
 use relayer::sessions::{LoggedSessions, RelayerSessionsManagerSettings, SessionsParts};
@@ -163,19 +164,16 @@ async fn back_end() -> SocketAddr {
 async fn miner(channel: &Arc<OneSession>, back_end: SocketAddr, folder: &Path) -> (RelayMiner, SocketAddr) {
     let meter = RelayMeter::new(Arc::clone(channel) as _, supplier().account());
     let listen = Listen::parse("127.0.0.1:0").expect("the address is valid");
-    let service = BackEndSettings::new(&format!("http://{back_end}"));
+    let service = BackEndSettings {
+        price_min: Ok(Amount::new("eur", 1)),
+        ..BackEndSettings::new(&format!("http://{back_end}"))
+    };
     let settings = RelayerProxySettings {
         listeners: vec![ListenerSettings::new(listen)],
         services: BTreeMap::from([(SERVICE.to_owned(), service)]),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(
-        Arc::clone(channel) as _,
-        supplier(),
-        meter.clone(),
-        settings,
-        BTreeMap::new(),
-    );
+    let proxy = HttpProxy::new(Arc::clone(channel) as _, supplier(), meter.clone(), settings);
     let proxy = Arc::new(proxy.expect("the settings are valid"));
     let parts = SessionsParts {
         channel: Arc::clone(channel) as _,

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::{ChainPosition, Channel, ChannelError};
 
-/// Maximum number of offers or sessions returned by one query.
+/// Maximum number of sessions returned by one query.
 const LISTED_MAX: usize = 1000;
 
 /// Opens a session with the next order number of the account.
@@ -131,23 +131,12 @@ impl Channel for MemberChannel {
         }
     }
 
-    async fn caught_up(&self) {
-        match &self.member {
-            Some(member) => member.payments().ready().await,
-            None => self.replica.catch_up(self.submitter.client()).await,
-        }
-    }
-
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError> {
         self.read(|state| relay::service(state, name))
     }
 
     fn rules(&self) -> RulesVersion {
         self.position.borrow().rules
-    }
-
-    fn offers(&self, service: &str, first: Account) -> Result<Vec<(Account, String)>, ChannelError> {
-        self.read(|state| relay::offers_from(state, service, first, LISTED_MAX))
     }
 
     fn offer_of(&self, service: &str, supplier: Account) -> Result<Option<String>, ChannelError> {

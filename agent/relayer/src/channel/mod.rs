@@ -57,18 +57,11 @@ pub trait Channel: Send + Sync {
     /// Waits until the height exceeds `height`.
     async fn beyond(&self, height: u64);
 
-    /// Waits until the blocks that existed at startup have been read.
-    async fn caught_up(&self) {}
-
     /// Returns a service, including its price.
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError>;
 
     /// Returns the active rules version.
     fn rules(&self) -> RulesVersion;
-
-    /// Returns the staked suppliers of a service and their addresses. If there are too many suppliers to return at
-    /// once, the list starts at `first`.
-    fn offers(&self, service: &str, first: Account) -> Result<Vec<(Account, String)>, ChannelError>;
 
     /// Returns the address of a supplier.
     fn offer_of(&self, service: &str, supplier: Account) -> Result<Option<String>, ChannelError>;

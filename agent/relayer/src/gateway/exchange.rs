@@ -122,7 +122,8 @@ impl ResponseCheck {
                  next: if its agent is behind an HTTP proxy, ask its operator to forward trailers",
                 supplier.account
             );
-            self.lane.decline();
+            self.lane
+                .decline("the supplier sent a response without a signature");
             return "the response has no signature";
         }
         tracing::warn!(
@@ -360,7 +361,7 @@ async fn refused(
             Failure::Over(why)
         }
         _ => {
-            lane.decline();
+            lane.decline(&why);
             Failure::Nothing(why)
         }
     }

@@ -19,6 +19,7 @@ use super::numbers::{self, RequestSequence};
 use super::session::{Session, SessionSupplier};
 use super::supplier::Supplier;
 use super::{OpenFailure, Shared};
+use crate::asset::Amount;
 use crate::channel::{ChainPosition, ChannelError, signed};
 use crate::piece::Piece;
 use crate::web::calls::Base;
@@ -89,7 +90,6 @@ impl Shared {
     /// Opens a session if one is needed, and returns whether it did. The error contains the reason for a failure.
     async fn open_if_needed(&self, may_open: bool) -> Result<bool, String> {
         let failed = |error: ChannelError| error.to_string();
-        self.asset.try_bind(&*self.channel).await.map_err(failed)?;
         self.refresh().map_err(failed)?;
         let now = self.channel.now();
         if !may_open || !self.needs_session(now) {
@@ -106,28 +106,11 @@ impl Shared {
         self.check_commitments()
     }
 
-    /// Returns the sessions whose claims must be checked. The sessions are not stored until an asset is chosen, because
-    /// they would otherwise remain unusable for requests.
-    fn sessions_to_check(&self) -> Result<Vec<Arc<Session>>, ChannelError> {
-        if self.asset.chosen().is_none() {
-            let headers = self.session_headers()?.into_iter();
-            return headers.map(|header| self.session(header).map(Arc::new)).collect();
-        }
-        self.refresh()?;
-        Ok(self.sessions.borrow().clone())
-    }
-
-    /// Reads the account's sessions for this service from the channel.
-    fn session_headers(&self) -> Result<Vec<SessionHeader>, ChannelError> {
-        let mut headers = self.channel.sessions_of(self.account)?;
-        headers.retain(|header| {
+    fn load_sessions(&self) -> Result<(), ChannelError> {
+        let mut own = self.channel.sessions_of(self.account)?;
+        own.retain(|header| {
             header.application == self.account.0[..] && header.service == self.settings.service
         });
-        Ok(headers)
-    }
-
-    fn load_sessions(&self) -> Result<(), ChannelError> {
-        let own = self.session_headers()?;
         let known = self.sessions.borrow().clone();
         let is_same = own.len() == known.len()
             && known
@@ -168,10 +151,12 @@ impl Shared {
     }
 
     fn session(&self, header: SessionHeader) -> Result<Session, ChannelError> {
-        let is_too_expensive = self.settings.price_max.is_some_and(|most| header.price > most);
-        // The order that opens a session does not specify an asset, so the owner of the service can change the asset
-        // while the order is in flight.
-        let is_other_asset = !self.asset.allows(&header.asset);
+        // The session may predate the settings, and the owner of the service can change its asset and price while the
+        // order that opens a session is in flight.
+        let price_max = self.settings.price_max.as_ref();
+        let is_affordable =
+            price_max.is_ok_and(|most| most.asset == header.asset && header.price <= most.value);
+        let allowed = self.allowed_suppliers()?;
         let terms = self.channel.terms(&header.id)?;
         let mut lanes = Vec::new();
         for account in header
@@ -185,7 +170,7 @@ impl Shared {
             let offer = self.channel.offer_of(&header.service, account)?;
             let piece = offer.as_deref().and_then(Piece::of_offer);
             let lane = SessionSupplier::new(self.supplier(account), numbers, piece);
-            if is_too_expensive || is_other_asset {
+            if !is_affordable || !allowed.contains(&account) {
                 lane.leave();
             }
             if terms.is_sampled() {
@@ -205,31 +190,34 @@ impl Shared {
         Arc::clone(known)
     }
 
-    /// Returns the supplier, updated with the address from its offer, or `None` if the address is invalid.
-    fn supplier_at(&self, account: Account, address: &str) -> Option<Arc<Supplier>> {
-        let base = Base::parse(address)?;
-        let supplier = self.supplier(account);
-        supplier.set_base(Some(base).filter(|base| base.is_within(self.settings.reach())));
-        Some(supplier)
-    }
-
-    /// Like `supplier_at`, using the supplier's latest offer.
+    /// Returns the supplier, updated with the address from its latest offer, or `None` if it has no valid address.
     fn find(&self, account: Account) -> Result<Option<Arc<Supplier>>, ChannelError> {
         let address = self.channel.offer_of(&self.settings.service, account)?;
-        Ok(address.and_then(|address| self.supplier_at(account, &address)))
+        Ok(address.as_deref().and_then(Base::parse).map(|base| {
+            let supplier = self.supplier(account);
+            supplier.set_base(Some(base).filter(|base| base.is_within(self.settings.reach())));
+            supplier
+        }))
+    }
+
+    /// Returns the listed suppliers, or else the owner of the service. An offer is no proof of trust, because any
+    /// account can make one.
+    fn allowed_suppliers(&self) -> Result<Vec<Account>, ChannelError> {
+        if !self.settings.suppliers.is_empty() {
+            return Ok(self.settings.suppliers.clone());
+        }
+        let service = self.channel.service(&self.settings.service)?;
+        let owner = service.and_then(|service| Account::from_bytes(&service.owner).ok());
+        Ok(Vec::from_iter(owner))
     }
 
     /// Returns the allowed suppliers that have a valid address.
     fn offering(&self) -> Result<Vec<Arc<Supplier>>, ChannelError> {
-        let allowed = &self.settings.suppliers;
-        if !allowed.is_empty() {
-            let found = allowed.iter().map(|account| self.find(*account));
-            return found.filter_map(Result::transpose).collect();
-        }
-        let first = Account(rand::random());
-        let offers = self.channel.offers(&self.settings.service, first)?.into_iter();
-        let suppliers = offers.filter_map(|(account, address)| self.supplier_at(account, &address));
-        Ok(suppliers.collect())
+        let found = self
+            .allowed_suppliers()?
+            .into_iter()
+            .map(|account| self.find(account));
+        found.filter_map(Result::transpose).collect()
     }
 
     /// Whether requests are waiting, or the current session is about to end.
@@ -273,9 +261,13 @@ impl Shared {
                      Relay.Gateway.CallsLoopback if this is intended"
                     .to_owned());
             }
+            if let Some(refusal) = self.refusal() {
+                return Err(refusal);
+            }
             return Err(
                 "no allowed supplier of the service is accepting requests; next: try again in a few \
-                 seconds, or list its suppliers (`ordain-agent relay service list`)"
+                 seconds; to allow others than the service's owner, list their accounts (`ordain-agent relay \
+                 service list`) in Relay.Gateway.Suppliers or with --supplier"
                     .to_owned(),
             );
         }
@@ -290,24 +282,27 @@ impl Shared {
         }
     }
 
+    /// Returns the maximum price, or the reason why the gateway buys nothing.
+    pub(super) fn price_max(&self) -> Result<&Amount, String> {
+        self.settings.price_max.as_ref().map_err(|missing| {
+            let service = self.channel.service(&self.settings.service).unwrap_or_default();
+            let advice = missing.advice(service.as_ref());
+            format!("the gateway buys nothing, because a limit is missing or names no asset; next: {advice}")
+        })
+    }
+
     /// Returns the service if its current asset and price are within the limits.
     fn acceptable_service(&self) -> Result<Service, String> {
         let service = self.channel.service(&self.settings.service);
-        let service = service.map_err(|error| error.to_string())?;
-        let (Some(service), Some(chosen)) = (service, self.asset.chosen()) else {
+        let Some(service) = service.map_err(|error| error.to_string())? else {
             return Err("the channel has no such service; next: see `ordain-agent relay status`".to_owned());
         };
-        let Service { asset, price, .. } = &service;
-        if !self.asset.allows(asset) {
+        let (Service { asset, price, .. }, most) = (&service, self.price_max()?);
+        if *asset != most.asset || *price > most.value {
             return Err(format!(
-                "a request costs {price} units of {asset}, but this gateway pays only in {chosen}; next: to pay in \
-                 {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT"
-            ));
-        }
-        if self.settings.price_max.is_some_and(|most| *price > most) {
-            return Err(format!(
-                "a request costs {price} units of {asset}, which exceeds this gateway's maximum price; next: raise \
-                 the maximum price"
+                "a request costs {price} units of {asset}, but this gateway's maximum price is {}={}; next: to pay \
+                 that price, set Relay.Gateway.HighestPrice or --highest-price to {asset}={price}",
+                most.asset, most.value
             ));
         }
         Ok(service)
@@ -371,7 +366,8 @@ impl Shared {
         now: ChainPosition,
         challenged: &mut ChallengedClaims,
     ) -> Result<(), ChannelError> {
-        let sessions = self.sessions_to_check()?;
+        self.refresh()?;
+        let sessions = self.sessions.borrow().clone();
         for session in &sessions {
             let header = &session.header;
             if !(header.claim_end + 1..=header.challenge_end).contains(&now.beat) {
@@ -412,9 +408,8 @@ impl Shared {
     }
 
     fn is_suspect(&self, header: &SessionHeader, root: &Root, lane: &SessionSupplier) -> bool {
-        let asset = self.challenge_asset.as_deref().or_else(|| self.asset.bound());
-        let is_above = |above| asset != Some(&header.asset) || root.sum() > above;
-        root.count() > lane.numbers.signed() || self.settings.challenge_above.is_some_and(is_above)
+        let is_above = |above: &Amount| above.asset != header.asset || root.sum() > above.value;
+        root.count() > lane.numbers.signed() || self.settings.challenge_above.as_ref().is_some_and(is_above)
     }
 
     /// Challenges a claim with random numbers, which the supplier cannot predict.

@@ -59,7 +59,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::asset::{Role, ServiceAsset};
+use crate::asset::PriceLimit;
 use crate::channel::{Channel, ChannelError};
 use crate::error::{OptionError, RelayError};
 use crate::web::body::{PartialBody, begin};
@@ -67,7 +67,7 @@ use crate::web::calls::Caller;
 use crate::web::listener::{Handler, Listener, ListenerSettings};
 use crate::web::{Body, FORWARDED_HOST, FORWARDED_PROTO, FlushCallback, text};
 use exchange::Failure;
-pub use options::{GatewayAssets, GatewaySettings};
+pub use options::GatewaySettings;
 use session::{ContactedSuppliers, Session, SessionSupplier};
 use supplier::{PROBE_INTERVAL, Supplier};
 
@@ -132,8 +132,6 @@ struct Shared {
     account: Account,
     records: Store,
     settings: GatewaySettings,
-    asset: ServiceAsset,
-    challenge_asset: Option<String>,
     /// The beat at which the gateway started. Older sessions were used by a previous run.
     first_beat: u64,
     caller: Caller,
@@ -149,13 +147,8 @@ struct Shared {
 }
 
 impl Relays {
-    /// Starts with the account's existing sessions. Pays only in the asset that `assets` specifies, or else in the first
-    /// asset seen for the service. Must be called within a Tokio runtime.
-    pub fn start(
-        parts: GatewayParts,
-        settings: GatewaySettings,
-        assets: GatewayAssets,
-    ) -> Result<Self, OptionError> {
+    /// Starts with the account's existing sessions. Must be called within a Tokio runtime.
+    pub fn start(parts: GatewayParts, settings: GatewaySettings) -> Result<Self, OptionError> {
         if !(1..=SUPPLIERS_MAX).contains(&settings.suppliers_max) {
             return Err(OptionError {
                 name: "suppliers_max",
@@ -169,14 +162,7 @@ impl Relays {
                     reason: error.to_string(),
                 }
             })?;
-        let asset = ServiceAsset::open(&parts.records, Role::Buyer, &settings.service, assets.payment);
-        let asset = asset.map_err(|error| OptionError {
-            name: "records",
-            reason: error.to_string(),
-        })?;
         let shared = Arc::new(Shared {
-            asset,
-            challenge_asset: assets.challenge,
             account: parts.key.account(),
             first_beat: parts.channel.now().beat,
             channel: parts.channel,
@@ -206,6 +192,7 @@ impl Relays {
 
     /// Sends the request to a supplier, failing over to others if necessary. The URL's host and scheme are ignored.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, GatewayError> {
+        self.0.price_max().map_err(GatewayError::NoSession)?;
         let (head, body) = request.into_parts();
         let until = Instant::now() + self.0.settings.opening_time;
         let (mut tried, mut last, mut may_try_again) = (ContactedSuppliers::new(), None, false);
@@ -262,9 +249,9 @@ impl Relays {
         Ok(address)
     }
 
-    /// Returns the asset in which the gateway pays.
-    pub fn asset(&self) -> &ServiceAsset {
-        &self.0.asset
+    /// Returns the maximum price per request.
+    pub fn price_max(&self) -> &PriceLimit {
+        &self.0.settings.price_max
     }
 
     /// Returns the unsettled sessions, oldest first.
@@ -332,7 +319,7 @@ impl Shared {
                 return Ok(None);
             }
             let next_try = open_failure.borrow().until;
-            if Instant::now() < next_try && self.is_anyone_lost() {
+            if Instant::now() < next_try && (self.is_anyone_lost() || self.refusal().is_some()) {
                 return Err(self.no_session()); // the last attempt found no other suppliers
             }
             self.waiting.fetch_add(1, Ordering::Relaxed);
@@ -347,6 +334,11 @@ impl Shared {
                 return Err(self.no_session());
             }
         }
+    }
+
+    /// Returns a recent refusal in a session that has not ended.
+    fn refusal(&self) -> Option<String> {
+        self.live_suppliers().iter().find_map(|lane| lane.refusal())
     }
 
     fn no_session(&self) -> GatewayError {

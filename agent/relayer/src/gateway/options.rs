@@ -5,37 +5,27 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use services::Account;
 
+use crate::asset::{Amount, MissingLimits, PriceLimit};
 use crate::web::calls::Timeouts;
 use crate::web::reach::AllowedTargets;
-
-/// The assets that the operator specified for a gateway's amounts. `None` means the first asset seen for the service
-/// ([`asset`](crate::asset)).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GatewayAssets {
-    /// The only asset in which the gateway pays. [`GatewaySettings::price_max`] is denominated in this asset.
-    pub payment: Option<String>,
-    /// The asset in which [`GatewaySettings::challenge_above`] is denominated. Every claim in another asset is
-    /// challenged.
-    pub challenge: Option<String>,
-}
 
 /// Gateway settings for one service and one account.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewaySettings {
     pub service: String,
-    /// Allowed suppliers. If empty, all are allowed.
+    /// Allowed suppliers. If empty, only the owner of the service is allowed.
     pub suppliers: Vec<Account>,
     /// Maximum number of suppliers per session. Each gets an equal share of the free stake.
     pub suppliers_max: usize,
-    /// Maximum price per request.
-    pub price_max: Option<u64>,
+    /// Maximum price per request, in the only asset in which the gateway pays.
+    pub price_max: PriceLimit,
     /// Maximum number of paid pieces per response. Each costs the price of a request.
     pub pieces_max: u64,
     /// Additional accounts that may challenge claims.
     pub challengers: Vec<Account>,
-    /// Claims above this amount are always challenged. Smaller claims are challenged only if they count more requests
-    /// than were signed.
-    pub challenge_above: Option<u64>,
+    /// Claims above this amount or in another asset are always challenged. Other claims are challenged only if they
+    /// count more requests than were signed.
+    pub challenge_above: Option<Amount>,
     pub patience: Timeouts,
     /// How long a request may wait for a session.
     pub opening_time: Duration,
@@ -51,14 +41,16 @@ pub struct GatewaySettings {
 }
 
 impl GatewaySettings {
-    /// Returns the default settings for a service, with no price limit.
+    /// Returns the default settings for a service. They buy nothing until [`price_max`](Self::price_max) is set.
     pub fn new(service: &str) -> Self {
         Self {
             service: service.to_owned(),
             suppliers: Vec::new(),
             suppliers_max: 4,
-            price_max: None,
-            pieces_max: 100,
+            price_max: Err(MissingLimits(vec![
+                "`Relay.Gateway.HighestPrice: ASSET=AMOUNT`".to_owned(),
+            ])),
+            pieces_max: 1,
             challengers: Vec::new(),
             challenge_above: None,
             patience: Timeouts::default(),

@@ -33,8 +33,8 @@ pub(super) struct SessionSupplier {
     pub(super) piece: Option<Piece>,
     /// Whether the supplier is excluded for the rest of this session.
     is_out: AtomicBool,
-    /// When the supplier refused a valid request. Cleared when it accepts one.
-    declined: Mutex<Option<Instant>>,
+    /// When the supplier refused a valid request, and why. Cleared when it accepts one.
+    declined: Mutex<Option<(Instant, String)>>,
     /// When the wait for the supplier's commitment began. Until it commits, the supplier could choose its secret to
     /// suit any signed request.
     uncommitted: Mutex<Option<Instant>>,
@@ -88,8 +88,14 @@ impl SessionSupplier {
     }
 
     /// Pauses the supplier after it refused a valid request.
-    pub(super) fn decline(&self) {
-        *self.declined.lock() = Some(Instant::now());
+    pub(super) fn decline(&self, why: &str) {
+        *self.declined.lock() = Some((Instant::now(), why.to_owned()));
+    }
+
+    /// Returns the refusal for which the supplier is paused.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let (since, why) = self.declined.lock().clone()?;
+        (since.elapsed() < REFUSAL_BACKOFF).then_some(why)
     }
 
     /// Ends the pause after an accepted request.
@@ -105,10 +111,7 @@ impl SessionSupplier {
     }
 
     fn is_in(&self) -> bool {
-        let is_paused = self
-            .declined
-            .lock()
-            .is_some_and(|since| since.elapsed() < REFUSAL_BACKOFF);
+        let is_paused = self.refusal().is_some();
         let exists = self.supplier.base().is_some() && !self.supplier.is_lost() && !self.supplier.is_left();
         exists && !is_paused && !self.is_commitment_overdue() && !self.is_out.load(Ordering::Relaxed)
     }

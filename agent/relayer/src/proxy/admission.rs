@@ -9,16 +9,14 @@ use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::unfold;
-use parking_lot::Mutex;
 use services::wire::relay::{Relay, SessionHeader};
 use services::{Account, AccountKey};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::pieces::{PausedResponse, PausedResponses};
 use super::{RelayCounts, WAITING_MAX};
-use crate::asset::ServiceAsset;
+use crate::asset::Amount;
 use crate::channel::Channel;
 use crate::contracts::{RelayerProxy, RelaysObservable, StartStop};
 use crate::error::RelayError;
@@ -41,11 +39,7 @@ pub struct Admission {
     account: Account,
     meter: RelayMeter,
     /// The minimum price of each service.
-    prices: BTreeMap<String, u64>,
-    /// The asset in which each price is denominated. A service without an entry accepts any asset.
-    assets: BTreeMap<String, ServiceAsset>,
-    /// Tasks that are waiting to bind the assets.
-    binding: Mutex<JoinSet<()>>,
+    prices: BTreeMap<String, Amount>,
     waiting_max: usize,
     /// The current stream of served relays.
     served: ArcSwapOption<mpsc::Sender<Arc<Relay>>>,
@@ -131,7 +125,7 @@ impl Admission {
         channel: Arc<dyn Channel>,
         key: AccountKey,
         meter: RelayMeter,
-        prices: BTreeMap<String, u64>,
+        prices: BTreeMap<String, Amount>,
     ) -> Self {
         Self {
             channel,
@@ -139,20 +133,11 @@ impl Admission {
             key,
             meter,
             prices,
-            assets: BTreeMap::new(),
-            binding: Mutex::default(),
             waiting_max: WAITING_MAX,
             served: ArcSwapOption::empty(),
             counts: RelayCounts::default(),
             paused: PausedResponses::default(),
         }
-    }
-
-    /// Restricts each listed service to sessions that pay in the service's asset. Takes effect at
-    /// [`start`](StartStop::start).
-    #[must_use]
-    pub fn with_assets(self, assets: BTreeMap<String, ServiceAsset>) -> Self {
-        Self { assets, ..self }
     }
 
     pub(super) fn with_limits(self, waiting_max: usize, counts: RelayCounts) -> Self {
@@ -175,13 +160,14 @@ impl Admission {
             return Err(RelayError::NotSupplier);
         }
         let header = &session.header;
-        let lowest = self.prices.get(&header.service);
-        let asset = self.assets.get(&header.service);
-        if asset.is_some_and(|asset| asset.chosen().is_none()) {
-            return Err(RelayError::Busy); // the binding is being stored
-        }
-        let is_other_asset = asset.is_some_and(|asset| !asset.allows(&header.asset));
-        if is_other_asset || lowest.is_none_or(|lowest| header.price < *lowest) {
+        let Some(lowest) = self.prices.get(&header.service) else {
+            return Err(RelayError::Unpriced {
+                service: header.service.clone(),
+                asset: header.asset.clone(),
+                price: header.price,
+            });
+        };
+        if header.asset != lowest.asset || header.price < lowest.value {
             return Err(RelayError::Service {
                 service: header.service.clone(),
                 price: header.price,
@@ -251,20 +237,12 @@ impl Admission {
     /// Ends the stream of served relays.
     pub(super) fn end(&self) {
         self.served.store(None);
-        self.binding.lock().abort_all();
     }
 }
 
 #[async_trait]
 impl StartStop for Admission {
     async fn start(&self, _ct: CancellationToken) -> Result<(), RelayError> {
-        let mut binding = JoinSet::new();
-        for asset in self.assets.values() {
-            asset.load()?;
-            let (asset, channel) = (asset.clone(), Arc::clone(&self.channel));
-            binding.spawn(async move { asset.bind(&*channel).await });
-        }
-        *self.binding.lock() = binding;
         Ok(())
     }
 

@@ -38,7 +38,7 @@ use rustls::pki_types::CertificateDer;
 use services::AccountKey;
 use tokio_util::sync::CancellationToken;
 
-use crate::asset::ServiceAsset;
+use crate::asset::{MissingLimits, PriceLimit};
 use crate::channel::Channel;
 use crate::contracts::{RelayServer, RelayerProxy, RelaysObservable, StartStop};
 use crate::error::{OptionError, RelayError};
@@ -60,8 +60,8 @@ const WAITING_MAX: usize = 65_536;
 pub struct BackEndSettings {
     /// Base URL of the server, or `custom:NAME[:ARGUMENT]` for a [registered](register_relay_server) one.
     pub url: String,
-    /// The minimum price at which the service is served.
-    pub price_min: u64,
+    /// The minimum price at which the service is served, in the only asset that is accepted.
+    pub price_min: PriceLimit,
     pub patience: Timeouts,
     /// Maximum number of connection attempts.
     pub attempts: u32,
@@ -113,11 +113,11 @@ impl Default for RelayCounts {
 }
 
 impl BackEndSettings {
-    /// Returns the default settings for `url`, with no minimum price.
+    /// Returns the default settings for `url`. They sell nothing until [`price_min`](Self::price_min) is set.
     pub fn new(url: &str) -> Self {
         Self {
             url: url.to_owned(),
-            price_min: 0,
+            price_min: Err(MissingLimits::default()),
             patience: Timeouts::default(),
             attempts: 3,
         }
@@ -138,13 +138,11 @@ impl Default for RelayerProxySettings {
 
 impl HttpProxy {
     /// Creates a proxy that signs responses with `key`. The sessions manager must use the same `meter`.
-    /// Each service in `assets` is restricted to sessions that pay in the service's asset.
     pub fn new(
         channel: Arc<dyn Channel>,
         key: AccountKey,
         meter: RelayMeter,
         settings: RelayerProxySettings,
-        assets: BTreeMap<String, ServiceAsset>,
     ) -> Result<Self, OptionError> {
         if settings.waiting_max == 0 {
             return Err(OptionError {
@@ -155,8 +153,8 @@ impl HttpProxy {
         let services = settings.services.iter();
         let prices = services
             .clone()
-            .map(|(name, service)| (name.clone(), service.price_min));
-        let admission = Admission::new(channel, key, meter, prices.collect()).with_assets(assets);
+            .filter_map(|(name, service)| Some((name.clone(), service.price_min.clone().ok()?)));
+        let admission = Admission::new(channel, key, meter, prices.collect());
         let admission = Arc::new(admission.with_limits(settings.waiting_max, settings.counts));
         let custom = services
             .clone()
@@ -209,7 +207,6 @@ impl StartStop for HttpProxy {
     /// Starts all servers. On the first error, stops those already running.
     async fn start(&self, ct: CancellationToken) -> Result<(), RelayError> {
         let _one_at_a_time = self.running.lock().await;
-        self.admission.start(ct.clone()).await?;
         for (started, server) in self.servers.iter().enumerate() {
             if let Err(error) = server.start(ct.clone()).await {
                 // Report the start error rather than a failure to stop.

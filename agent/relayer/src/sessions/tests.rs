@@ -287,7 +287,7 @@ async fn requests_in_flight_after_the_grace_period_are_claimed() {
         let agent = Agent::new();
         let session = agent.channel.open(1000);
         let run = agent.start().await;
-        let prices = [(SERVICE.to_owned(), PRICE)].into();
+        let prices = [(SERVICE.to_owned(), crate::asset::Amount::new("eur", PRICE))].into();
         let admission = Admission::new(
             Arc::clone(&agent.channel) as _,
             supplier(),

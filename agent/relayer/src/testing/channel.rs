@@ -27,14 +27,15 @@ pub(crate) const SERVICE: &str = "weather";
 pub(crate) const PRICE: u64 = 10;
 /// Bond per claim.
 pub(crate) const BOND: u64 = 50;
-const ASSET: &str = "eur";
+pub(crate) const ASSET: &str = "eur";
+/// The seed of the key of the service's owner.
+pub(crate) const OWNER: u8 = 10;
 /// The application's default share for each supplier.
 const SHARE: u64 = 10_000;
 
 /// A mock of the `relay` module without payments. The test decides how a session ends.
 pub(crate) struct TestChannel {
     now: watch::Sender<ChainPosition>,
-    is_replaying: watch::Sender<bool>,
     state: Mutex<State>,
 }
 
@@ -73,7 +74,6 @@ impl TestChannel {
     pub(crate) fn new() -> Arc<Self> {
         let channel = Self {
             now: watch::Sender::new(ChainPosition { height: 1, beat: 1 }),
-            is_replaying: watch::Sender::new(false),
             state: Mutex::default(),
         };
         channel.set_stake(supplier().account(), 100 * BOND, 0);
@@ -85,7 +85,7 @@ impl TestChannel {
         self.open_with(vec![supplier().account().to_bytes()], share)
     }
 
-    fn open_with(&self, suppliers: Vec<Bytes>, share: u64) -> SessionHeader {
+    pub(crate) fn open_with(&self, suppliers: Vec<Bytes>, share: u64) -> SessionHeader {
         let start = self.now.borrow().beat;
         let mut state = self.state.lock();
         let header = SessionHeader {
@@ -135,12 +135,13 @@ impl TestChannel {
         self.next_block(None);
     }
 
-    pub(crate) fn set_replaying(&self, is_replaying: bool) {
-        self.is_replaying.send_replace(is_replaying);
-    }
-
     pub(crate) fn set_current(&self, is_current: bool) {
         self.state.lock().is_stale = !is_current;
+    }
+
+    /// Returns the accounts that offer the service.
+    pub(crate) fn offering(&self) -> Vec<Account> {
+        self.state.lock().offers.keys().copied().collect()
     }
 
     /// Makes later sessions use version 3 terms with the given difficulty.
@@ -379,14 +380,9 @@ impl Channel for TestChannel {
         Ok(Code::Ok)
     }
 
-    async fn caught_up(&self) {
-        let mut is_replaying = self.is_replaying.subscribe();
-        is_replaying.wait_for(|is_replaying| !is_replaying).await.unwrap();
-    }
-
     fn service(&self, name: &str) -> Result<Option<Service>, ChannelError> {
         let service = Service {
-            owner: Bytes::new(),
+            owner: AccountKey::from_seed([OWNER; 32]).account().to_bytes(),
             asset: self.state.lock().asset.unwrap_or(ASSET).to_owned(),
             price: PRICE,
             bond: BOND,
@@ -396,11 +392,6 @@ impl Channel for TestChannel {
 
     fn rules(&self) -> RulesVersion {
         RulesVersion::NEWEST
-    }
-
-    fn offers(&self, _service: &str, _first: Account) -> Result<Vec<(Account, String)>, ChannelError> {
-        let offers = self.state.lock().offers.clone();
-        Ok(offers.into_iter().collect())
     }
 
     fn offer_of(&self, _service: &str, supplier: Account) -> Result<Option<String>, ChannelError> {

@@ -25,7 +25,7 @@ use crate::web::body::whole;
 use crate::web::calls::{CallError, Caller, Timeouts};
 use crate::web::reach::AllowedTargets;
 
-pub(crate) use channel::{BOND, PRICE, SERVICE, TAG, TestChannel};
+pub(crate) use channel::{ASSET, BOND, OWNER, PRICE, SERVICE, TAG, TestChannel};
 pub(crate) use server::{TestServer, WORDS, serving_nothing};
 
 thread_local! {

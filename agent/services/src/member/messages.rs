@@ -11,7 +11,6 @@ use super::orders::RESULT_TIMEOUT;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Code, Source as _, record_key};
 use state::modules::{Rules, setup};
-use state::operations::Pending;
 use state::store::{Store, StoreError, View};
 use state::wire::setup::Setup;
 
@@ -79,7 +78,7 @@ impl Member {
         let submitter = &self.0.submitter;
         let hash = Sha256::digest(data);
         let key = [KEYS, module.as_bytes(), b"/", &hash[..]].concat();
-        let open = submitter.open(Pending::All).into_iter();
+        let open = submitter.open().into_iter();
         let others = open.filter(|open| open.key.starts_with(KEYS) && open.key != key);
         if others.count() >= OPEN_MAX {
             return Err(MessageError::TooMany);
@@ -92,7 +91,7 @@ impl Member {
     }
 
     /// Returns the size limit. A message that the orderers reject for its size would be resent forever.
-    fn message_bytes_max(&self) -> usize {
+    pub(super) fn message_bytes_max(&self) -> usize {
         MESSAGE_BYTES_MAX.min(self.orderable_bytes_max())
     }
 
@@ -185,7 +184,7 @@ fn check_module(rules: &Rules, setup: &Setup, module: &str) -> Result<(), Messag
 }
 
 /// Wraps encoded bytes for the submitter, which expects a message.
-struct Encoded<'a>(&'a [u8]);
+pub(super) struct Encoded<'a>(pub(super) &'a [u8]);
 
 impl prost::Message for Encoded<'_> {
     fn encode_raw(&self, buf: &mut impl BufMut) {

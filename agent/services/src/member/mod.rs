@@ -7,6 +7,7 @@
 //!    ^────────────── Submitter <───────────┴──> guard
 //! ```
 
+mod batches;
 mod days;
 mod messages;
 mod money;
@@ -45,7 +46,7 @@ use state::fold::{Code, Fold, FoldError};
 use state::modules::{Rules, RulesVersion, setup};
 use state::replica::{Replica, ReplicaError, history};
 use state::store::{Store, StoreError, View, format};
-use state::submit::Submitter;
+use state::submit::{Submitter, lost};
 use state::tasks::TaskGroup;
 use state::ticker;
 use state::wire::setup::{Setup, SetupMessage, SignedSetup, setup_message};
@@ -57,7 +58,7 @@ pub use options::MemberOptions;
 pub use orders::OpenOrder;
 pub use payments::{
     AssetBalance, Invoice, Opening, PaymentChannelInfo, PaymentError, Payments, ReceivedPayment, SubInfo,
-    Terms, UnknownChannels, WithoutGuard, mark_restored,
+    Terms, UnknownChannels, WithoutGuard,
 };
 pub use statement::Booking;
 
@@ -128,6 +129,11 @@ pub enum MemberError {
          `statement` shows its outcome"
     )]
     Open(String),
+    /// The records that would show whether the order was executed are lost.
+    #[error(
+        "the order's result is unknown, because the agent has lost the records that show it; check the statement"
+    )]
+    Lost,
     /// An earlier order has been pending for a long time.
     #[error(
         "nothing was sent, because an earlier order from this account is still pending: {0}; run `statement` \
@@ -198,6 +204,8 @@ impl Member {
         let folder = &settings.folder;
         std::fs::create_dir_all(folder).map_err(|error| wrong(folder, &error))?;
         let state = open(&folder.join(STATE)).await?;
+        let store = open(&folder.join(OWN)).await?;
+        lost::prepare(&store, &state, settings.key.account()).await?;
         let types = rules.types().clone();
         let retention = options.retention;
         let fold = Fold::new(ChannelTag(*genesis.hash()), rules.clone());
@@ -210,7 +218,6 @@ impl Member {
             state.clone(),
             tasks,
         )?;
-        let store = open(&folder.join(OWN)).await?;
         let submitter = Submitter::start(client.clone(), replica.clone(), store.clone(), tasks.clone())?;
         if let Some(silence_max) = options.silence_max {
             submitter.gate().set_silence_max(silence_max);
@@ -332,6 +339,12 @@ impl Member {
     pub async fn stop(self) {
         self.0.tasks.end().await;
     }
+}
+
+/// Marks a member's own records (`own.redb`) as restored from a backup. Must be called before an agent uses them.
+pub async fn mark_restored(store: &Store) -> Result<(), StoreError> {
+    lost::mark_restored(store).await?;
+    payments::mark_restored(store).await
 }
 
 /// Opens a file, retrying because a file that was just closed stays locked briefly.

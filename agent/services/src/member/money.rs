@@ -1,23 +1,18 @@
 //! A member's funds on the ordering channel: issuing, transferring and redeeming.
 
-use std::convert::Infallible;
-
-use futures::future::BoxFuture;
-use prost::Message as _;
+use bytes::Bytes;
 
 use super::orders::OrderResult;
-use super::queue::Ticket;
+use super::queue::{Ticket, Turn, cancelled};
 use super::rejections::replayable;
 use super::{Member, MemberError, OpenOrder};
 use state::account::{Account, Purpose};
 use state::fold::Code;
 use state::modules::asset::{self, REDEEM, TRANSFER};
-use state::modules::setup;
-use state::operations::{Key, Pending};
+use state::modules::{batch, setup};
 use state::store::StoreError;
 use state::submit::{ISSUE, ORDER};
-use state::wire::asset::asset_message::Kind;
-use state::wire::asset::{AssetMessage, Issue, Order, Redemption, Transfer};
+use state::wire::asset::{Issue, Item, Order, Redemption, Transfer};
 
 /// An order for the `asset` module, before it has a number.
 #[derive(Clone, Copy, Debug)]
@@ -28,18 +23,46 @@ pub enum AssetOrder<'a> {
 }
 
 impl AssetOrder<'_> {
-    fn describe(self, asset: &str, amount: u64) -> OpenOrder {
-        let (kind, to, note) = match self {
-            Self::Issue { to } => ("issue", to.to_string(), ""),
-            Self::Transfer { to, note } => ("transfer", to.to_string(), note),
-            Self::Redeem { to } => ("redeem", to.to_owned(), ""),
-        };
-        OpenOrder {
-            asset: asset.to_owned(),
-            amount,
-            to,
-            note: note.to_owned(),
-            ..OpenOrder::of_kind(kind)
+    pub fn to_item(self, asset: &str, amount: u64) -> Item {
+        let (number, asset) = (0, asset.to_owned());
+        match self {
+            Self::Issue { to } => {
+                let account = to.to_bytes();
+                Item::new(
+                    batch::ISSUE,
+                    &Issue {
+                        asset,
+                        number,
+                        account,
+                        amount,
+                    },
+                )
+            }
+            Self::Transfer { to, note } => {
+                let (to, note) = (to.to_bytes(), note.to_owned());
+                Item::new(
+                    TRANSFER,
+                    &Transfer {
+                        number,
+                        to,
+                        asset,
+                        amount,
+                        note,
+                    },
+                )
+            }
+            Self::Redeem { to } => {
+                let to = to.to_owned();
+                Item::new(
+                    REDEEM,
+                    &Redemption {
+                        number,
+                        asset,
+                        amount,
+                        to,
+                    },
+                )
+            }
         }
     }
 }
@@ -67,115 +90,67 @@ impl Member {
     }
 
     /// Submits an order from this member's account to the module that `purpose` names. `body` builds the order from its
-    /// number, and `message` wraps it for the module. A returned rejection is final.
+    /// number, and `message` wraps it for the module. A returned rejection is final. The order needs a block of its own,
+    /// unlike one that is passed to [`send_order`](Self::send_order).
     pub async fn order<B: prost::Message, M: prost::Message>(
         &self,
         purpose: Purpose,
         body: impl FnOnce(u64) -> B,
         message: impl FnOnce(Order) -> M,
     ) -> Result<Code, MemberError> {
-        let order = OpenOrder::of_kind(purpose.module);
-        let ticket = Ticket::new(self, &mut self.0.queue.lock(), order, None);
-        self.send_signed(ticket, purpose, body, message).await
-    }
-
-    /// Queues an order if `check` accepts it, given the new order and the pending orders that `among` includes. No other
-    /// order is queued in between. The returned future sends the order, and its outcome is stored under `key`.
-    pub fn queue<'a, E>(
-        &'a self,
-        order: AssetOrder<'a>,
-        (asset, amount): (&'a str, u64),
-        key: Option<Key>,
-        among: Pending,
-        check: impl FnOnce(&OpenOrder, Vec<OpenOrder>) -> Result<(), E>,
-    ) -> Result<BoxFuture<'a, Result<Code, MemberError>>, E> {
-        let described = order.describe(asset, amount);
-        let mut queue = self.0.queue.lock();
-        check(&described, self.open_orders_with(&queue, among))?;
-        let ticket = Ticket::new(self, &mut queue, described, key);
-        drop(queue);
-        Ok(match order {
-            AssetOrder::Issue { to } => Box::pin(self.send_issue(ticket, asset, to, amount)),
-            AssetOrder::Transfer { to, note } => {
-                let transfer = move |number| Transfer {
-                    number,
-                    to: to.to_bytes(),
-                    asset: asset.to_owned(),
-                    amount,
-                    note: note.to_owned(),
-                };
-                Box::pin(self.send_signed(ticket, TRANSFER, transfer, |order| message(Kind::Transfer(order))))
-            }
-            AssetOrder::Redeem { to } => {
-                let redemption = move |number| Redemption {
-                    number,
-                    asset: asset.to_owned(),
-                    amount,
-                    to: to.to_owned(),
-                };
-                Box::pin(self.send_signed(ticket, REDEEM, redemption, |order| message(Kind::Redeem(order))))
-            }
-        })
+        let mut ticket = Ticket::new(self, OpenOrder::of_kind(purpose.module), None, None);
+        let Turn::Own(_turn) = ticket.turn().await? else {
+            return Err(cancelled());
+        };
+        self.void_before_order().await?;
+        let number = self.next_order()?;
+        self.0.submitter.find_lost_orders(self.account()).await?;
+        let data = message(self.sign_order(purpose, &body(number))).encode_to_vec();
+        self.send_signed(&ticket, number, purpose.module, data.into())
+            .await
     }
 
     async fn send(&self, order: AssetOrder<'_>, asset: &str, amount: u64) -> Result<Code, MemberError> {
-        let Ok(sending) = self.queue(order, (asset, amount), None, Pending::All, |_, _| {
-            Ok::<_, Infallible>(())
-        });
-        sending.await
+        self.send_order(order.to_item(asset, amount), None).await
     }
 
-    async fn send_issue(
+    /// Sends an item as a message of its own. The caller must have the turn.
+    pub(super) async fn send_single(
         &self,
-        mut ticket: Ticket<'_>,
-        asset: &str,
-        to: Account,
-        amount: u64,
+        ticket: &Ticket<'_>,
+        item: &Item,
+        number: u64,
     ) -> Result<Code, MemberError> {
-        let prefix = format!("{ISSUE}{asset}/");
-        let _turn = ticket.turn(&prefix).await?;
-        let number = self.0.replica.read(|state| asset::next_issue(state, asset))?;
-        let issue = Issue {
-            asset: asset.to_owned(),
-            number,
-            account: to.to_bytes(),
-            amount,
+        let Some((module, data)) = item.to_message(number, |purpose, body| self.sign_body(purpose, body))
+        else {
+            return Ok(Code::Bad);
         };
-        let message = message(Kind::Issue(issue));
+        let Some(issue) = item.issue() else {
+            return self.send_signed(ticket, number, module, data).await;
+        };
         // Under any rules, a rejection may leave the number unused, and an orderer can then execute another copy.
-        if let Some(code) = self
-            .reject_unsent(asset::NAME, message.encode_to_vec(), true)
-            .await?
-        {
+        if let Some(code) = self.reject_unsent(module, &data, true).await? {
             return Ok(code);
         }
-        let key = format!("{prefix}{number}");
-        let submitted = ticket.submit(&key, asset::NAME, &message)?;
-        match self.wait_for_order(&key, submitted).await? {
-            OrderResult::Final(code) => Ok(code),
-            // No harmless message consumes an issue number.
-            OrderResult::Replayable(code) => Err(replayable(code)),
-        }
+        let key = format!("{ISSUE}{}/{number}", issue.asset);
+        let submitted = ticket.submit(&key, module, &data)?;
+        // No harmless message consumes an issue number.
+        self.wait_for_order(&key, submitted).await?.final_code()
     }
 
-    async fn send_signed<B: prost::Message, M: prost::Message>(
+    pub(super) async fn void_before_order(&self) -> Result<(), MemberError> {
+        self.void_replayable().await.map_err(|_| not_voided())
+    }
+
+    async fn send_signed(
         &self,
-        mut ticket: Ticket<'_>,
-        purpose: Purpose,
-        body: impl FnOnce(u64) -> B,
-        message: impl FnOnce(Order) -> M,
+        ticket: &Ticket<'_>,
+        number: u64,
+        module: &str,
+        data: Bytes,
     ) -> Result<Code, MemberError> {
-        let _turn = ticket.turn(ORDER).await?;
-        let not_voided = || MemberError::Behind("it was rejected, and is not voided yet".to_owned());
-        self.void_replayable().await.map_err(|_| not_voided())?;
-        let number = self.next_order()?;
-        let module = purpose.module;
-        let message = message(self.sign_order(purpose, &body(number)));
         let is_exposed = !self.rejections_are_final(module);
-        if let Some(code) = self
-            .reject_unsent(module, message.encode_to_vec(), is_exposed)
-            .await?
-        {
+        if let Some(code) = self.reject_unsent(module, &data, is_exposed).await? {
             return Ok(code);
         }
         // An identical order with the number of a rejected one would count as its replay, and decide its key.
@@ -186,7 +161,7 @@ impl Member {
             self.set_exposed(Some(number)).await?;
         }
         let key = format!("{ORDER}{number}");
-        let submitted = ticket.submit(&key, module, &message)?;
+        let submitted = ticket.submit(&key, module, &data)?;
         match self.wait_for_order(&key, submitted).await? {
             OrderResult::Replayable(code) if !self.void(number).await? => Err(replayable(code)),
             OrderResult::Replayable(code) | OrderResult::Final(code) => Ok(code),
@@ -198,7 +173,7 @@ impl Member {
     async fn reject_unsent(
         &self,
         module: &str,
-        data: Vec<u8>,
+        data: &Bytes,
         is_exposed: bool,
     ) -> Result<Option<Code>, StoreError> {
         // An order that the orderers reject cannot be cancelled, and would block the account.
@@ -208,7 +183,7 @@ impl Member {
         if !is_exposed {
             return Ok(None);
         }
-        self.foresee_rejection(module, data.into()).await
+        self.foresee_rejection(module, data.clone()).await
     }
 
     pub(super) fn next_order(&self) -> Result<u64, StoreError> {
@@ -218,7 +193,10 @@ impl Member {
     }
 
     pub(super) fn sign_order(&self, purpose: Purpose, body: &impl prost::Message) -> Order {
-        let body = bytes::Bytes::from(body.encode_to_vec());
+        self.sign_body(purpose, body.encode_to_vec().into())
+    }
+
+    fn sign_body(&self, purpose: Purpose, body: Bytes) -> Order {
         Order {
             account: self.account().to_bytes(),
             signature: self.0.key.sign(purpose, self.0.replica.channel(), &body),
@@ -240,6 +218,6 @@ impl Member {
     }
 }
 
-fn message(kind: Kind) -> AssetMessage {
-    AssetMessage { kind: Some(kind) }
+fn not_voided() -> MemberError {
+    MemberError::Behind("it was rejected, and is not voided yet".to_owned())
 }

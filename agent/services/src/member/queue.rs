@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{MutexGuard, oneshot};
 
+use super::messages::Encoded;
 use super::{Member, MemberError, OpenOrder};
-use state::operations::{Key, Pending};
-use state::submit::End;
+use state::operations::Key;
+use state::submit::{End, PendingBatch};
+use state::wire::asset::Item;
 
 /// The orders whose calls are running, oldest first.
 #[derive(Default)]
@@ -19,10 +22,24 @@ pub(super) struct Queue {
 pub(super) struct Entry {
     order: OpenOrder,
     pub(super) key: Option<Key>,
+    /// `None` if the order cannot be part of a batch.
+    item: Option<Item>,
     /// The submitter's key, once the submitter has the order.
     submission: Option<String>,
-    /// Dropping this cancels the order.
-    _keep: oneshot::Sender<()>,
+    /// Dropping this unused cancels the order.
+    handover: Option<oneshot::Sender<Handover>>,
+}
+
+/// What the holder of the turn has done with a waiting item.
+pub(super) enum Handover {
+    /// The submitter has the batch, under this key.
+    InBatch(String, PendingBatch),
+    Ended(End),
+}
+
+pub(super) enum Turn<'a> {
+    Own(MutexGuard<'a, ()>),
+    HandedOver(Handover),
 }
 
 /// The result of withdrawing an order from the queue.
@@ -32,15 +49,33 @@ pub(super) enum Withdrawal {
     Submitted(String),
 }
 
-impl Queue {
-    pub(super) fn waiting(&self, waits_for: String, among: Pending) -> impl Iterator<Item = OpenOrder> {
-        let waiting = self.entries.values().filter(move |entry| {
-            entry.submission.is_none() && among.includes(entry.key.as_ref().is_some_and(Key::is_chosen))
+impl Entry {
+    pub(super) fn hand_over(&mut self, handover: Handover) {
+        self.submission = Some(match &handover {
+            Handover::InBatch(submission, _) => submission.clone(),
+            Handover::Ended(_) => String::new(),
         });
+        if let Some(sender) = self.handover.take() {
+            let _ = sender.send(handover); // the caller may be leaving
+        }
+    }
+}
+
+impl Queue {
+    pub(super) fn waiting(&self, waits_for: String) -> impl Iterator<Item = OpenOrder> {
+        let waiting = self.entries.values().filter(|entry| entry.submission.is_none());
         waiting.map(move |entry| OpenOrder {
             waits_for: waits_for.clone(),
             ..entry.order.clone()
         })
+    }
+
+    pub(super) fn waiting_items(&mut self) -> impl Iterator<Item = (&mut Entry, Item)> {
+        let waiting = self
+            .entries
+            .values_mut()
+            .filter(|entry| entry.submission.is_none());
+        waiting.filter_map(|entry| entry.item.clone().map(|item| (entry, item)))
     }
 
     /// Finds an order by its id or, if given, by the name of its key.
@@ -63,13 +98,13 @@ impl Queue {
 pub(super) struct Ticket<'a> {
     member: &'a Member,
     number: u64,
-    cancelled: oneshot::Receiver<()>,
+    handover: oneshot::Receiver<Handover>,
 }
 
 impl<'a> Ticket<'a> {
-    /// `queue` is the locked queue of `member`.
-    pub(super) fn new(member: &'a Member, queue: &mut Queue, order: OpenOrder, key: Option<Key>) -> Self {
-        let (keep, cancelled) = oneshot::channel();
+    pub(super) fn new(member: &'a Member, order: OpenOrder, key: Option<Key>, item: Option<Item>) -> Self {
+        let (sender, handover) = oneshot::channel();
+        let mut queue = member.0.queue.lock();
         let number = queue.next;
         queue.next += 1;
         let order = OpenOrder {
@@ -79,31 +114,36 @@ impl<'a> Ticket<'a> {
         let entry = Entry {
             order,
             key,
+            item,
             submission: None,
-            _keep: keep,
+            handover: Some(sender),
         };
         queue.entries.insert(number, entry);
         Self {
             member,
             number,
-            cancelled,
+            handover,
         }
     }
 
-    /// Waits for all earlier orders whose keys start with `prefix`, even those whose callers are gone, because two
-    /// orders with the same number would collide.
-    pub(super) async fn turn(&mut self, prefix: &str) -> Result<MutexGuard<'a, ()>, MemberError> {
+    /// Waits for the turn, unless its holder takes this order along. After an error, the order is never sent.
+    pub(super) async fn turn(&mut self) -> Result<Turn<'a>, MemberError> {
         let member = self.member;
-        let waiting = async {
-            let turn = member.turn().await?;
-            member.wait_for_earlier(prefix).await?;
-            member.wait_for_numbers().await?;
-            Ok(turn)
+        let error = tokio::select! {
+            biased;
+            handover = &mut self.handover => return handover.map(Turn::HandedOver).map_err(|_| cancelled()),
+            turn = member.turn() => match turn {
+                Ok(turn) if self.handover.is_empty() => return Ok(Turn::Own(turn)),
+                turn => turn.err(),
+            },
         };
-        tokio::select! {
-            turn = waiting => turn,
-            _ = &mut self.cancelled => Err(cancelled()),
+        // Handovers happen under this lock, so none can follow the error.
+        let mut queue = member.0.queue.lock();
+        if let Ok(handover) = self.handover.try_recv() {
+            return Ok(Turn::HandedOver(handover));
         }
+        queue.entries.remove(&self.number);
+        Err(error.unwrap_or_else(cancelled))
     }
 
     /// Moves the order to the submitter, so that it is listed without a gap.
@@ -111,14 +151,14 @@ impl<'a> Ticket<'a> {
         &self,
         submission: &str,
         module: &str,
-        message: &impl prost::Message,
+        data: &Bytes,
     ) -> Result<BoxFuture<'a, End>, MemberError> {
         let member = self.member;
         let mut queue = member.0.queue.lock();
         let entry = queue.entries.get_mut(&self.number).ok_or_else(cancelled)?;
         entry.submission = Some(submission.to_owned());
         let submitter = &member.0.submitter;
-        Ok(submitter.submit_order(submission, module, message, entry.key.clone()))
+        Ok(submitter.submit_order(submission, module, &Encoded(data), entry.key.clone()))
     }
 }
 

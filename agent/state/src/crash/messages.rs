@@ -16,7 +16,6 @@ use super::disk::Disk;
 use super::{cuts, open};
 use crate::fold::{Code, Source as _};
 use crate::modules::{Rules, clock, setup};
-use crate::operations::Pending;
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::submit::Submitter;
@@ -76,7 +75,7 @@ impl Agent {
     }
 
     async fn wait_until_all_are_in_a_block(&self) {
-        while !self.submitter.open(Pending::All).is_empty() {
+        while !self.submitter.open().is_empty() {
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -7,6 +7,7 @@
 //! This module does not access a clock, a disk or the network. The caller provides the state as a [`Source`] and stores
 //! the result in one atomic write. Source: `docs/spec/services.md` §1 and §7.
 
+mod batch;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::account::{ChannelTag, Claim};
 use crate::interface::state::{MessageEffects, due_until, module_of, read_due, scan};
+use crate::modules::batch::order_in as batch_in;
 use crate::modules::{Clock, Rules, RulesVersion, asset, clock, rejections, setup};
 use crate::wire::clock::Digest;
 use crate::wire::setup::Setup;
@@ -89,6 +91,9 @@ struct Run<'a> {
     folded: Folded,
 }
 
+/// Gets each message with its result, and the block's writes so far.
+type Observer<'a> = dyn FnMut(&Message, Code, &Writes) + 'a;
+
 /// The modules of a setup, by name.
 type Modules = BTreeMap<&'static str, Arc<dyn Module>>;
 
@@ -143,13 +148,13 @@ impl Fold {
         self.fold_observed(source, block, config, &mut |_, _, _| {})
     }
 
-    /// Like [`fold`](Self::fold). Calls `observe` after each message, with its result and the block's writes so far.
+    /// Like [`fold`](Self::fold). Calls `observe` after each message, and after each item of a batch.
     pub(crate) fn fold_observed(
         &self,
         source: &dyn Source,
         block: &BlockIn,
         config: &Bundle,
-        observe: &mut dyn FnMut(&Message, Code, &Writes),
+        observe: &mut Observer<'_>,
     ) -> Result<Folded, FoldError> {
         let mut run = Run {
             source,
@@ -178,9 +183,11 @@ impl Fold {
                 (_, channel) if channel == Some(self.channel) => {}
                 _ => message.forget_organisation(),
             }
-            let code = match modules.get(message.module.as_str()) {
-                Some(module) => run.apply(&**module, *tx_index, message, &ctx)?,
-                None => Code::Unknown,
+            let batch = batch_in(&message.module, &message.data).filter(|_| ctx.rules >= RulesVersion::V4);
+            let code = match (batch, modules.get(message.module.as_str())) {
+                (Some(batch), _) => run.apply_batch(&modules, (*tx_index, message), &batch, &ctx, observe)?,
+                (None, Some(module)) => run.apply(&**module, *tx_index, message, &ctx)?,
+                (None, None) => Code::Unknown,
             };
             run.folded.codes.push((*tx_index, code));
             if code != Code::Ok && ctx.rules >= RulesVersion::V3 {

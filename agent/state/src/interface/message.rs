@@ -12,7 +12,7 @@ use sdk::SignError;
 use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 
 use super::RulesVersion;
-use crate::account::ChannelTag;
+use crate::account::{Account, ChannelTag};
 
 /// The data of a message that specifies its channel. Fabric peers parse the data as a transaction. A transaction has no
 /// field with this number, so the peers' event streams keep working.
@@ -70,6 +70,8 @@ pub struct Message {
     header: SignatureHeader,
     /// Whether the account signatures in the message have already been verified.
     pub(crate) is_checked: bool,
+    /// The account and the key, if this message stands for an item of a batch.
+    pub(crate) item: Option<(Account, Bytes)>,
     /// Computed on first use.
     organisation: OnceCell<Option<String>>,
 }
@@ -103,6 +105,7 @@ impl Message {
             payload: opened.payload,
             signature: opened.signature,
             is_checked: false,
+            item: None,
             organisation: OnceCell::new(),
         })
     }

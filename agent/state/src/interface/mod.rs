@@ -38,4 +38,6 @@ pub enum RulesVersion {
     /// are delayed. Records that cost nothing to create are limited. For metered services, sessions can be sampled, a
     /// bond exceeds its claim, and an unanswered challenge forfeits the bond.
     V3 = 3,
+    /// A batch carries many orders of one account, each with its own key and result.
+    V4 = 4,
 }

@@ -20,7 +20,7 @@ use protos::TxId;
 
 use super::quota::Quota;
 use super::sums::{each_record, last_part};
-use super::{OrgPrincipal, RulesVersion, custody, rejections, resolution, setup};
+use super::{OrgPrincipal, RulesVersion, batch, custody, rejections, resolution, setup};
 use crate::account::{Account, ChannelTag, Claim, Purpose};
 use crate::interface::{BlockCtx, Code, Message, Module, Source, SourceError, StateTx, key, record_key};
 use crate::wire::asset::asset_message::Kind;
@@ -75,7 +75,10 @@ impl Module for Assets {
         let (purpose, order) = match read(message, RulesVersion::V1) {
             Some(Kind::Transfer(order)) => (TRANSFER, order),
             Some(Kind::Redeem(order)) => (REDEEM, order),
-            Some(Kind::Issue(_)) | None => return Vec::new(),
+            Some(Kind::Issue(_)) | None => match batch::order_in(NAME, &message.data) {
+                Some(order) => (batch::BATCH, order),
+                None => return Vec::new(),
+            },
         };
         let account = Account::from_bytes(&order.account).ok();
         let claim =
@@ -222,6 +225,13 @@ pub(super) fn known<'a>(block: &'a BlockCtx<'_>, name: &str) -> Result<&'a Asset
     assets.find(|asset| asset.name == name).ok_or(Code::Unknown)
 }
 
+/// Whether the setup names this organisation as the issuer of an asset, with any role.
+pub(crate) fn is_issuer(setup: &Setup, name: &str, organisation: &str) -> bool {
+    let found = setup.assets.iter().find(|asset| asset.name == name);
+    matches!(found.and_then(|asset| asset.source.as_ref()), Some(Backing::Issuer(issuer))
+        if OrgPrincipal::of(&issuer.organisation, RulesVersion::of(setup)).organisation == organisation)
+}
+
 /// Returns the minimum amount that can be redeemed. A minimum exists because each payment has a cost.
 pub fn smallest_redemption(setup: &Setup, asset: &str) -> u64 {
     let mut named = setup.modules.iter().filter_map(setup::smallest_redemption_in);
@@ -251,7 +261,7 @@ pub fn count_order(state: &mut StateTx<'_>, account: Account, number: u64) -> Re
     Ok(())
 }
 
-pub(super) fn set_next_order(state: &mut StateTx<'_>, account: Account, next: u64) {
+pub(crate) fn set_next_order(state: &mut StateTx<'_>, account: Account, next: u64) {
     let key = balance_key(account, NEXT);
     state.within(NAME, |state| state.write(&key, &next));
 }

@@ -121,7 +121,7 @@ fn wake(state: &mut StateTx<'_>, wake: Wake, message: &Message, block: &BlockCtx
 pub fn wake_max(rules: RulesVersion) -> Duration {
     match rules {
         RulesVersion::V1 => WAKE_MAX,
-        RulesVersion::V2 | RulesVersion::V3 => WAKE_MAX_V2,
+        RulesVersion::V2 | RulesVersion::V3 | RulesVersion::V4 => WAKE_MAX_V2,
     }
 }
 

@@ -12,6 +12,7 @@
 //! | [`custody`] | shared rule: a setup must not strand funds |
 //! | [`escrow`] | shared rule: constraints on contracts that hold funds on other chains |
 //! | [`voter_delay`] | the delay of a change to an escrow's voters |
+//! | [`batch`] | many orders of one account in one message |
 //! | `rejections` | ensures that a rejected order is never executed later |
 //! | `quota` | limits on records that cost nothing to create |
 //! | [`principal`] | which identities act for an organisation |
@@ -19,6 +20,7 @@
 //! | [`version`] | helper: the overall rules version |
 
 pub mod asset;
+pub mod batch;
 pub mod clock;
 pub mod custody;
 pub mod escrow;

@@ -20,9 +20,9 @@ const SKIPPED_MAX: u64 = 1 << 32;
 
 /// The first field of every built-in order body.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Numbered {
+pub(super) struct Numbered {
     #[prost(uint64, tag = "1")]
-    number: u64,
+    pub(super) number: u64,
 }
 
 /// Ensures that a rejected message is never executed later. `state` belongs to the `asset` module.
@@ -51,7 +51,7 @@ pub(crate) fn order_in(module: &str, data: &Bytes, rules: RulesVersion) -> Optio
     }
 }
 
-fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &BlockCtx<'_>) {
+pub(super) fn void_order(state: &mut StateTx<'_>, purpose: Purpose, order: &Order, block: &BlockCtx<'_>) {
     let body = <Numbered as prost::Message>::decode(order.body.clone());
     let (Ok(account), Ok(body)) = (Account::from_bytes(&order.account), body) else {
         return;

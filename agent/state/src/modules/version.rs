@@ -16,7 +16,7 @@ pub use crate::interface::RulesVersion;
 pub const ALL_MODULES: &str = "all modules";
 
 /// Weaknesses of older rules, each with the version that fixes it.
-const CLOSED: [(RulesVersion, &str); 12] = [
+const CLOSED: [(RulesVersion, &str); 13] = [
     (
         RulesVersion::V2,
         "agents with different payment channel apps compute different balances, and setup fields that an \
@@ -72,11 +72,16 @@ const CLOSED: [(RulesVersion, &str); 12] = [
         "a supplier of a metered service can claim requests that it never received, ignore the challenge and \
          keep its bond",
     ),
+    (
+        RulesVersion::V4,
+        "an account makes only one transfer per block, and a restored agent cannot learn the keys of its later \
+         orders from the blocks",
+    ),
 ];
 
 impl RulesVersion {
     /// The latest version that this program supports.
-    pub const NEWEST: Self = Self::V3;
+    pub const NEWEST: Self = Self::V4;
 
     /// Returns the version that a setup selects. An unsupported version maps to the latest one, but no block is applied
     /// under it.
@@ -84,7 +89,8 @@ impl RulesVersion {
         match setup::version_of(setup, ALL_MODULES) {
             None | Some(0 | 1) => Self::V1,
             Some(2) => Self::V2,
-            Some(_) => Self::V3,
+            Some(3) => Self::V3,
+            Some(_) => Self::V4,
         }
     }
 

@@ -11,6 +11,8 @@
 //! | `key/slot/{slot}` | the name of the undecided operation that its owner stores under this slot |
 //! | `key/age/{number}{name}` | empty; orders the ended operations, so that the oldest can be deleted |
 //! | `key/next` | the next such number |
+//! | `key/stream/age/...`, `key/stream/next` | the same for streamed payments, which would soon displace all other keys |
+//! | `key/lost/{id}` | empty; evidence of an operation whose key was lost with a later copy of the records |
 
 mod record;
 #[cfg(test)]
@@ -28,6 +30,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::fold::state::after_prefix;
 use crate::fold::{Code, Writes, key};
 use crate::receipt::Receipt;
 use crate::store::{Store, StoreError};
@@ -40,6 +43,9 @@ const NAMES: &[u8] = b"key/name/";
 const SLOTS: &[u8] = b"key/slot/";
 const AGES: &[u8] = b"key/age/";
 const NEXT: &[u8] = b"key/next";
+/// [`AGES`] and [`NEXT`] of each queue of ended operations. The second is for streamed payments.
+const QUEUES: [(&[u8], &[u8]); 2] = [(AGES, NEXT), (b"key/stream/age/", b"key/stream/next")];
+const LOST: &[u8] = b"key/lost/";
 /// Maximum length of a key. Notes and references have the same limit.
 const NAME_BYTES_MAX: usize = 64;
 /// Number of ended operations whose keys are kept, as for received payments.
@@ -58,10 +64,8 @@ pub enum Outcome {
     Failed { code: Option<Code>, reason: String },
     /// The money may have moved, or may still move.
     Undecided(String),
-    /// The operation has ended, but the records that would show whether the money moved are lost.
+    /// The records that would show whether the money moved are lost.
     Lost,
-    /// Nothing was sent, because an identical operation was in flight. That operation may move the money.
-    Duplicate(String),
 }
 
 impl Outcome {
@@ -88,6 +92,11 @@ impl Outcome {
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
+    #[error(
+        "the key is missing, so nothing was moved; set the field key to your own unique name for this operation, \
+         such as \"order-17\", and use the same key when you repeat the call"
+    )]
+    Missing,
     #[error("invalid key of {0} bytes: a key must have 1 to {NAME_BYTES_MAX} bytes")]
     Length(usize),
     #[error(
@@ -96,19 +105,6 @@ pub enum KeyError {
     OtherArguments(String),
     #[error(transparent)]
     Store(#[from] StoreError),
-}
-
-/// The pending operations among which a duplicate is searched.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pending {
-    All,
-    WithoutChosenKey,
-}
-
-impl Pending {
-    pub fn includes(self, has_chosen_key: bool) -> bool {
-        self == Self::All || !has_chosen_key
-    }
 }
 
 /// The result of claiming a key.
@@ -130,7 +126,7 @@ struct Shared {
     store: Store,
     /// The keys for which a [`Key`] exists.
     running: Mutex<BTreeMap<String, Running>>,
-    next_age: AtomicU64,
+    next_ages: [AtomicU64; 2],
     kept: u64,
 }
 
@@ -150,8 +146,8 @@ pub struct Key(Arc<Reservation>);
 struct Reservation {
     keys: Keys,
     name: String,
-    is_chosen: AtomicBool,
     paid: Mutex<Option<Paid>>,
+    is_streamed: AtomicBool,
     running: Running,
     _release: watch::Sender<()>,
 }
@@ -167,6 +163,12 @@ pub fn random_key() -> String {
     hex::encode(rand::random::<[u8; 16]>())
 }
 
+/// Stores evidence of an operation that a lost copy of the records has run under an unknown key. An unused key whose
+/// operation matches the evidence must end as [`Outcome::Lost`], because it may be that key.
+pub fn note_lost(id: &[u8], writes: &mut Writes) {
+    writes.insert(key(&[LOST, id]), Some(Vec::new()));
+}
+
 fn in_flight() -> Outcome {
     Outcome::Undecided("the operation is still in flight".to_owned())
 }
@@ -177,8 +179,9 @@ impl Keys {
     }
 
     fn keeping(store: Store, kept: u64) -> Result<Self, StoreError> {
+        let [single, streamed] = QUEUES.map(|(_, next)| store.read(next).map(Option::unwrap_or_default));
         Ok(Self(Arc::new(Shared {
-            next_age: AtomicU64::new(store.read(NEXT)?.unwrap_or(0)),
+            next_ages: [single?, streamed?].map(AtomicU64::new),
             running: Mutex::default(),
             store,
             kept,
@@ -187,19 +190,9 @@ impl Keys {
 
     /// Reserves an unused key. Otherwise waits for the operation that has the key, and returns its outcome.
     pub async fn claim(&self, name: &str, arguments: &[u8]) -> Result<Claim, KeyError> {
-        self.claim_with(name, arguments, false).await
-    }
-
-    /// Like [`claim`](Self::claim). With `allows_duplicate`, a key that was refused as a duplicate counts as unused.
-    pub async fn claim_with(
-        &self,
-        name: &str,
-        arguments: &[u8],
-        allows_duplicate: bool,
-    ) -> Result<Claim, KeyError> {
         let arguments = Bytes::copy_from_slice(&Sha256::digest(arguments));
         loop {
-            let mut released = match self.try_claim(name, &arguments, allows_duplicate)? {
+            let mut released = match self.try_claim(name, &arguments)? {
                 Ok(claim) => return Ok(claim),
                 Err(released) => released,
             };
@@ -211,7 +204,7 @@ impl Keys {
 
     /// Makes an unused key fail, in case its call is still in transit. Returns whether the key's operation has failed.
     pub async fn cancel_unused(&self, name: &str) -> Result<bool, KeyError> {
-        if let Ok(Claim::New(key)) = self.try_claim(name, &Bytes::new(), false)? {
+        if let Ok(Claim::New(key)) = self.try_claim(name, &Bytes::new())? {
             key.finish(&Outcome::cancelled()).await?;
         }
         Ok(self
@@ -227,6 +220,21 @@ impl Keys {
     /// Returns the slot of a running operation that has been stored.
     pub fn slot(&self, name: &str) -> Option<Vec<u8>> {
         self.0.running.lock().get(name)?.slot.get().cloned()
+    }
+
+    /// Whether [`note_lost`] has stored evidence under an ID with this prefix.
+    pub fn has_lost(&self, prefix: &[u8]) -> Result<bool, StoreError> {
+        let first = key(&[LOST, prefix]);
+        Ok(!self.0.store.scan(&first, &after_prefix(&first), 1)?.is_empty())
+    }
+
+    /// Deletes all such evidence, once the operator has reconciled the application's records.
+    pub async fn forget_lost(&self) -> Result<(), StoreError> {
+        let records = self.0.store.scan_prefix(LOST)?.into_iter();
+        self.0
+            .store
+            .write(records.map(|(id, _)| (id, None)).collect())
+            .await
     }
 
     /// Returns the keys that a previous run bound to slots with this prefix, by slot.
@@ -249,7 +257,6 @@ impl Keys {
         let name = String::from_utf8_lossy(name);
         let record = self.read(&name)?.unwrap_or_default();
         let key = self.reserve(&mut self.0.running.lock(), &name, record.arguments);
-        key.set_chosen(record.is_chosen);
         *key.0.paid.lock() = record.paid;
         key.0.running.slot.get_or_init(|| slot.to_vec());
         Ok(key)
@@ -260,10 +267,11 @@ impl Keys {
         &self,
         name: &str,
         arguments: &Bytes,
-        allows_duplicate: bool,
     ) -> Result<Result<Claim, watch::Receiver<()>>, KeyError> {
-        if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
-            return Err(KeyError::Length(name.len()));
+        match name.len() {
+            0 => return Err(KeyError::Missing),
+            1..=NAME_BYTES_MAX => {}
+            length => return Err(KeyError::Length(length)),
         }
         let check = |first: &Bytes| {
             if first.is_empty() || arguments.is_empty() || first == arguments {
@@ -285,9 +293,7 @@ impl Keys {
                 *key.0.paid.lock() = record.paid;
                 return Ok(Ok(Claim::Replayable(key, order)));
             }
-            if !(record.is_duplicate && allows_duplicate) {
-                return Ok(Ok(self.repeat(name, record)?));
-            }
+            return Ok(Ok(self.repeat(name, record)?));
         }
         let key = self.reserve(&mut running, name, arguments.clone());
         Ok(Ok(Claim::New(key)))
@@ -313,8 +319,8 @@ impl Keys {
         Key(Arc::new(Reservation {
             keys: self.clone(),
             name: name.to_owned(),
-            is_chosen: AtomicBool::new(false),
             paid: Mutex::default(),
+            is_streamed: AtomicBool::new(false),
             running,
             _release: release,
         }))
@@ -325,21 +331,33 @@ impl Keys {
     }
 
     /// Adds a key to the ended ones, and deletes the oldest.
-    fn retire(&self, name: &str, writes: &mut Writes) {
-        let age = self.0.next_age.fetch_add(1, Ordering::Relaxed);
-        let first_kept = key(&[AGES, &(age + 1).saturating_sub(self.0.kept).to_be_bytes()]);
-        // After a read error, the next decision deletes these keys.
-        let oldest = self.0.store.scan(AGES, &first_kept, DELETED_MAX);
-        for (old, _) in oldest.unwrap_or_default() {
+    fn retire(&self, ended: &Key, writes: &mut Writes) {
+        let queue = usize::from(ended.0.is_streamed.load(Ordering::Relaxed));
+        let (ages, next) = QUEUES[queue];
+        let age = self.0.next_ages[queue].fetch_add(1, Ordering::Relaxed);
+        let is_first = writes
+            .insert(next.to_vec(), Some((age + 1).encode_to_vec()))
+            .is_none();
+        writes.insert(
+            key(&[ages, &age.to_be_bytes(), ended.name().as_bytes()]),
+            Some(Vec::new()),
+        );
+        let Some(displaced) = age.checked_sub(self.0.kept) else {
+            return;
+        };
+        // Each key deletes the one that it displaces. The first key of a write also deletes those that a read error has left.
+        let from = if is_first { 0 } else { displaced };
+        let [from, first_kept] = [from, displaced + 1].map(|age| key(&[ages, &age.to_be_bytes()]));
+        for (old, _) in self
+            .0
+            .store
+            .scan(&from, &first_kept, DELETED_MAX)
+            .unwrap_or_default()
+        {
             let old_name = old.get(first_kept.len()..).unwrap_or_default();
             writes.insert(key(&[NAMES, old_name]), None);
             writes.insert(old, None);
         }
-        writes.insert(
-            key(&[AGES, &age.to_be_bytes(), name.as_bytes()]),
-            Some(Vec::new()),
-        );
-        writes.insert(NEXT.to_vec(), Some((age + 1).encode_to_vec()));
     }
 }
 
@@ -348,19 +366,19 @@ impl Key {
         &self.0.name
     }
 
-    /// Whether the caller has declared that this key distinguishes its operation, unlike a [`random_key`].
-    pub fn is_chosen(&self) -> bool {
-        self.0.is_chosen.load(Ordering::Relaxed)
-    }
-
-    /// Call this before the operation is queued.
-    pub fn set_chosen(&self, is_chosen: bool) {
-        self.0.is_chosen.store(is_chosen, Ordering::Relaxed);
+    /// Returns the hash of the arguments.
+    pub fn arguments(&self) -> &[u8] {
+        &self.0.running.arguments
     }
 
     /// Call this before the operation is queued.
     pub fn set_paid(&self, paid: Paid) {
         *self.0.paid.lock() = Some(paid);
+    }
+
+    /// Counts the key among those of streamed payments. Call this before the operation is queued.
+    pub fn set_streamed(&self) {
+        self.0.is_streamed.store(true, Ordering::Relaxed);
     }
 
     /// Marks the key as used. `writes` must also store the operation, which `slot` identifies after a restart.
@@ -375,7 +393,7 @@ impl Key {
         if let Some(slot) = self.0.running.slot.get() {
             writes.insert(key(&[SLOTS, slot]), None);
         }
-        self.0.keys.retire(self.name(), writes);
+        self.0.keys.retire(self, writes);
         self.record(outcome, writes);
     }
 
@@ -411,7 +429,7 @@ impl Key {
         }
         let mut writes = Writes::new();
         if stored.is_none() {
-            self.0.keys.retire(self.name(), &mut writes);
+            self.0.keys.retire(self, &mut writes);
         }
         self.record(outcome, &mut writes);
         // The key stays reserved until the write ends, even if the caller stops waiting.
@@ -423,7 +441,6 @@ impl Key {
 
     fn record(&self, outcome: &Outcome, writes: &mut Writes) {
         let mut record = Record::new(self.0.running.arguments.clone(), outcome);
-        record.is_chosen = self.is_chosen();
         if matches!(outcome, Outcome::Done(_) | Outcome::Undecided(_)) {
             record.paid.clone_from(&self.0.paid.lock());
         }

@@ -9,10 +9,8 @@ use crate::receipt::Receipt;
 
 /// Longer reasons are truncated, because they can quote the caller's input.
 const REASON_BYTES_MAX: usize = 300;
-/// Replaces the first refusal's text, which is outdated once the identical operation has ended.
-const DUPLICATE: &str = "nothing was sent with this key, because an identical operation was pending. Next: check the \
-     statement or the balance for that operation, or pass --again to move the funds a second time";
 
+/// Tags 7 and 9 occur in stored records, and must not be reused.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Record {
     /// SHA-256 of the arguments. Empty if the key was cancelled before its call arrived.
@@ -29,14 +27,9 @@ pub(super) struct Record {
     tx_id: Bytes,
     #[prost(uint64, tag = "6")]
     block: u64,
-    #[prost(bool, tag = "7")]
-    pub(super) is_duplicate: bool,
     /// The submitter's description of an order whose rejection was not final.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(super) replayable: Option<Bytes>,
-    /// In a record without this field, a generated key looks like a chosen one.
-    #[prost(bool, tag = "9")]
-    pub(super) is_chosen: bool,
     /// Absent once the operation has failed. Other stored records can lack it too.
     #[prost(message, optional, tag = "10")]
     pub(super) paid: Option<Paid>,
@@ -60,7 +53,6 @@ impl Record {
             Outcome::Done(receipt) => (Some(true), None, "", *receipt),
             Outcome::Failed { code, reason } => (Some(false), *code, reason.as_str(), None),
             Outcome::Undecided(reason) => (None, None, reason.as_str(), None),
-            Outcome::Duplicate(_) => (None, None, DUPLICATE, None),
             Outcome::Lost => (None, None, "", None),
         };
         Self {
@@ -72,9 +64,7 @@ impl Record {
                 Bytes::copy_from_slice(receipt.tx_id.as_bytes())
             }),
             block: receipt.map_or(0, |receipt| receipt.block),
-            is_duplicate: matches!(outcome, Outcome::Duplicate(_)),
             replayable: None,
-            is_chosen: false,
             paid: None,
         }
     }
@@ -93,7 +83,6 @@ impl Record {
                     .and_then(|code| Code::from_number(code.try_into().ok()?)),
                 reason: self.reason,
             },
-            None if self.is_duplicate => Outcome::Duplicate(self.reason),
             None => Outcome::Lost,
         }
     }

@@ -102,10 +102,36 @@ async fn oldest_ended_keys_are_deleted_and_undecided_ones_kept() {
 }
 
 #[tokio::test]
+async fn batches_of_streamed_keys_displace_only_as_many_streamed_keys() {
+    const BATCH: usize = 3 * DELETED_MAX;
+    let store = open(&Disk::default());
+    let keys = Keys::keeping(store.clone(), BATCH as u64).unwrap();
+    new(&keys, "rent")
+        .await
+        .finish(&Outcome::Done(None))
+        .await
+        .unwrap();
+    for batch in 0..3 {
+        let mut writes = Writes::new();
+        for number in 0..BATCH {
+            let key = new(&keys, &format!("{batch}/{number}")).await;
+            key.set_streamed();
+            key.decide(&Outcome::Done(None), &mut writes);
+        }
+        store.write(writes).await.unwrap();
+    }
+    assert_eq!(store.scan_prefix(NAMES).unwrap().len(), BATCH + 1);
+    assert_eq!(repeated(&keys, "rent").await, Outcome::Done(None));
+}
+
+#[tokio::test]
 async fn empty_and_overlong_keys_are_refused() {
     let keys = Keys::open(open(&Disk::default())).unwrap();
     for name in [String::new(), "k".repeat(NAME_BYTES_MAX + 1)] {
-        assert!(matches!(keys.claim(&name, RENT).await, Err(KeyError::Length(_))));
+        assert!(matches!(
+            keys.claim(&name, RENT).await,
+            Err(KeyError::Missing | KeyError::Length(65))
+        ));
     }
 }
 
@@ -124,16 +150,13 @@ async fn operation_removed_without_a_result_is_reported_as_lost() {
 }
 
 #[tokio::test]
-async fn duplicate_stays_refused_until_the_caller_allows_it() {
-    let keys = Keys::open(open(&Disk::default())).unwrap();
-    let refusal = Outcome::Duplicate(String::new());
-    new(&keys, "may").await.finish(&refusal).await.unwrap();
-    assert!(matches!(repeated(&keys, "may").await, Outcome::Duplicate(_)));
-    let Claim::New(key) = keys.claim_with("may", RENT, true).await.unwrap() else {
-        panic!("the key is still refused");
-    };
-    key.finish(&Outcome::Done(None)).await.unwrap();
-    drop(key);
-    let again = keys.claim_with("may", RENT, true).await.unwrap();
-    assert!(matches!(again, Claim::Repeated(Outcome::Done(None))));
+async fn key_that_ended_as_unknown_stays_unknown_after_reconciling() {
+    let store = open(&Disk::default());
+    let keys = Keys::open(store.clone()).unwrap();
+    write(&store, |writes| note_lost(b"order/7", writes)).await;
+    assert!(keys.has_lost(b"order/").unwrap());
+    new(&keys, "may").await.finish(&Outcome::Lost).await.unwrap();
+    keys.forget_lost().await.unwrap();
+    assert!(!keys.has_lost(b"").unwrap());
+    assert_eq!(repeated(&keys, "may").await, Outcome::Lost);
 }

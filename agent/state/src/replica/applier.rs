@@ -16,6 +16,7 @@
 //! | `o{tx id}` | [`Outcome`] of a message sent by this agent |
 //! | `o{account}{number}` | the message that consumed an [order number](super::orders) of this agent's account |
 //! | `oissue/{asset}{number}` | the message that consumed an issue number |
+//! | `okey/{account}{id}` | the result of an item in a batch of this agent's account |
 //! | `s...`, `d...` | the state (`fold::state`) |
 //! | `w{id}` | the [`Event`] that started a swap channel's dispute; not part of the state |
 //! | `z{number}` | [`Event`]; sorts last, since appending at the end fills the file's pages completely |

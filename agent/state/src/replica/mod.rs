@@ -111,7 +111,7 @@ pub struct Position {
     pub is_stuck: bool,
 }
 
-fn read_state<T>(store: &Store, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<T, StoreError> {
+pub(crate) fn read_state<T>(store: &Store, read: impl FnOnce(&StateTx<'_>) -> T) -> Result<T, StoreError> {
     let view = store.view()?;
     let (none, fault) = (Writes::new(), std::cell::RefCell::default());
     let value = read(&StateTx::new(&view, &none, &fault, ""));

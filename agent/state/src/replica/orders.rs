@@ -14,6 +14,8 @@ use super::applier::OUTCOMES;
 use crate::account::Account;
 use crate::fold::{Code, Message, Source, SourceError, StateTx, Writes};
 use crate::modules::asset;
+use crate::modules::batch::ID_BYTES;
+use crate::receipt::Receipt;
 use crate::store::StoreError;
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
 
@@ -24,6 +26,21 @@ pub(crate) enum Number<'a> {
     Order(u64),
     /// An issue number of the named asset.
     Issue(&'a str, u64),
+}
+
+impl Number<'_> {
+    pub(crate) fn value(self) -> u64 {
+        let (Self::Order(value) | Self::Issue(_, value)) = self;
+        value
+    }
+
+    /// Returns another number of the same sequence.
+    pub(crate) fn with_value(self, value: u64) -> Self {
+        match self {
+            Self::Order(_) => Self::Order(value),
+            Self::Issue(name, _) => Self::Issue(name, value),
+        }
+    }
 }
 
 /// The message that consumed a number. Extends `Outcome`, and is pruned and exported like one.
@@ -39,6 +56,39 @@ pub(crate) struct ConsumedNumber {
     pub(crate) module: String,
     #[prost(bytes = "bytes", tag = "5")]
     pub(crate) data: Bytes,
+    /// Set for an item of a batch.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub(crate) item_key: Bytes,
+}
+
+impl ConsumedNumber {
+    fn new(block: u64, message: &Message, code: Code) -> Self {
+        let header = message.signature_header();
+        Self {
+            block,
+            code: code as u32,
+            tx_id: Bytes::copy_from_slice(TxId::compute(&header.nonce, &header.creator).as_bytes()),
+            module: message.module.clone(),
+            data: message.data.clone(),
+            item_key: message.item.clone().map(|(_, key)| key).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn result(&self) -> Option<(Code, Receipt)> {
+        let receipt = Receipt {
+            tx_id: TxId::from_bytes(self.tx_id.as_ref().try_into().ok()?),
+            block: self.block,
+        };
+        Some((Code::from_number(self.code.try_into().ok()?)?, receipt))
+    }
+}
+
+pub(crate) fn item_id(item_key: &[u8]) -> &[u8] {
+    item_key.get(..ID_BYTES).unwrap_or_default()
+}
+
+fn item_record(account: Account, item_key: &[u8]) -> Vec<u8> {
+    [&[OUTCOMES], &b"key/"[..], &account.0, item_id(item_key)].concat()
 }
 
 fn key(account: Account, number: Number<'_>) -> Vec<u8> {
@@ -68,26 +118,20 @@ pub(super) fn recorder(
         let Some((account, counter)) = &watched else {
             return;
         };
-        let mut record = |number: Number<'_>| {
-            records.entry(key(*account, number)).or_insert_with(|| {
-                let header = message.signature_header();
-                let consumed = ConsumedNumber {
-                    block,
-                    code: code as u32,
-                    tx_id: Bytes::copy_from_slice(TxId::compute(&header.nonce, &header.creator).as_bytes()),
-                    module: message.module.clone(),
-                    data: message.data.clone(),
-                };
-                Some(consumed.encode_to_vec())
-            });
+        let mut record = |key| {
+            let consumed = || Some(ConsumedNumber::new(block, message, code).encode_to_vec());
+            records.entry(key).or_insert_with(consumed);
         };
+        if let Some((_, item_key)) = message.item.as_ref().filter(|(signer, _)| signer == account) {
+            record(item_record(*account, item_key));
+        }
         if let Some(Some(next)) = writes.get(counter)
             && let Ok(next @ 1..) = u64::decode(&next[..])
         {
-            record(Number::Order(next - 1));
+            record(key(*account, Number::Order(next - 1)));
         }
         if let Some(issue) = consumed_issue(message, before, writes, fault) {
-            record(Number::Issue(&issue.asset, issue.number));
+            record(key(*account, Number::Issue(&issue.asset, issue.number)));
         }
     }
 }
@@ -117,6 +161,41 @@ impl Replica {
                 .is_some_and(|own| asset::next_order(state, own) > number),
             Number::Issue(name, number) => asset::next_issue(state, name) > number,
         })
+    }
+
+    /// Returns the record of the account's item with the same ID as this key.
+    pub(crate) fn item(&self, item_key: &[u8]) -> Result<Option<ConsumedNumber>, StoreError> {
+        self.account.map_or(Ok(None), |account| {
+            self.store.read(&item_record(account, item_key))
+        })
+    }
+
+    /// Returns up to `max` records of the numbers from `first` to `end`, exclusive. A rejection can skip billions of
+    /// numbers, which have no records.
+    pub(crate) fn consumed_from(
+        &self,
+        first: Number<'_>,
+        end: u64,
+        max: usize,
+    ) -> Result<Vec<(u64, ConsumedNumber)>, StoreError> {
+        let Some(account) = self.account else {
+            return Ok(Vec::new());
+        };
+        let from = key(account, first);
+        let records = self
+            .store
+            .scan(&from, &key(account, first.with_value(end)), max)?
+            .into_iter();
+        // The name of another asset can start with this one.
+        let numbered = records.filter_map(|(key, value)| {
+            Some((
+                u64::from_be_bytes(key.get(from.len() - 8..)?.try_into().ok()?),
+                value,
+            ))
+        });
+        numbered
+            .map(|(number, value)| Ok((number, self.store.decode(&from, &value)?)))
+            .collect()
     }
 
     /// Returns `None` if this replica has no record of the block that consumed `number`, for example after an import.

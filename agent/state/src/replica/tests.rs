@@ -11,7 +11,6 @@ use crate::crash::{cuts, open};
 use crate::fold::{BlockCtx, Code, Message, Module, Source as _};
 use crate::modules::settlement::testing::{Pair, W, alice, bob};
 use crate::modules::{Assets, Clock, Setups, asset, clock};
-use crate::operations::Pending;
 use crate::submit::Submitter;
 use crate::testing::{Chain, EURO, MATERIAL, client, client_of, envelope, next_block, signer};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
@@ -144,7 +143,7 @@ async fn outdated_message_is_resigned_before_the_position_updates() {
         }
     };
     timeout(TIMEOUT, is_sent).await.expect("the message is resent");
-    assert_eq!(submitter.open(Pending::All).len(), 1);
+    assert_eq!(submitter.open().len(), 1);
     task_group.end().await;
     drop(position);
 }

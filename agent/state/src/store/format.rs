@@ -6,6 +6,7 @@
 //! | 1 | the first release, which stores no version |
 //! | 2 | records may contain fields added in [rules version](crate::modules::version) 2 |
 //! | 3 | records may contain fields added in version 3, and the state has a hash that must be updated with each write |
+//! | 4 | pending messages and outcomes may belong to batches |
 
 use super::{Store, StoreError};
 use crate::interface::Writes;
@@ -81,7 +82,7 @@ mod tests {
         set(&store, NEWEST + 1).await.unwrap();
         let error_text = check(&store).unwrap_err().to_string();
         assert!(
-            error_text.contains("own.redb: the file uses format version 4"),
+            error_text.contains("own.redb: the file uses format version 5"),
             "{error_text}"
         );
         assert!(

@@ -8,6 +8,7 @@
 //!
 //! An orderer's SUCCESS does not guarantee inclusion. All messages are idempotent, so they can be resent freely.
 
+pub mod lost;
 mod orders;
 mod sending;
 #[cfg(test)]
@@ -27,12 +28,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::fold::{Code, Writes};
-use crate::operations::{Key, Keys, Pending};
-use crate::receipt::{self, Receipt};
+use crate::modules::{asset, batch};
+use crate::operations::{Key, Keys};
+use crate::receipt::Receipt;
 use crate::replica::Replica;
 use crate::replica::gate::Gate;
 use crate::store::{Store, StoreError};
 use crate::tasks::TaskGroup;
+use crate::wire::asset::{BatchMessage, Item};
 use crate::wire::replica::Submission;
 
 /// Key prefix for the orders of the agent's account. The order number follows it.
@@ -40,6 +43,8 @@ pub const ORDER: &str = "order/";
 /// Key prefix for issuances.
 pub const ISSUE: &str = "issue/";
 const KEY_PREFIX: &[u8] = b"out/";
+/// In the slot of an operation, this follows the key of its batch and precedes the key of its item.
+const ITEM: u8 = b'#';
 
 /// Submits the messages of an agent to one channel. Cheap to clone.
 #[derive(Clone)]
@@ -64,7 +69,6 @@ struct Shared {
 #[derive(Clone)]
 struct PendingMessage {
     progress: Arc<Progress>,
-    has_chosen_key: bool,
     end: watch::Receiver<Option<End>>,
     /// Asks the message's task to withdraw it. The task responds only if it refuses.
     take_back: mpsc::Sender<oneshot::Sender<()>>,
@@ -85,14 +89,31 @@ pub enum End {
     Interrupted(StoreError),
 }
 
+/// A batch that has been submitted.
+#[derive(Clone)]
+pub struct PendingBatch {
+    key: Bytes,
+    end: watch::Receiver<Option<End>>,
+}
+
+/// The operations in a message, each with the key of its item, which is empty unless the message is a batch.
+type Operations = Vec<(Bytes, Key)>;
+
+fn slot(key: &[u8], item_key: &[u8]) -> Vec<u8> {
+    match item_key {
+        [] => key.to_vec(),
+        _ => [key, &[ITEM], item_key].concat(),
+    }
+}
+
 /// Where a message's task starts.
 enum Origin {
     /// A message that its sender recreates after a restart.
     Unrecorded,
-    /// A message that must be stored first, with the key of its operation.
-    New(Option<Key>),
+    /// A message that must be stored first, with the keys of its operations.
+    New(Operations),
     /// A message that a previous run has stored, and may have sent.
-    Resumed(Option<Key>),
+    Resumed(Operations),
 }
 
 /// Extends the stored [`Submission`].
@@ -168,10 +189,21 @@ impl Submitter {
             let key = record[prefix.len()..].to_vec();
             let submission = submitter.0.store.decode(&record, &value)?;
             let extension = submitter.0.store.decode(&record, &value)?;
-            let origin = Origin::Resumed(submitter.0.keys.resume_one(&key)?);
+            let origin = Origin::Resumed(submitter.resume_operations(&key)?);
             submitter.drive(key, submission, extension, origin);
         }
         Ok(submitter)
+    }
+
+    fn resume_operations(&self, key: &[u8]) -> Result<Operations, StoreError> {
+        let single = self
+            .0
+            .keys
+            .resume_one(key)?
+            .map(|operation| (Bytes::new(), operation));
+        let items = self.0.keys.resume(&[key, &[ITEM]].concat())?.into_iter();
+        let items = items.map(|(slot, operation)| (Bytes::from(slot).split_off(key.len() + 1), operation));
+        Ok(items.chain(single).collect())
     }
 
     /// Submits a message and returns its result code. If a message with the same key is already pending, the call waits
@@ -182,7 +214,7 @@ impl Submitter {
         module: &str,
         message: &impl prost::Message,
     ) -> Result<Code, StoreError> {
-        self.wait(self.join_or_start(key, module, message, Origin::New(None)))
+        self.wait(self.join_or_start(key, module, message, Origin::New(Vec::new())))
             .await
     }
 
@@ -195,8 +227,34 @@ impl Submitter {
         message: &impl prost::Message,
         operation: Option<Key>,
     ) -> BoxFuture<'_, End> {
-        let end = self.join_or_start(key.as_bytes(), module, message, Origin::New(operation));
+        let operations = Vec::from_iter(operation.map(|operation| (Bytes::new(), operation)));
+        let end = self.join_or_start(key.as_bytes(), module, message, Origin::New(operations));
         Box::pin(self.wait_for_end(end))
+    }
+
+    /// Like [`submit_order`](Self::submit_order), for a batch. `operations` has the key of each operation's item.
+    pub fn submit_batch(
+        &self,
+        key: &str,
+        message: &BatchMessage,
+        operations: Vec<(Bytes, Key)>,
+    ) -> PendingBatch {
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let end = self.join_or_start(&key, asset::NAME, message, Origin::New(operations));
+        PendingBatch { key, end }
+    }
+
+    pub fn wait_for_item(&self, batch: PendingBatch, item_key: Bytes) -> BoxFuture<'_, End> {
+        Box::pin(async move {
+            let end = self.wait_for_end(batch.end).await;
+            self.end_of_item(&batch.key, &item_key, &end).await.noted()
+        })
+    }
+
+    /// Returns the key of the pending message that contains the operation with this name.
+    pub fn message_of(&self, name: &str) -> Option<Vec<u8>> {
+        let slot = self.0.keys.slot(name)?;
+        slot.split(|byte| *byte == ITEM).next().map(<[u8]>::to_vec)
     }
 
     pub fn keys(&self) -> &Keys {
@@ -269,13 +327,10 @@ impl Submitter {
         &self.0.client
     }
 
-    /// Returns the pending messages that `among` includes.
-    pub fn open(&self, among: Pending) -> Vec<OpenMessage> {
+    /// Returns the pending messages.
+    pub fn open(&self) -> Vec<OpenMessage> {
         let open = self.0.open.lock();
-        let included = open
-            .iter()
-            .filter(|(_, open)| among.includes(open.has_chosen_key));
-        let messages = included.map(|(key, open)| OpenMessage {
+        let messages = open.iter().map(|(key, open)| OpenMessage {
             key: key.clone(),
             module: open.progress.module.clone(),
             data: open.progress.data.clone(),
@@ -315,10 +370,8 @@ impl Submitter {
             .await
             .ok()
             .and_then(|end| end.clone());
-        if let Some(End::InBlock((_, receipt))) = end {
-            receipt::note_submission(receipt);
-        }
-        end.unwrap_or_else(|| End::Interrupted(self.0.store.error("the agent is stopping".to_owned())))
+        let stopping = || End::Interrupted(self.0.store.error("the agent is stopping".to_owned()));
+        end.map_or_else(stopping, End::noted)
     }
 
     fn record(&self, key: &[u8]) -> Vec<u8> {
@@ -361,6 +414,7 @@ impl Submitter {
         let (done, end) = watch::channel(None);
         let (take_back, mut wanted_back) = mpsc::channel(1);
         let is_resumed = matches!(origin, Origin::Resumed(_));
+        let orders = batch::items_in(&submission.module, &submission.data);
         let progress = Arc::new(Progress {
             module: submission.module.clone(),
             data: submission.data.clone(),
@@ -368,12 +422,12 @@ impl Submitter {
             is_resumed,
             extension,
             is_sent: Arc::default(),
-            was_sent: AtomicBool::new(is_resumed),
+            // Withdrawing one order of a batch would cancel the others.
+            was_sent: AtomicBool::new(is_resumed || orders.len() > 1),
             refusal: Mutex::default(),
         });
         let entry = PendingMessage {
             progress: Arc::clone(&progress),
-            has_chosen_key: matches!(&origin, Origin::New(Some(key)) | Origin::Resumed(Some(key)) if key.is_chosen()),
             end: end.clone(),
             take_back,
         };
@@ -381,18 +435,18 @@ impl Submitter {
         let submitter = self.clone();
         self.0.task_group.spawn(async move {
             let sending = async {
-                if let Origin::New(operation) = &origin {
+                if let Origin::New(operations) = &origin {
                     let mut writes = submitter.writes(&key, &submission, &progress);
-                    if let Some(operation) = operation {
-                        operation.bind(&key, &mut writes);
+                    for (item_key, operation) in operations {
+                        operation.bind(&slot(&key, item_key), &mut writes);
                     }
                     submitter.0.store.write(writes).await?;
                 }
                 Ok(submitter.send(&key, submission, &progress).await)
             };
             let mut ended = or_take_back(sending, &progress, &mut wanted_back).await;
-            if let Origin::New(operation) | Origin::Resumed(operation) = &origin {
-                ended = submitter.delete(&key, ended, operation.as_ref()).await;
+            if let Origin::New(operations) | Origin::Resumed(operations) = &origin {
+                ended = submitter.delete(&key, &orders, ended, operations).await;
             }
             submitter.0.open.lock().remove(&key);
             done.send_replace(Some(ended));
@@ -400,11 +454,16 @@ impl Submitter {
         end
     }
 
-    /// Replaces the record of an ended message with the outcome of its operation.
-    async fn delete(&self, key: &[u8], end: End, operation: Option<&Key>) -> End {
+    /// Replaces the record of an ended message with the outcomes of its operations.
+    async fn delete(&self, key: &[u8], orders: &[Item], end: End, operations: &Operations) -> End {
         let mut writes = Writes::from([(self.record(key), None)]);
-        if let Some(operation) = operation {
-            end.record(operation, &mut writes);
+        for (item_key, operation) in operations {
+            self.end_of_item(key, item_key, &end)
+                .await
+                .record(operation, &mut writes);
+        }
+        if let Some(first) = orders::number_in(key) {
+            self.skip_own_numbers(first, orders, &end, &mut writes).await;
         }
         match (self.0.store.write(writes).await, end) {
             (Ok(()), end) => end,

@@ -3,14 +3,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::TxId;
 
 use super::{End, ISSUE, ORDER, Progress, Submitter};
 use crate::fold::{Code, Writes};
 use crate::modules::rejections::order_in;
-use crate::modules::{RulesVersion, clock};
+use crate::modules::{RulesVersion, batch, clock};
 use crate::operations::{Key, Outcome};
-use crate::receipt::Receipt;
+use crate::receipt::{self, Receipt};
 use crate::replica::gate::{Closed, probe_message};
 use crate::replica::orders::{ConsumedNumber, Number};
 use crate::store::{StoreError, retry_read};
@@ -32,6 +31,9 @@ struct SentOrder {
     /// A resumed record may be an old copy, which lacks some transaction IDs.
     #[prost(bool, tag = "6")]
     is_resumed: bool,
+    /// Set instead of the other facts for an item of a batch.
+    #[prost(bytes = "bytes", tag = "7")]
+    item_key: Bytes,
 }
 
 impl SentOrder {
@@ -43,12 +45,13 @@ impl SentOrder {
             tx_ids: [submission.earlier_tx_ids, vec![submission.tx_id]].concat(),
             start_height: progress.extension.start_height,
             is_resumed: progress.is_resumed,
+            item_key: Bytes::new(),
         }
     }
 }
 
 /// Returns the number in a submission key.
-fn number_in(key: &[u8]) -> Option<Number<'_>> {
+pub(super) fn number_in(key: &[u8]) -> Option<Number<'_>> {
     let key = str::from_utf8(key).ok()?;
     if let Some(suffix) = key.strip_prefix(ORDER) {
         return Some(Number::Order(suffix.split('/').next()?.parse().ok()?));
@@ -58,6 +61,15 @@ fn number_in(key: &[u8]) -> Option<Number<'_>> {
 }
 
 impl End {
+    /// Makes the receipt available to [`of_submission`](crate::receipt::of_submission).
+    #[must_use]
+    pub fn noted(self) -> Self {
+        if let Self::InBlock((_, receipt)) = self {
+            receipt::note_submission(receipt);
+        }
+        self
+    }
+
     /// Records this end under the key of its operation. `writes` must also delete the message.
     pub(super) fn record(&self, operation: &Key, writes: &mut Writes) {
         let outcome = match self {
@@ -100,6 +112,26 @@ impl Submitter {
         }
     }
 
+    /// Returns the end of an item, given the end of its batch `key`. An empty `item_key` stands for a single message.
+    pub(super) async fn end_of_item(&self, key: &[u8], item_key: &Bytes, end: &End) -> End {
+        if item_key.is_empty() {
+            return end.clone();
+        }
+        match (retry_read(|| self.item_result(item_key)).await, end) {
+            (Some((result, true)), _) => End::InBlock(result),
+            (Some((_, false)), _) | (None, End::InBlock((Code::Ok, _))) => End::Undetermined,
+            (None, End::Replayable(code, _)) => {
+                let item = SentOrder {
+                    key: key.to_vec(),
+                    item_key: item_key.clone(),
+                    ..SentOrder::default()
+                };
+                End::Replayable(*code, item.encode_to_vec().into())
+            }
+            (None, end) => end.clone(),
+        }
+    }
+
     /// Returns the current outcome of an order that has ended as [`End::Replayable`].
     pub fn replay_outcome(&self, order: Bytes) -> Outcome {
         let order = SentOrder::decode(order).unwrap_or_default();
@@ -130,7 +162,7 @@ impl Submitter {
             && (code == Code::Bad || order.tx_ids.len() == 1)
     }
 
-    async fn is_consumed(&self, number: Number<'_>) -> bool {
+    pub(super) async fn is_consumed(&self, number: Number<'_>) -> bool {
         retry_read(|| self.0.replica.is_consumed(number)).await
     }
 
@@ -149,6 +181,11 @@ impl Submitter {
         number: Number<'_>,
         order: &SentOrder,
     ) -> Result<Option<(Code, Receipt)>, StoreError> {
+        if !order.item_key.is_empty()
+            && let Some((result, is_same)) = self.item_result(&order.item_key)?
+        {
+            return Ok(is_same.then_some(result));
+        }
         let consumed = self.0.replica.consumed_by(number)?;
         Ok(consumed.and_then(|consumed| Self::compare_with_consumer(number, order, &consumed)))
     }
@@ -161,8 +198,11 @@ impl Submitter {
         let is_identical = (&consumed.module, &consumed.data) == (&order.module, &order.data);
         // Version 1 and custom modules may accept another encoding of the same order.
         let decode = |module, data| Some(order_in(module, data, RulesVersion::V1)?.1);
+        let is_batch = !order.item_key.is_empty() || batch::order_in(&order.module, &order.data).is_some();
         let is_own = match number {
             _ if is_identical && order.tx_ids.contains(&consumed.tx_id) => true,
+            // Only the key of an item shows its result.
+            _ if is_batch || !consumed.item_key.is_empty() => false,
             Number::Issue(..) if is_identical && order.is_resumed => return None,
             Number::Issue(..) => false,
             Number::Order(_) => {
@@ -172,11 +212,7 @@ impl Submitter {
                 is_same && consumed.block >= order.start_height?
             }
         };
-        let code = Code::from_number(consumed.code.try_into().ok()?)?;
-        let receipt = Receipt {
-            tx_id: TxId::from_bytes(consumed.tx_id.as_ref().try_into().ok()?),
-            block: consumed.block,
-        };
+        let (code, receipt) = consumed.result()?;
         Some((if is_own { code } else { Code::OldNumber }, receipt))
     }
 
@@ -194,7 +230,7 @@ impl Submitter {
     /// Waits until the replica has the orders of all earlier runs, so that a new order gets an unused number.
     pub async fn until_numbers_are_known(&self) -> Result<(), StoreError> {
         // The gate sends no probe until a block has activated the first setup.
-        if self.0.start_height.get().is_none() {
+        if !self.knows_numbers() {
             self.submit_unrecorded(b"first probe", clock::NAME, &probe_message())
                 .await?;
             self.set_start_height();
@@ -202,10 +238,13 @@ impl Submitter {
         Ok(())
     }
 
+    pub fn knows_numbers(&self) -> bool {
+        self.0.start_height.get().is_some()
+    }
+
     /// Returns the reason why [`until_numbers_are_known`](Self::until_numbers_are_known) waits, if it does.
     pub fn numbers_wait_for(&self) -> Option<Closed> {
-        let is_waiting = self.0.start_height.get().is_none();
-        is_waiting.then(|| self.gate().check().err())?
+        (!self.knows_numbers()).then(|| self.gate().check().err())?
     }
 }
 

@@ -98,7 +98,7 @@ impl Bank {
 
     async fn until(&self, holds: impl Fn(&OpenMessage) -> bool) {
         let waiting = async {
-            while !self.submitter.open(Pending::All).iter().any(&holds) {
+            while !self.submitter.open().iter().any(&holds) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -346,7 +346,7 @@ async fn rejected_issuance_is_final_only_if_no_other_copy_can_succeed() {
             ..submitter.sign(asset::NAME.to_owned(), data)
         };
         let slot = format!("{ISSUE}{name}/0").into_bytes();
-        let end = submitter.drive(slot, submission, Extension::default(), Origin::New(None));
+        let end = submitter.drive(slot, submission, Extension::default(), Origin::New(Vec::new()));
         let end = timeout(TIMEOUT, submitter.wait_for_end(end)).await;
         let code = match end.expect("the submission completes") {
             End::InBlock((code, _)) => Some(code),

@@ -27,6 +27,7 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
     let payment = Payment {
         amount: 5,
         reference: "order 17".into(),
+        key: random_key(),
         ..Payment::default()
     };
     let request = PayRequest {
@@ -73,6 +74,9 @@ fn stale_copy_closes_with_newest_state_and_pays_again() {
         let north = &agents[1];
         let is_reported = async || findings(north).await.contains("an old copy");
         until("the agent reports outdated records", is_reported).await;
+        let repeated = north.run(&["payment", "send", &id, "5", "--key", "lost"]);
+        assert_eq!(repeated.status.code(), Some(5), "{repeated:?}");
+        north.succeed(&["restore", "--reconciled"]);
         assert!(pay_five(north, &id).await.contains("payment open"));
         let id = open(north, "south", [DEPOSIT / 2, 0]).await;
         assert_eq!(pay_five(north, &id).await, "");
@@ -229,5 +233,60 @@ fn reader_resumes_from_its_position_after_each_restore() {
         });
         assert_eq!(received(&agents[2], &["--newest", "1"]), new);
         position = new[0] + 1;
+    }
+}
+
+/// What happens to the payment channel that reveals south's old copy.
+#[derive(Clone, Copy)]
+enum Evidence {
+    NewerState,
+    UnknownChannel,
+    NewerPayout,
+    UnknownPayout,
+}
+
+#[test]
+fn detected_old_copy_reuses_no_payment_number() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    for evidence in [
+        Evidence::NewerState,
+        Evidence::UnknownChannel,
+        Evidence::NewerPayout,
+        Evidence::UnknownPayout,
+    ] {
+        let (_members, [_bank, north, mut south], mut id) = start(&runtime);
+        let folder = tempfile::tempdir().expect("a folder");
+        let (records, old) = (south.records(), folder.path().join("old"));
+        south.kill();
+        copy(&records, &old);
+        south.launch();
+        south.wait_until_ready();
+        if matches!(evidence, Evidence::UnknownChannel | Evidence::UnknownPayout) {
+            id = runtime.block_on(open(&north, "south", [20, 0]));
+        }
+        for _ in 0..2 {
+            assert_eq!(runtime.block_on(pay_five(&north, &id)), "");
+        }
+        if matches!(evidence, Evidence::NewerPayout | Evidence::UnknownPayout) {
+            north.succeed(&["payment", "finish", &id]);
+        }
+        south.kill();
+        std::fs::remove_dir_all(&records).expect("removed");
+        copy(&old, &records);
+        south.launch();
+        south.wait_until_ready();
+        runtime.block_on(async {
+            let resumes = async || {
+                south
+                    .run(&["payment", "received", "--first", "2"])
+                    .status
+                    .success()
+            };
+            until("the reader's position is valid again", resumes).await;
+            let id = open(&north, "south", [10, 0]).await;
+            assert_eq!(pay_five(&north, &id).await, "");
+            let is_reported = async || received(&south, &["--first", "2"]).len() == 1;
+            until("the reader gets the payment", is_reported).await;
+        });
     }
 }

@@ -30,6 +30,8 @@ fn note_is_escaped() {
         "--new-account",
         "--note",
         CONTROL_TEXT,
+        "--key",
+        "note",
     ]);
     runtime.block_on(until("south has the transfer", async || {
         output(&south, &["statement"]).contains(r"\u{1b}[8m")

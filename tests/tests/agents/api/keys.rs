@@ -1,9 +1,5 @@
 //! Commands with a key, and identical commands that run at the same time.
 
-use futures::future::join_all;
-use ordain_agent::api::OUTCOME;
-use ordain_agent::api::v1::run_once_request::Operation;
-use ordain_agent::api::v1::{RunOnceRequest, SinglePayment};
 use tests::fixture::process::Node;
 use tokio::runtime::Runtime;
 
@@ -19,7 +15,6 @@ pub(super) fn output(agent: &Agent, arguments: &[&str]) -> String {
 type Outcome = (i32, Option<&'static str>);
 const FAILED: Outcome = (1, None);
 const UNDECIDED: Outcome = (4, Some("undecided"));
-const UNKNOWN: Outcome = (5, Some("unknown"));
 
 fn assert_outcome(agent: &Agent, command: &str, (status, field): Outcome) {
     let output = agent.run(&command.split(' ').chain(["--json"]).collect::<Vec<_>>());
@@ -74,7 +69,17 @@ fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (mut members, [_bank, mut north, _south]) = start(&runtime);
     let south = account(&members, "south");
-    north.succeed(&["asset", "transfer", "eur", "1", "--to", &south, "--new-account"]);
+    north.succeed(&[
+        "asset",
+        "transfer",
+        "eur",
+        "1",
+        "--to",
+        &south,
+        "--new-account",
+        "--key",
+        "zeroth",
+    ]);
     // A new agent has no stream to which it could write an order.
     north.kill();
     members.nodes().for_each(Node::kill);
@@ -82,16 +87,14 @@ fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
     runtime.block_on(until("it serves", async || {
         transport(north.api()).await.is_some()
     }));
-    let transfer = |note| vec!["asset", "transfer", "eur", "20", "--to", &south, "--note", note];
-    let first = north.spawn_until_waiting(&transfer("may"));
-    let queued = north.spawn_until_waiting(&transfer("june"));
-    assert!(north.fail(&transfer("june")).contains("--again"));
-    assert_outcome(
-        &north,
-        &format!("asset transfer eur 20 --to {south} --note june --key june"),
-        UNKNOWN,
-    );
-    let twin = north.spawn_until_waiting(&[transfer("may"), vec!["--again"]].concat());
+    let transfer = |note, key| {
+        [
+            "asset", "transfer", "eur", "20", "--to", &south, "--note", note, "--key", key,
+        ]
+    };
+    let first = north.spawn_until_waiting(&transfer("may", "first"));
+    let queued = north.spawn_until_waiting(&transfer("june", "second"));
+    let twin = north.spawn_until_waiting(&transfer("may", "twin"));
     for command in [twin, queued] {
         let (status, stderr) = command.interrupt();
         assert!(status == Some(130) && stderr.contains("cancelled"), "{stderr}");
@@ -106,30 +109,21 @@ fn queued_transfer_is_listed_and_ctrl_c_cancels_only_its_own() {
 }
 
 #[test]
-fn script_can_tell_the_outcomes_apart_and_an_added_key_pays_nothing() {
+fn script_can_tell_the_outcomes_apart() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (members, [_bank, mut north, south]) = start(&runtime);
     let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
     let succeed = |command: &str| north.succeed(&command.split(' ').collect::<Vec<_>>());
     assert_outcome(&north, "payment send south 99999999 --key house", FAILED);
-    assert_outcome(&north, "relay stake eur 99999999", FAILED);
+    assert_outcome(&north, "relay stake eur 99999999 --key stake", FAILED);
     south.pause();
     assert_outcome(&north, "payment send south 1 --key tea --timeout 6s", UNDECIDED);
-    assert_outcome(
-        &north,
-        "payment send south 10 --reference 17 --timeout 6s",
-        UNDECIDED,
-    );
-    assert_outcome(&north, "payment send south 10 --reference 17", UNKNOWN);
     let with_key = "payment send south 10 --reference 17 --key 17";
-    assert_outcome(&north, with_key, UNKNOWN);
+    assert_outcome(&north, &format!("{with_key} --timeout 6s"), UNDECIDED);
     south.resume();
-    succeed("payment send south 100");
+    succeed("payment send south 110 --reference 17 --key other");
     succeed("payment send south 1 --key tea");
-    assert_outcome(&north, with_key, UNKNOWN);
-    for _ in 0..2 {
-        succeed(&format!("{with_key} --again"));
-    }
+    succeed(with_key);
     succeed(&format!("payment finish {id}"));
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(all.expect("the balances"), [0, MONEY - 121, 121]);
@@ -143,30 +137,28 @@ pub(super) fn words(command: &str) -> Vec<&str> {
 }
 
 #[test]
-fn payments_with_chosen_keys_may_have_equal_amounts() {
+fn payments_with_different_keys_may_have_equal_amounts() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (members, [_bank, mut north, south]) = start(&runtime);
     let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
     south.pause();
     let pay = |arguments: &str| format!("payment send south {arguments}");
     let abandon = |agent: &Agent, arguments| agent.spawn_until_waiting(&words(&pay(arguments))).interrupt();
-    for arguments in ["7", "250 --key a", "250 --key b", "10 --reference 17 --key c"] {
+    for arguments in [
+        "7 --key seven",
+        "250 --key a",
+        "250 --key b",
+        "10 --reference 17 --key c",
+    ] {
         abandon(&north, arguments);
     }
     restart(&mut north);
     abandon(&north, "250 --key d");
-    for arguments in ["250", "7 --key added", "10 --reference 17 --key e"] {
-        assert_outcome(&north, &pay(arguments), UNKNOWN);
-    }
-    let call = runtime.block_on(async { pay_once(api(&north).await, "grpc".to_owned(), 250, "").await });
-    let refusal = call.expect_err("`once` alone compares all amounts");
-    assert_eq!(refusal.metadata().get(OUTCOME).expect("an outcome"), "unknown");
 
     south.resume();
     for key in ["a", "b", "d"] {
         north.succeed(&words(&pay(&format!("250 --key {key} --timeout 2m"))));
     }
-    assert_outcome(&north, &pay("250 --key grpc"), UNKNOWN);
     assert_outcome(&north, &format!("payment finish {}", &id[..7]), FAILED);
     north.succeed(&["payment", "finish", &id[..8]]);
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
@@ -174,43 +166,21 @@ fn payments_with_chosen_keys_may_have_equal_amounts() {
 }
 
 #[test]
-fn key_that_an_older_command_generated_is_not_chosen() {
-    let runtime = Runtime::new().expect("the runtime should start");
-    let (_members, [_bank, mut north, south]) = start(&runtime);
-    runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
-    south.pause();
-    runtime.spawn(pay_once(runtime.block_on(api(&north)), "5f".repeat(16), 7, ""));
-    runtime.block_on(until("the payment is in flight", async || {
-        let listed = api(&north)
-            .await
-            .list_payment_channels(ChannelRequest::default())
-            .await;
-        listed.is_ok_and(|listed| !listed.get_ref().payment_channels[0].pending.is_empty())
-    }));
-    assert_outcome(&north, "payment send south 7 --key before", UNKNOWN);
-    restart(&mut north);
-    assert_outcome(&north, "payment send south 7 --key after", UNKNOWN);
-}
-
-#[test]
-fn transfers_with_chosen_keys_may_have_equal_amounts() {
+fn transfers_with_different_keys_may_have_equal_amounts() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (mut members, [_bank, north, _south]) = start(&runtime);
     let south = account(&members, "south");
     let transfer = |arguments| format!("asset transfer eur {arguments} --to {south} --new-account");
-    north.succeed(&words(&transfer("1")));
+    north.succeed(&words(&transfer("1 --key first")));
     members.nodes().for_each(Node::kill);
     let pending = [
         "20 --key a",
         "20 --key b",
         "20 --key c",
-        "7",
+        "7 --key e",
         "5 --note may --key d",
     ]
     .map(|arguments| north.spawn_until_waiting(&words(&transfer(arguments))));
-    for arguments in ["20", "7 --key added", "5 --note may --key e"] {
-        assert_outcome(&north, &transfer(arguments), UNKNOWN);
-    }
     members.nodes().for_each(Node::start);
     for command in pending {
         let (status, stderr) = command.finish();
@@ -226,7 +196,7 @@ fn timeout_ends_every_command_of_a_frozen_agent() {
     let (_members, [_bank, north, south]) = start(&runtime);
     runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
     south.pause();
-    let sent = north.spawn_until_waiting(&words("payment send south 5 --timeout 15s"));
+    let sent = north.spawn_until_waiting(&words("payment send south 5 --key sent --timeout 15s"));
     north.pause();
     // The connection's keepalive would end a command with another error.
     let assert_timeout = |(status, stderr): (Option<i32>, String), expected| {
@@ -237,25 +207,22 @@ fn timeout_ends_every_command_of_a_frozen_agent() {
     };
     for (command, status) in [
         ("payment send south 5 --key tea", 4),
-        ("payment send --invoice 00", 4),
-        ("payment send south 5", 1),
-        ("payment open south eur --own 5", 1),
-        ("payment sub open south eur --own 5", 1),
+        ("payment open south eur --own 5 --key tea", 4),
+        ("payment sub open south eur --own 5 --key tea", 4),
         ("payment finish south", 1),
         ("payment close south", 1),
-        ("swap open south --own eur=5", 1),
-        ("swap accept south --give eur=5 --get usd=5", 1),
+        ("swap open south --own eur=5 --key tea", 4),
+        ("swap accept south --give eur=5 --get usd=5 --key tea", 4),
         ("swap finish south", 1),
         ("payment send south 5 --invoice 00", 4),
-        ("swap offer south --give eur=5 --get usd=5", 1),
+        ("swap offer south --give eur=5 --get usd=5 --key tea", 4),
         ("swap withdraw south", 1),
         ("swap close south", 1),
-        ("asset issue eur 5", 1),
-        ("asset transfer eur 5 --to south", 1),
+        ("asset issue eur 5 --key rent", 4),
         ("asset transfer eur 5 --to south --key rent", 4),
-        ("asset redeem eur 5 --to DE02", 1),
-        ("relay stake eur 5", 1),
-        ("relay unstake eur 5", 1),
+        ("asset redeem eur 5 --to DE02 --key rent", 4),
+        ("relay stake eur 5 --key rent", 4),
+        ("relay unstake eur 5 --key rent", 4),
         ("module send notes /dev/null", 1),
     ] {
         let output = north.run(&words(&format!("{command} --timeout 1ms")));
@@ -269,7 +236,7 @@ fn timeout_ends_every_command_of_a_frozen_agent() {
             .contains("timed out after")
     );
     let (status, stderr) = sent.finish();
-    assert!(stderr.contains("may have been executed"), "{stderr}");
+    assert!(stderr.contains("repeat the command with --key"), "{stderr}");
     assert_timeout((status, stderr), 4);
 }
 
@@ -278,15 +245,7 @@ fn command_without_a_key_sends_nothing_after_its_timeout() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (members, [_bank, north, _south]) = start(&runtime);
     runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
-    for command in [
-        "payment send south 5",
-        "payment open south eur --own 5",
-        "payment close south",
-        "swap open south --own eur=5",
-        "asset transfer eur 5 --to south",
-        "asset redeem eur 5 --to DE02",
-        "relay stake eur 5",
-    ] {
+    for command in ["payment close south", "payment finish south"] {
         let output = north.run(&words(&format!("{command} --timeout 1ms")));
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{command}: {stderr}");
@@ -307,10 +266,10 @@ fn order_that_times_out_is_undecided_and_executed_once() {
             account(&members, "south")
         )
     };
-    let (first, rent) = (transfer("1 --new-account"), transfer("20 --key rent"));
+    let (first, rent) = (transfer("1 --new-account --key first"), transfer("20 --key rent"));
     north.succeed(&words(&first));
     members.nodes().for_each(Node::kill);
-    for command in [&rent, "relay stake eur 99999999"] {
+    for command in [&rent, "relay stake eur 99999999 --key stake"] {
         assert_outcome(&north, &format!("{command} --timeout 6s"), UNDECIDED);
     }
     members.nodes().for_each(Node::start);
@@ -320,12 +279,12 @@ fn order_that_times_out_is_undecided_and_executed_once() {
 }
 
 #[test]
-fn queued_payment_without_a_key_stays_listed_after_a_crash() {
+fn queued_payment_stays_listed_after_a_crash() {
     let runtime = Runtime::new().expect("the runtime should start");
     let (members, [_bank, mut north, south]) = start(&runtime);
     runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
     south.pause();
-    for command in ["payment send south 5", "payment send south 70"] {
+    for command in ["payment send south 5 --key a", "payment send south 70 --key b"] {
         north.spawn_until_waiting(&words(command)).interrupt();
     }
     restart(&mut north);
@@ -337,62 +296,31 @@ fn queued_payment_without_a_key_stays_listed_after_a_crash() {
     assert_eq!(all.expect("the balances"), [0, MONEY - 75, 75]);
 }
 
-/// Pays south, with the check for a payment in flight.
-async fn pay_once(mut api: Api, key: String, amount: u64, reference: &'static str) -> Result<(), Status> {
-    let mut payment = SinglePayment::default();
-    (payment.to, payment.once) = ("south".to_owned(), true);
-    payment.payment = Some(Payment {
-        amount,
-        reference: reference.into(),
-        ..Payment::default()
-    });
-    let mut request = RunOnceRequest::default();
-    (request.key, request.operation) = (key, Some(Operation::Pay(payment)));
-    api.run_once(request).await.map(drop)
-}
-
 #[test]
-fn concurrent_repetitions_behind_the_listed_payments_are_refused() {
-    const LISTED: usize = 2000;
-    const CALLS: usize = 16;
+fn script_without_a_key_is_refused_and_shown_the_corrected_command() {
     let runtime = Runtime::new().expect("the runtime should start");
-    let (members, [_bank, north, south]) = start(&runtime);
-    let id = runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
-    south.pause();
-    let (_responses, mut calls) = runtime.block_on(async {
-        let api = api(&north).await;
-        let one = Payment {
-            amount: 1,
-            ..Payment::default()
-        };
-        let request = PayRequest {
-            id: id.clone(),
-            payments: vec![one; LISTED],
-            ..PayRequest::default()
-        };
-        let responses = api.clone().pay(stream::iter([request])).await;
-        until("the list is full", async || {
-            let listed = api.clone().list_payment_channels(ChannelRequest::default()).await;
-            listed.is_ok_and(|listed| listed.get_ref().payment_channels[0].pending.len() == LISTED)
-        })
-        .await;
-        let call = |number: usize| tokio::spawn(pay_once(api.clone(), number.to_string(), 1000, "17"));
-        (responses, (0..CALLS).map(call).collect::<Vec<_>>())
-    });
-    runtime.block_on(until("all calls but one are refused", async || {
-        calls.iter().filter(|call| call.is_finished()).count() == CALLS - 1
-    }));
-    calls.sort_by_key(tokio::task::JoinHandle::is_finished);
-    assert_outcome(&north, "payment send south 1000 --reference 17", UNKNOWN);
-    south.resume();
-    let results = runtime.block_on(join_all(calls)).into_iter();
-    let mut results = results.map(|result| result.expect("the call ends"));
-    assert!(results.next().is_some_and(|first| first.is_ok()));
-    for result in results {
-        let refusal = result.expect_err("a repetition is refused");
-        assert_eq!(refusal.metadata().get(OUTCOME).expect("an outcome"), "unknown");
+    let (members, [_bank, north, _south]) = start(&runtime);
+    runtime.block_on(open(&north, "south", [DEPOSIT, 0]));
+    for command in [
+        "payment send south 5",
+        "payment open south eur --own 5",
+        "payment sub open south eur --own 5",
+        "swap open south --own eur=5",
+        "swap offer south --give a=5 --get b=5",
+        "swap accept south --give a=5 --get b=5",
+        "asset issue eur 5",
+        "asset transfer eur 5 --to south",
+        "asset redeem eur 5 --to DE02",
+        "relay stake eur 5",
+        "relay unstake eur 5",
+    ] {
+        let output = north.run(&words(command));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{command}: {stderr}");
+        let corrected = format!("{command} --key order-17");
+        assert!(stderr.replace('\'', "").contains(&corrected), "{stderr}");
     }
-    north.succeed(&["payment", "finish", &id]);
+    north.succeed(&words("payment finish south"));
     let all = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
-    assert_eq!(all.expect("the balances"), [0, MONEY - 3000, 3000]);
+    assert_eq!(all.expect("the balances"), [0, MONEY, 0]);
 }

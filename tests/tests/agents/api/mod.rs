@@ -6,10 +6,12 @@
 //! | `full_disk` | the disks of the agents fill up; needs root |
 //! | `orderers` | the leader and the agents are killed repeatedly |
 //! | `backup` | a backup is taken, and later restored |
+//! | `batches` | an account makes many orders at once; orders are repeated after a restore |
 //! | `pruned` | the orderer prunes old blocks, and agents start from snapshots |
 //! | `copies` | a stale copy of an agent's folder replaces the original or runs alongside it |
 //! | `waiting` | the partner is offline or hangs |
 //! | `keys` | commands are repeated with their keys, or cancelled |
+//! | `payment_keys` | openings and payments are repeated after a timeout, a crash or a restore |
 //! | `names` | partners are renamed; invoices differ from the payer's expectation |
 //! | `foreign_text` | other members' texts contain control characters |
 //! | `swaps` | funds are swapped between two channels while a partner cheats, is killed or is restored |
@@ -22,6 +24,7 @@
 //! | `doctor` | an agent is misconfigured |
 
 mod backup;
+mod batches;
 mod copies;
 mod doctor;
 mod foreign_text;
@@ -32,6 +35,7 @@ mod modules;
 mod multi_ledger;
 mod names;
 mod orderers;
+mod payment_keys;
 mod pruned;
 mod setup;
 mod stored;
@@ -46,11 +50,13 @@ use std::time::Duration;
 
 use futures::stream;
 use ordain_agent::api::AgentClient;
+use ordain_agent::api::v1::run_once_request::Operation;
 use ordain_agent::api::v1::{
     ChannelRequest, IssueRequest, ListBalancesRequest, OpenPaymentChannelRequest, PayRequest, Payment,
-    SubmitSetupRequest,
+    RunOnceRequest, SubmitSetupRequest,
 };
 use sdk::Target;
+use services::state::operations::random_key;
 use tests::fixture::agent::Agent;
 use tests::fixture::members::{EURO, MEMBERS, Members};
 use tests::fixture::wait;
@@ -89,6 +95,7 @@ impl Books {
             asset: String::new(),
             amount: reference % 9 + 1,
             reference: reference.to_be_bytes().to_vec().into(),
+            key: random_key(),
         };
         (first..first + PAYMENTS_PER_REQUEST).map(payment).collect()
     }
@@ -120,6 +127,11 @@ impl Books {
             "{least} <= {received} <= {most}"
         );
     }
+}
+
+/// Adds a new key to a command.
+fn keyed(command: &str) -> String {
+    format!("{command} --key {}", random_key())
 }
 
 async fn connect(address: &str) -> Option<Api> {
@@ -207,7 +219,13 @@ async fn open(agent: &Agent, partner: &str, [own, theirs]: [u64; 2]) -> String {
     let is_early = |text: &str| text.contains("is not connected") || text.contains("has no asset");
     let opened = async {
         loop {
-            match api.open_payment_channel(request.clone()).await {
+            match api
+                .open_payment_channel(OpenPaymentChannelRequest {
+                    key: random_key(),
+                    ..request.clone()
+                })
+                .await
+            {
                 Err(status) if is_early(status.message()) => sleep(POLL_INTERVAL).await,
                 opened => return opened.expect("the payment channel should open").into_inner().id,
             }
@@ -236,8 +254,14 @@ async fn issue(bank: &mut Api, account: String, amount: u64) -> Result<(), Statu
         amount,
         ..IssueRequest::default()
     };
-    bank.issue(issue).await?;
-    Ok(())
+    run_once(bank, Operation::Issue(issue)).await
+}
+
+/// Runs an operation under a new key.
+async fn run_once(api: &mut Api, operation: Operation) -> Result<(), Status> {
+    let mut request = RunOnceRequest::default();
+    (request.key, request.operation) = (random_key(), Some(operation));
+    api.run_once(request).await.map(drop)
 }
 
 fn account(members: &Members, name: &str) -> String {

@@ -178,7 +178,7 @@ async fn start_bank(channels: &[Members; 2], pair: &Pair) -> Agent {
             amount: 100,
             ..IssueRequest::default()
         };
-        api.issue(issue).await.unwrap();
+        run_once(&mut api, Operation::Issue(issue)).await.unwrap();
     }
     bank
 }

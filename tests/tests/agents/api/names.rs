@@ -73,8 +73,8 @@ fn reassigned_name_never_pays_its_former_owner() {
         until_known(&runtime, &north, name);
     }
     for command in [
-        "send south 5",
-        "sub open south eur --own 5",
+        "send south 5 --key reassigned",
+        "sub open south eur --own 5 --key sub",
         "finish south",
         "close south",
     ] {
@@ -87,12 +87,12 @@ fn reassigned_name_never_pays_its_former_owner() {
     let repeated = output(&north, &words("payment send south 7 --key first"));
     assert_eq!(repeated, "paid 7 eur to former\n");
     assert_eq!(
-        output(&north, &words("payment send old 20")),
-        "paid 20 eur to old\n"
+        output(&north, &words("payment send old 20 --key old")),
+        "paid 20 eur to former\n"
     );
     north.succeed(&words("payment send old 100 --key alias"));
     assert_eq!(
-        result(&north, "asset transfer eur 3 --to south")["payee"],
+        result(&north, "asset transfer eur 3 --to south --key order-0")["payee"],
         bank_account
     );
 
@@ -100,7 +100,7 @@ fn reassigned_name_never_pays_its_former_owner() {
     restart(&mut north);
     assert_eq!(listed_name(&north), "former");
     assert_eq!(
-        result(&north, "asset transfer eur 1000 --to former")["payee"],
+        result(&north, "asset transfer eur 1000 --to former --key order-1")["payee"],
         south_account
     );
     south.launch();
@@ -124,14 +124,18 @@ fn name_without_an_account_is_refused_and_keeps_the_key() {
     rename(&mut north, &members, &[("supplier", "bank")]);
     until_known(&runtime, &north, "supplier");
     assert_eq!(listed_name(&north), account(&members, "south"));
-    assert_refused(&north, "asset transfer eur 1 --to south", "Channel.Partners");
+    assert_refused(
+        &north,
+        "asset transfer eur 1 --to south --key refused",
+        "Channel.Partners",
+    );
 
     south.kill();
     rename(&mut north, &members, &[("supplier", "south")]);
     let others = [
         "payment close supplier",
         "swap close supplier",
-        "asset issue eur 1 --to supplier",
+        "asset issue eur 1 --to supplier --key issue",
     ];
     for command in commands.into_iter().chain(others) {
         assert_refused(&north, command, "the account of supplier is not known");
@@ -149,10 +153,10 @@ fn name_of_different_members_selects_no_swap_channel() {
     let Market {
         agents: [mut bank, mut north, _south],
         channels,
-    } = runtime.block_on(Market::start_with(Agent::launch));
+    } = runtime.block_on(Market::start());
     let open = "swap open south --own paris/eur=10 --theirs rome/eur=20 --window 3s --timeout 60s";
     until_known(&runtime, &north, "south --channel paris");
-    north.succeed(&words(open));
+    north.succeed(&words(&keyed(open)));
     bank.kill();
     rename(
         &mut north,
@@ -164,7 +168,7 @@ fn name_of_different_members_selects_no_swap_channel() {
     }
     let assert_ambiguous = || {
         assert_refused(&north, "swap withdraw south", "no swap channel matches south");
-        assert_refused(&north, open, "different members");
+        assert_refused(&north, &keyed(open), "different members");
     };
     assert_ambiguous();
     bank.launch();
@@ -199,7 +203,7 @@ fn name_in_an_older_record_counts_only_while_nothing_contradicts_it() {
     delete_stored_names(&runtime, &mut north);
     assert_eq!(listed_name(&north), "south");
     assert_eq!(
-        result(&north, "asset transfer eur 1 --to south")["payee"],
+        result(&north, "asset transfer eur 1 --to south --key last")["payee"],
         account(&members, "south")
     );
 
@@ -216,7 +220,7 @@ fn name_in_an_older_record_counts_only_while_nothing_contradicts_it() {
     runtime.block_on(until("the name is withdrawn", async || {
         listed_name(&north) != "south"
     }));
-    assert_refused(&north, "payment send south 5", "is not known");
+    assert_refused(&north, "payment send south 5 --key moved", "is not known");
 }
 
 #[test]
@@ -246,11 +250,19 @@ fn invoice_for_another_payee_amount_or_asset_is_refused() {
     let paid = output(&north, &words(&send("south 937")));
     assert!(paid.starts_with("paid 937 eur to south; receipt "), "{paid}");
     assert_eq!(north.run(&words(&send("south 100"))).status.code(), Some(4));
-    let unchecked = result(&north, &format!("payment send --invoice {}", request("63")));
-    assert_eq!(
-        [&unchecked["amount"], &unchecked["payee_name"]],
-        [&json!(63), &json!("south")]
+    let alone = format!("payment send --invoice {}", request("63"));
+    let refusal = north.fail(&words(&alone));
+    assert!(
+        refusal.contains("payment send PAYEE AMOUNT --invoice"),
+        "{refusal}"
     );
+    for (answer, result) in [("n\n", "nothing was paid"), ("y\n", "paid 63 eur to south")] {
+        let screen = north.run_at_terminal(&alone, answer);
+        assert!(
+            screen.contains("pay 63 eur to south?") && screen.contains(result),
+            "{screen}"
+        );
+    }
     let note = String::from_utf8(north.run(&["balance"]).stderr).expect("text");
     assert!(
         note.contains(&format!("{} eur in payment channels", DEPOSIT - 1000)),
@@ -298,7 +310,7 @@ fn invoice_with_the_hash_of_another_payment_is_refused() {
     );
     let assert_copies_are_refused = |north: &Agent| {
         let to_bank = format!("{} 100 ", account(&members, "bank"));
-        for (expected, copy) in [("south 937 ", &larger), ("", &larger), (&to_bank, &foreign)] {
+        for (expected, copy) in [("south 937 ", &larger), (&to_bank, &foreign)] {
             let reason = "same hash as an earlier invoice for 100 eur to south";
             assert_refused(north, &send(expected, copy), reason);
         }

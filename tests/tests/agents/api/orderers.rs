@@ -56,7 +56,7 @@ async fn keep_transferring(
                 note: note.clone(),
                 ..TransferRequest::default()
             };
-            if api.transfer(transfer).await.is_err() {
+            if run_once(&mut api, Operation::Transfer(transfer)).await.is_err() {
                 break; // the transfer may still be ordered, so it is not retried
             }
             made.lock().expect("no task should panic").insert(note);

@@ -24,7 +24,7 @@ fn start<const N: usize>(runtime: &Runtime, names: [&str; N]) -> (Members, [Agen
 /// Fills some segments, and prunes all but the newest one.
 fn prune(members: &Members, bank: &Agent) {
     for _ in 0..6 {
-        bank.succeed(&["asset", "issue", EURO, "1"]);
+        bank.succeed(&["asset", "issue", EURO, "1", "--key", &random_key()]);
     }
     let prune = ["channel", "prune", "members", "--older-than", "0s", "--last-copy"];
     ended_with(0, &ordain(&members.connection(), &prune));
@@ -45,7 +45,7 @@ fn restored_agent_recovers_its_payments_on_a_pruned_channel() {
     let folder = tempfile::tempdir().expect("a folder");
     let backup = folder.path().join("backup");
     let backup = backup.to_str().expect("text");
-    north.succeed(&["payment", "send", "south", "7"]);
+    north.succeed(&["payment", "send", "south", "7", "--key", "tea"]);
     runtime.block_on(until("north has the last issue", async || {
         let seen = balances(&members, &mut api(&north).await).await;
         seen.is_ok_and(|[bank, ..]| bank == 6)
@@ -97,7 +97,16 @@ fn new_agent_starts_from_another_members_verified_snapshot() {
 
     north.launch();
     north.wait_until_ready();
-    north.succeed(&["asset", "transfer", EURO, "5", "--to", &account(&members, "bank")]);
+    north.succeed(&[
+        "asset",
+        "transfer",
+        EURO,
+        "5",
+        "--to",
+        &account(&members, "bank"),
+        "--key",
+        "rent",
+    ]);
     let seen = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(seen.expect("balances"), [11, MONEY - 5, 0]);
     let statement = printed(&north, &["statement"]);

@@ -25,7 +25,7 @@ fn setup_stranding_stake_or_stopping_agents_is_rejected() {
             .await
             .expect("money");
     });
-    bank.succeed(&["relay", "stake", EURO, "30"]);
+    bank.succeed(&["relay", "stake", EURO, "30", "--key", "stake"]);
 
     let refused = submit(&runtime, &members, &bank, |next| {
         next.modules.retain(|module| module.name != relay::NAME);

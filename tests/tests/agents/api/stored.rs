@@ -102,16 +102,19 @@ fn agents_resume_from_folders_of_first_release() {
 
     let [bank, shop, _] = &mut agents;
     let invoices = &expected["invoices"];
-    let pay_invoice = |bank: &Agent, name: &str| {
+    let pay_invoice = |bank: &Agent, name: &str, amount: &str| {
         let invoice = invoices[name].as_str().expect("an invoice");
-        let output = bank.run(&["payment", "send", "--invoice", invoice]);
+        let output = bank.run(&["payment", "send", "shop", amount, "--invoice", invoice]);
         ended_with(0, &output);
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let receipt = invoices["its receipt"].as_str().expect("a receipt");
-    assert!(pay_invoice(bank, "paid").contains(receipt), "it was paid before");
-    bank.succeed(&["payment", "send", "shop", "10"]);
-    pay_invoice(bank, "open");
+    assert!(
+        pay_invoice(bank, "paid", "777").contains(receipt),
+        "it was paid before"
+    );
+    bank.succeed(&["payment", "send", "shop", "10", "--key", "tea"]);
+    pay_invoice(bank, "open", "1234");
     // Records that the new version wrote alongside the old ones must be readable too.
     for agent in [&mut *bank, &mut *shop] {
         agent.kill();

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-use services::modules::swap_channel;
+use services::modules::{RulesVersion, swap_channel};
 use services::wire::setup::Module;
 use tests::fixture::binaries;
 use tokio::runtime::Runtime;
@@ -55,11 +55,11 @@ pub(super) struct Market {
 }
 
 impl Market {
-    async fn start() -> Self {
-        Self::start_with(Agent::launch).await
+    pub(super) async fn start() -> Self {
+        Self::start_with(RulesVersion::NEWEST, Agent::launch).await
     }
 
-    pub(super) async fn start_with(launch: impl Fn(&mut Agent)) -> Self {
+    pub(super) async fn start_with(rules: RulesVersion, launch: impl Fn(&mut Agent)) -> Self {
         let mut channels = CHANNELS.map(|name| Members::with_channel(name, 1));
         for members in &mut channels {
             members.start().await;
@@ -70,10 +70,10 @@ impl Market {
             .expect("the address should be valid");
         let mut agents = MEMBERS.map(|name| {
             let agent = channels[0].agent(name);
-            agent.append_settings(&match name {
-                "bank" => "  GuardFor: [north, south]\n".to_owned(),
-                _ => format!("  Guards: ['{guard}']\n"),
-            });
+            match name {
+                "bank" => agent.append_settings("  GuardFor: [north, south]\n"),
+                _ => agent.wait_for_guards(&[guard]),
+            }
             agent.follow_too(&channels[1].settings(name));
             agent
         });
@@ -84,6 +84,7 @@ impl Market {
             let setup = members.edited_setup(&["bank"], |setup| {
                 let name = swap_channel::NAME.to_owned();
                 setup.modules.push(Module { name, version: 1 });
+                rules.name_in(setup);
             });
             let request = SubmitSetupRequest {
                 channel: channel.to_owned(),
@@ -97,7 +98,7 @@ impl Market {
                 amount: MONEY,
                 ..IssueRequest::default()
             };
-            bank.issue(issue).await.expect("money");
+            run_once(&mut bank, Operation::Issue(issue)).await.expect("money");
         }
         let market = Self { agents, channels };
         market.wait_for_balances([0, 0]).await;
@@ -132,7 +133,7 @@ impl Market {
     pub(super) async fn open(&self) {
         let [_, north, south] = &self.agents;
         until("it opens", async || {
-            let output = north.run(&words(OPEN));
+            let output = north.run(&words(&keyed(OPEN)));
             let error = String::from_utf8_lossy(&output.stderr);
             assert!(
                 output.status.success() || error.contains("is not connected"),
@@ -144,17 +145,20 @@ impl Market {
         until("south sees it", async || listed(south)[0]["stage"] == "open").await;
     }
 
-    /// South's settings do not define a partner name for north.
     pub(super) async fn accept(&self) {
         let south = &self.agents[2];
         until("the offer comes", async || {
             !listed(south)[0]["partners_offer"].is_null()
         })
         .await;
-        let north = account(&self.channels[0], "north");
-        let other = format!("accept {north} --give rome/eur=299 --get paris/eur=100");
-        assert!(south.fail(&words(&other)).contains("is not currently offering"));
-        south.succeed(&words(&other.replace("299", "300")));
+        let id = listed(south)[0]["id"].as_str().expect("an id").to_owned();
+        let other = format!("accept {id} --give rome/eur=299 --get paris/eur=100");
+        assert!(
+            south
+                .fail(&words(&keyed(&other)))
+                .contains("is not currently offering")
+        );
+        south.succeed(&words(&keyed(&other.replace("eur=299", "eur=300"))));
     }
 }
 
@@ -166,15 +170,15 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         let north = &market.agents[1];
         for (command, expected) in [
             (
-                "offer south --give eur=1 --get rome/eur=1",
+                "offer south --give eur=1 --get rome/eur=1 --key a",
                 "specify the channel as well",
             ),
             (
-                "offer south --give paris/eur=1001 --get rome/eur=1",
+                "offer south --give paris/eur=1001 --get rome/eur=1 --key b",
                 "must not exceed",
             ),
             (
-                "open south --own paris/eur=1 --theirs paris/eur=1",
+                "open south --own paris/eur=1 --theirs paris/eur=1 --key c",
                 "two different ordering channels",
             ),
             ("withdraw south", "has no pending offer"),
@@ -182,7 +186,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
             let error = north.fail(&words(command));
             assert!(error.contains(expected), "{command}: {error}");
         }
-        north.succeed(&words(OFFER));
+        north.succeed(&words(&keyed(OFFER)));
         market.agents[1..].iter_mut().for_each(restart);
         market.accept().await;
         restart(&mut market.agents[2]);
@@ -198,7 +202,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
             .await;
         }
 
-        let declined = market.agents[1].fail(&words(&OPEN.replace("2000", "1000001")));
+        let declined = market.agents[1].fail(&words(&keyed(&OPEN.replace("2000", "1000001"))));
         assert!(declined.contains("Channel.Accept"), "{declined}");
         market.wait_for_balances([100, 300]).await;
 
@@ -207,7 +211,7 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         let backup = folder.path().join("backup");
         let backup = backup.to_str().expect("text");
         market.agents[2].succeed(&["backup", backup]);
-        market.agents[1].succeed(&words(OFFER));
+        market.agents[1].succeed(&words(&keyed(OFFER)));
         market.accept().await;
         let south = &mut market.agents[2];
         south.kill();
@@ -216,5 +220,93 @@ fn swaps_survive_killed_agents_restore_and_declined_opening() {
         south.launch();
         south.wait_until_ready();
         market.wait_for_balances([200, 600]).await;
+    });
+}
+
+#[test]
+fn repeated_swap_commands_move_money_once_even_after_a_restore() {
+    Runtime::new().expect("the runtime should start").block_on(async {
+        let mut market = Market::start().await;
+        let folder = tempfile::tempdir().expect("a folder");
+        let backup = folder.path().join("backup");
+        let backup = backup.to_str().expect("text");
+        // The first swap channel shows that the agents are connected.
+        market.open().await;
+        market.agents[1].succeed(&words("finish south --timeout 60s"));
+        market.wait_for_balances([0, 0]).await;
+        market.agents[1].succeed(&["backup", backup]);
+
+        let north_account = account(&market.channels[0], "north");
+        let accept = format!("accept {north_account} --give rome/eur=300 --get paris/eur=100 --key deal");
+        let (open, offer) = (format!("{OPEN} --key open"), format!("{OFFER} --key deal"));
+        let [_, north, south] = &mut market.agents;
+        let id = keys::output(north, &words(&open));
+        until("south sees it", async || listed(south)[0]["stage"] == "open").await;
+        for _ in 0..2 {
+            assert_eq!(keys::output(north, &words(&open)), id);
+            north.succeed(&words(&offer));
+            let has_offer = |swap: &Value| !swap["partners_offer"].is_null() || swap["version"] == 1;
+            until("the offer comes", async || has_offer(&listed(south)[0])).await;
+            assert_eq!(keys::output(south, &words(&accept)), "exchanged; state 1\n");
+        }
+        until("north has the exchange", async || {
+            listed(north)[0]["version"] == 1
+        })
+        .await;
+        assert!(listed(north)[0]["own_offer"].is_null());
+
+        north.kill();
+        north.wipe();
+        north.succeed(&["restore", backup]);
+        north.launch();
+        north.wait_until_ready();
+        // The payout takes eight windows, because the leader was restored.
+        wait::until("it is paid out", 4 * TIMEOUT, async || listed(south).is_empty()).await;
+        market.wait_for_balances([100, 300]).await;
+        let north = &market.agents[1];
+        assert_eq!(keys::output(north, &words(&open)), id);
+        assert_eq!(north.run(&words(&offer)).status.code(), Some(5));
+        market.wait_for_balances([100, 300]).await;
+
+        // This time, the swap channel has ended before the restore.
+        let north = &mut market.agents[1];
+        north.kill();
+        north.wipe();
+        north.succeed(&["restore", backup]);
+        north.launch();
+        north.wait_until_ready();
+        wait::until("north has caught up", 4 * TIMEOUT, async || {
+            north.run(&words(&open)).status.success()
+        })
+        .await;
+        market.open().await;
+        assert_eq!(market.agents[1].run(&words(&offer)).status.code(), Some(5));
+    });
+}
+
+#[test]
+fn swap_channel_without_guards_only_finishes() {
+    Runtime::new().expect("the runtime should start").block_on(async {
+        let mut market = Market::start().await;
+        market.open().await;
+        market.agents[1].succeed(&words(&format!("{OFFER} --key deal")));
+        market.accept().await;
+        market.agents[2].wait_for_guards(&[]);
+        restart(&mut market.agents[2]);
+        let [_, north, south] = &market.agents;
+        let to_north = |command: &str, key| {
+            format!("{command} --key {key}").replace("south", &account(&market.channels[0], "north"))
+        };
+        let corrected = "`Channel.WithoutGuard: go on`";
+        assert!(south.fail(&words(&to_north(OFFER, "offer"))).contains(corrected));
+        north.succeed(&words("finish south --timeout 60s"));
+        market.wait_for_balances([100, 300]).await;
+        for refused in [
+            north.fail(&words(&format!("{OPEN} --key refused"))),
+            south.fail(&words(&to_north(OPEN, "open"))),
+        ] {
+            assert!(refused.contains(corrected), "{refused}");
+        }
+        assert!(String::from_utf8_lossy(&south.run(&["doctor"]).stdout).contains(corrected));
     });
 }

@@ -6,6 +6,8 @@ use serde_json::Value;
 use tests::fixture::command::copy;
 use tests::fixture::variables;
 
+use services::modules::RulesVersion;
+
 use super::swaps::{CHANNELS, Market, OFFER, listed, restart, words};
 use super::*;
 
@@ -68,9 +70,11 @@ async fn lose_guards_records(market: &mut Market, launch: impl Fn(&mut Agent)) {
 async fn upgrade_and_cheat(upgraded: &[usize]) {
     let old = variables::path("ORDAIN_OLD_AGENT")
         .expect("ORDAIN_OLD_AGENT should be the ordain-agent of the previous release");
-    let mut market = Market::start_with(|agent| agent.launch_binary(&old)).await;
+    let mut market = Market::start_with(RulesVersion::V3, |agent| agent.launch_binary(&old)).await;
     market.open().await;
-    market.agents[NORTH].succeed(&payment("open south eur --own 50 --window 3s --timeout 60s"));
+    market.agents[NORTH].succeed(&payment(
+        "open south eur --own 50 --window 3s --timeout 60s --key open",
+    ));
     let south = &mut market.agents[SOUTH];
     let (records, first) = (south.records(), south.records().with_file_name("first"));
     south.kill();
@@ -81,9 +85,11 @@ async fn upgrade_and_cheat(upgraded: &[usize]) {
     for (version, index) in (1..).zip(upgraded) {
         restart(&mut market.agents[*index]);
         let north = &market.agents[NORTH];
-        north.succeed(&payment("send south 5 --timeout 60s"));
+        north.succeed(&payment(&keyed("send south 5 --timeout 60s")));
+        // An old agent selects a swap channel only by its ID.
+        let offer = OFFER.replace("south", listed(north)[0]["id"].as_str().expect("an id"));
         until("north makes an offer", async || {
-            north.run(&words(OFFER)).status.success()
+            north.run(&words(&keyed(&offer))).status.success()
         })
         .await;
         market.accept().await;

@@ -36,7 +36,18 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
     let (_members, mut agents) = start(&runtime);
     runtime.block_on(open(&agents[1], "south", [DEPOSIT, 0]));
     // A command reports progress only after two seconds and before its timeout.
-    let send = |amount| ["payment", "send", "south", amount, "--timeout", "6s"];
+    let send = |amount| {
+        [
+            "payment",
+            "send",
+            "south",
+            amount,
+            "--key",
+            amount,
+            "--timeout",
+            "6s",
+        ]
+    };
 
     agents[2].pause();
     let hangs = agents[1].fail(&send("5"));
@@ -44,16 +55,11 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
         hangs.contains("waiting: the partner has not responded yet"),
         "{hangs}"
     );
-    assert!(hangs.contains("the payment will still be made"), "{hangs}");
+    assert!(hangs.contains("repeat the command with --key"), "{hangs}");
     runtime.block_on(until_listed(&agents[1], "the abandoned payment", |channel| {
         !channel.pending.is_empty()
     }));
-    let repeated = agents[1].fail(&send("5"));
     let in_flight = "a payment of 5 eur to south";
-    assert!(
-        repeated.contains(&format!("nothing was paid: {in_flight}")),
-        "{repeated}"
-    );
     let listed = String::from_utf8(agents[1].run(&["payment", "list"]).stdout).expect("text");
     assert!(listed.contains(&format!("in flight: {in_flight}")), "{listed}");
     agents[2].resume();
@@ -68,45 +74,33 @@ fn payment_to_unresponsive_partner_reports_its_outcome() {
         is_off.contains("waiting: the agent of south is not connected"),
         "{is_off}"
     );
-    assert!(
-        is_off.contains("nothing was paid, and nothing is pending"),
-        "{is_off}"
-    );
     agents[2].launch();
     agents[2].wait_until_ready();
-    agents[1].succeed(&["payment", "send", "south", "1"]);
-    assert_eq!(
-        runtime.block_on(received(&agents[2])),
-        6,
-        "the one before was not made"
-    );
+    agents[1].succeed(&["payment", "send", "south", "7", "--key", "7"]);
+    runtime.block_on(until("it is paid once", async || {
+        received(&agents[2]).await == 12
+    }));
 
     agents[2].pause();
-    let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2"]);
-    let (status, stderr) = waiting.interrupt();
+    let (status, stderr) = agents[1].spawn_until_waiting(&send("2")).interrupt();
     assert!(
-        status == Some(4) && stderr.contains("the payment will still be made"),
+        status == Some(4) && stderr.contains("repeat the command with --key"),
         "{stderr}"
     );
-    let waiting = agents[1].spawn_until_waiting(&["payment", "send", "south", "2", "--again"]);
+    let waiting = agents[1].spawn_until_waiting(&send("2"));
     agents[1].kill();
     let (status, stderr) = waiting.finish();
     assert!(
-        status == Some(4) && stderr.contains("before retrying"),
+        status == Some(4) && stderr.contains("repeat the command with --key"),
         "{stderr}"
     );
 
     agents[1].launch();
     agents[1].wait_until_ready();
-    let repeated = agents[1].fail(&send("2"));
-    assert!(
-        repeated.contains("nothing was paid: a payment of 2 eur to south is in flight"),
-        "{repeated}"
-    );
     agents[2].resume();
     runtime.block_on(until("it is paid after the restart", async || {
         let listed = agents[1].run(&["payment", "list"]);
         let is_listed = String::from_utf8_lossy(&listed.stdout).contains("in flight");
-        received(&agents[2]).await >= 8 && listed.status.success() && !is_listed
+        received(&agents[2]).await == 14 && listed.status.success() && !is_listed
     }));
 }

@@ -435,7 +435,7 @@ fn closes_are_streamed_listed_and_counted_after_kill() {
             Err(Code::NotFound),
             "it is the agent's, and no application's"
         );
-        bank.succeed(&["payment", "send", &id, "7"]);
+        bank.succeed(&["payment", "send", &id, "7", "--key", &random_key()]);
         bank.succeed(&["payment", end, &id]);
         let closed = loop {
             let closed = runtime.block_on(next(&mut history)).unwrap();

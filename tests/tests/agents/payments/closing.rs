@@ -1,6 +1,7 @@
 //! Payment channels that close while one party is offline.
 
 use prost::Message as _;
+use services::member::WithoutGuard;
 use services::modules::Rules;
 use services::modules::settlement::states::CLOSE;
 use services::modules::settlement::{self, payment_channel};
@@ -41,6 +42,7 @@ async fn payment_channel_closes_while_guards_are_unreachable() {
     north.stop().await;
     let mut settings = members.settings("north");
     settings.guards = vec![format!("127.0.0.1:{}", ports::free())];
+    settings.without_guard = WithoutGuard::Wait;
     let north = Member::start(settings, Rules::default()).await.unwrap();
     let id = open(&north, "south", 600).await;
     let (payer, channel) = (north.clone(), id.clone());
@@ -80,6 +82,7 @@ async fn guard_refutes_old_state_while_members_are_offline() {
     let mut guarding = members.settings("bank");
     guarding.guard_for = vec!["south".to_owned()];
     let mut guarded = members.settings("south");
+    guarded.without_guard = WithoutGuard::Wait;
     guarded.guards = guarding
         .listen
         .map(|address| address.to_string())

@@ -7,6 +7,7 @@
 //! | `rejections` | rejected orders that the rules do not make final |
 //! | `paying` | the life cycle of payment channels |
 //! | `closing` | closing while a member is offline |
+//! | `unguarded` | a member that must wait for guards, but has none |
 //! | `agents` | agreement and divergence of the agents' states |
 //! | `freshness` | a slow orderer, on Raft and BFT |
 //! | `orderers` | Byzantine orderers |
@@ -18,6 +19,7 @@ mod money;
 mod orderers;
 mod paying;
 mod rejections;
+mod unguarded;
 
 use std::time::Duration;
 

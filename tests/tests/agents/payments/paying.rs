@@ -1,7 +1,6 @@
 //! The life cycle of payment channels.
 
 use super::*;
-use services::state::operations::Pending;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn off_chain_payments_are_paid_out() {
@@ -30,7 +29,7 @@ async fn payment_channel_opens_even_if_opener_stops_waiting() {
     let south = members.member("south").await;
     let is_sent = async {
         let is_open = |open: &services::submit::OpenMessage| open.key.starts_with(b"open/");
-        while !north.submitter().open(Pending::All).iter().any(is_open) {
+        while !north.submitter().open().iter().any(is_open) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };

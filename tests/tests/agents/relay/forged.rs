@@ -204,7 +204,8 @@ async fn named_challenger_challenges_while_the_buyer_is_down() {
     let (mut north, mut south) = (members.agent("north"), members.agent("south"));
     let gateway = format!("127.0.0.1:{}", ports::free());
     north.append_settings(&format!(
-        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, Challengers: ['{guarding}']}}}}\n"
+        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: eur={STAKE}, \
+         HighestPrice: eur={PRICE}, Challengers: ['{guarding}']}}}}\n"
     ));
     south.append_settings(&format!("Relay: {{ChallengeFor: ['{buying}']}}\n"));
     for agent in [&mut north, &mut south] {

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `killed` | miner, nodes and back end are killed in each stage of a session |
 //! | `forged` | a supplier claims requests that were never made and submits forged proofs |
+//! | `limits` | missing limits, and limits without an asset |
 //! | `monitoring` | a request is replayed, and monitoring reports the session |
 //! | `back_end` | the backend server |
 //!
@@ -17,6 +18,7 @@
 mod back_end;
 mod forged;
 mod killed;
+mod limits;
 mod monitoring;
 
 use std::time::Duration;
@@ -89,8 +91,8 @@ async fn begin(members: &Members, bank: &Member, ticker: &str, money: &[(Account
 fn buyer(members: &Members) -> (Agent, Caller) {
     let (agent, gateway) = (members.agent("north"), format!("127.0.0.1:{}", ports::free()));
     agent.append_settings(&format!(
-        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: {STAKE}, \
-         ChallengeAbove: 0}}}}\n"
+        "Relay: {{Gateway: {{Service: {SERVICE}, ListenAddress: '{gateway}', Stake: eur={STAKE}, \
+         HighestPrice: eur={PRICE}, ChallengeAbove: eur=0}}}}\n"
     ));
     (
         agent,
@@ -126,7 +128,7 @@ impl Market {
         let (mut north, client) = buyer(&members);
         let (mut south, miner) = (members.agent("south"), format!("127.0.0.1:{}", ports::free()));
         south.append_settings(&format!(
-            "Relay: {{ListenAddress: '{miner}', Services: ['{SERVICE}={}']}}\n",
+            "Relay: {{ListenAddress: '{miner}', Services: ['{SERVICE}={}'], LowestPrices: ['{SERVICE}=eur={PRICE}']}}\n",
             back_end.url()
         ));
         for agent in [&mut north, &mut south] {
@@ -138,7 +140,14 @@ impl Market {
             "relay", "service", "set", SERVICE, EURO, "--price", &price, "--bond", &bond,
         ];
         south.succeed(&set);
-        south.succeed(&["relay", "stake", EURO, &SUPPLIER_STAKE.to_string()]);
+        south.succeed(&[
+            "relay",
+            "stake",
+            EURO,
+            &SUPPLIER_STAKE.to_string(),
+            "--key",
+            "stake",
+        ]);
         south.succeed(&["relay", "offer", SERVICE, &format!("http://{miner}")]);
         Self {
             members,

@@ -31,6 +31,7 @@ const VALUE_CHARS_MAX: usize = 4096;
 const EMBEDDED: &[(&str, &str)] = &[
     ("asset.AssetMessage.transfer", "asset.Transfer"),
     ("asset.AssetMessage.redeem", "asset.Redemption"),
+    ("asset.BatchMessage.batch", "asset.Batch"),
     ("relay.RelayMessage.set_service", "relay.SetService"),
     ("relay.RelayMessage.offer", "relay.Offer"),
     ("relay.RelayMessage.stake", "relay.Stake"),
@@ -39,6 +40,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("relay.RelayMessage.claim", "relay.Claim"),
     ("relay.RelayMessage.challenge", "relay.Challenge"),
     ("relay.RelayMessage.proof", "relay.Proof"),
+    ("relay.CommitMessage.commit", "relay.Commit"),
     ("relay.LeafProof.value", "relay.Relay"),
     ("relay.Relay.request", "relay.Request"),
     ("relay.Relay.response", "relay.Response"),
@@ -52,13 +54,21 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("swap_channel.Register.state", "swap_channel.State"),
 ];
 
-/// Maps a vote's `type` to the message type of its body. Bodies of other types are shown in hex.
-const RESOLUTIONS: &[(&str, &str)] = &[
+/// Maps the `type` of a vote or of a batch's item to the message type of its body. Bodies of other types are shown in hex.
+const BODIES: &[(&str, &str)] = &[
     ("credit_account", "resolution.CreditAccount"),
     ("kv_set", "resolution.KvSet"),
     ("redemptions_paid", "resolution.RedemptionsPaid"),
     ("validator_join", "resolution.ValidatorJoin"),
     ("validator_remove", "resolution.ValidatorRemove"),
+    ("issue", "asset.Issue"),
+    ("transfer", "asset.Transfer"),
+    ("redeem", "asset.Redemption"),
+    ("set_service", "relay.SetService"),
+    ("offer", "relay.Offer"),
+    ("stake", "relay.Stake"),
+    ("unstake", "relay.Unstake"),
+    ("open_session", "relay.SessionOrder"),
 ];
 
 /// The fields to include in a one-line summary, most important first.
@@ -111,7 +121,9 @@ impl AgentMessage {
             Some((module, tag)) => (module, Some(tag), fields::bytes(&opened.data, WRAPPER_FIELD)),
             None => (extension, None, opened.data.clone()),
         };
-        let message = DynamicMessage::decode(module_message(module)?, data).ok()?;
+        let mut decoded =
+            module_messages(module).filter_map(|kind| DynamicMessage::decode(kind, data.clone()).ok());
+        let message = decoded.find(|message| message.fields().next().is_some())?;
         let (action, content) = message.fields().next()?;
         let mut walk = Walk::default();
         walk.unknown += message.unknown_fields().count();
@@ -156,14 +168,10 @@ impl AgentMessage {
     }
 }
 
-/// Returns a module's message type, such as `ordain.swap_channel.SwapChannelMessage` for `swap_channel`.
-fn module_message(module: &str) -> Option<MessageDescriptor> {
-    SCHEMA.all_messages().find(|message| {
-        message.package_name().strip_prefix("ordain.") == Some(module)
-            && message
-                .name()
-                .strip_suffix("Message")
-                .is_some_and(|name| name.eq_ignore_ascii_case(&module.replace('_', "")))
+/// Returns a module's message types, such as `ordain.asset.AssetMessage` and `ordain.asset.BatchMessage` for `asset`.
+fn module_messages(module: &str) -> impl Iterator<Item = MessageDescriptor> {
+    SCHEMA.all_messages().filter(move |message| {
+        message.package_name().strip_prefix("ordain.") == Some(module) && message.name().ends_with("Message")
     })
 }
 
@@ -186,7 +194,7 @@ struct Walk {
 impl Walk {
     fn message(&mut self, path: &str, message: &DynamicMessage, body: Option<MessageDescriptor>) {
         self.unknown += message.unknown_fields().count();
-        let body = body.or_else(|| lookup(RESOLUTIONS, message.get_field_by_name("type")?.as_str()?));
+        let body = body.or_else(|| lookup(BODIES, message.get_field_by_name("type")?.as_str()?));
         for field in message.descriptor().fields() {
             if field.supports_presence() && !message.has_field(&field) {
                 continue;
@@ -253,6 +261,7 @@ mod tests {
     use prost::Message;
     use state::ChannelTag;
     use state::modules::RulesVersion;
+    use state::modules::asset::TRANSFER;
     use state::wire::{asset, relay, resolution, settlement};
 
     use super::*;
@@ -356,15 +365,46 @@ mod tests {
     }
 
     #[test]
+    fn batch_shows_the_fields_of_each_item() {
+        let item = |amount| {
+            asset::Item::new(
+                TRANSFER,
+                &asset::Transfer {
+                    amount,
+                    ..Default::default()
+                },
+            )
+        };
+        let batch = asset::Batch {
+            items: vec![item(5), item(7)],
+            ..Default::default()
+        };
+        let message = asset::BatchMessage {
+            batch: Some(order(&batch)),
+        };
+        let shown = decoded(RulesVersion::V4, "asset", &message).unwrap().text();
+        for part in [
+            "asset batch",
+            "items[0].type transfer",
+            "items[0].amount 5",
+            "items[1].amount 7",
+        ] {
+            assert!(shown.contains(part), "{shown}");
+        }
+    }
+
+    #[test]
     fn tables_match_the_schema_and_cover_every_signed_body() {
-        for table in [EMBEDDED, RESOLUTIONS] {
+        for table in [EMBEDDED, BODIES] {
             assert!(table.iter().all(|(key, _)| lookup(table, key).is_some()));
         }
         let mut pending: Vec<_> = SCHEMA
             .files()
-            .filter_map(|file| module_message(file.package_name().strip_prefix("ordain.")?))
+            .flat_map(|file| {
+                module_messages(file.package_name().trim_start_matches("ordain.")).collect::<Vec<_>>()
+            })
             .collect();
-        assert_eq!(pending.len(), 7);
+        assert_eq!(pending.len(), 9);
         let mut reached = std::collections::BTreeSet::new();
         while let Some(message) = pending.pop() {
             for field in message.fields() {

@@ -304,6 +304,8 @@ Channel:
   Connection: connection.json
   ListenAddress: \"{host}:{}\"
   TLS: {{Certificate: tls/client.crt, PrivateKey: tls/client.key, RootCAs: tls/ca.crt}}
+  # Without a guard, the agent opens no payment channel and accepts no payment.
+  #Guards: ['guard.example:9052']
 ",
         address.port()
     )

@@ -324,8 +324,8 @@ fn first_payment(folder: &Path, spec: &NetworkSpec) -> String {
 Start the network and make a payment:
   cd {}
   ./start
-  ordain-agent asset issue eur 100000
-  ordain-agent asset transfer eur 20000 --to {}
+  ordain-agent asset issue eur 100000 --key issue-1
+  ordain-agent asset transfer eur 20000 --to {} --key order-1
   ordain-agent balance
 ",
         folder.display(),

@@ -12,13 +12,10 @@ use crate::config::ASSET_METADATA;
 /// Prints a URL on the agent's machine. The gateway signs requests to that URL and forwards them to the suppliers,
 /// which are paid per request. To keep a gateway running for as long as the agent runs, use the `Relay.Gateway`
 /// settings.
-///
-/// The gateway pays in a single asset: the asset specified in the amount options or, by default, the first asset that
-/// the agent saw for the service.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain-agent relay gateway weather --stake eur=5000
-  ordain-agent relay gateway weather --listen 127.0.0.1:9055 --highest-price eur=3
+  ordain-agent relay gateway weather --highest-price eur=3 --stake eur=5000
+  ordain-agent relay gateway weather --highest-price eur=3 --listen 127.0.0.1:9055
   curl http://127.0.0.1:9055/today                               in another terminal")]
 pub(super) struct Args {
     /// Name of the service.
@@ -26,10 +23,10 @@ pub(super) struct Args {
     /// Listen address for HTTP clients, on the agent's machine [default: a free port on 127.0.0.1].
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     listen: String,
-    /// Account of an allowed supplier; can be repeated [default: any supplier of the service].
+    /// Account of an allowed supplier; can be repeated [default: the owner of the service].
     #[arg(long, value_name = "ACCOUNT")]
     supplier: Vec<String>,
-    /// Maximum price per request [default: no limit].
+    /// Maximum price per request, in the only asset in which the gateway pays (required).
     #[arg(long, value_name = "ASSET=AMOUNT")]
     highest_price: Option<Amount>,
     /// Amount to stake from the account's balance for each session [default: use the existing stake].
@@ -42,29 +39,36 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self, api: &mut Relay, channel: String) -> Result<(), Failure> {
-        let amounts = [&self.highest_price, &self.stake, &self.challenge_above];
-        let asset = Amount::common_asset(amounts.into_iter().flatten());
-        let asset = asset.map_err(|error| Failure::new(error.to_string()))?;
         let request = ChannelRequest {
             channel: channel.clone(),
         };
         let services = api.list_services(request).await?.into_inner().services;
-        check_service(&self.service, &services)?;
+        let MeteredService {
+            name, asset, price, ..
+        } = find_service(&self.service, &services)?;
+        let Some(highest_price) = self.highest_price else {
+            let what = format!(
+                "cannot buy {name} without --highest-price; a request costs {price} units of {asset}"
+            );
+            return Err(Failure::new(what).hint(format!(
+                "to pay up to that price, add --highest-price {asset}={price}"
+            )));
+        };
+        for other in self.stake.iter().chain(&self.challenge_above) {
+            highest_price.check_asset(other).map_err(Failure::new)?;
+        }
         let mut request = tonic::Request::new(RunGatewayRequest {
             channel,
             service: self.service.clone(),
             listen: self.listen,
             suppliers: self.supplier,
-            highest_price: self.highest_price.map_or(0, |price| price.value),
+            highest_price: highest_price.value,
             stake: self.stake.map_or(0, |stake| stake.value),
             challenge_above: self.challenge_above.map(|above| above.value),
         });
-        if let Some(asset) = asset {
-            let unknown = |_| Failure::new(format!("unknown asset {asset:?}"));
-            request
-                .metadata_mut()
-                .insert(ASSET_METADATA, asset.parse().map_err(unknown)?);
-        }
+        let unknown = |_| Failure::new(format!("unknown asset {:?}", highest_price.asset));
+        let asset = highest_price.asset.parse().map_err(unknown)?;
+        request.metadata_mut().insert(ASSET_METADATA, asset);
         let mut running = api.run_gateway(request).await?.into_inner();
         if let Some(response) = running.message().await? {
             output::result(&response.url, &serde_json::json!({"url": response.url}))?;
@@ -76,9 +80,9 @@ impl Args {
 }
 
 /// Fails early on an unknown service, because its gateway would reject every request.
-fn check_service(name: &str, services: &[MeteredService]) -> Result<(), Failure> {
-    if services.iter().any(|service| service.name == name) {
-        return Ok(());
+fn find_service<'a>(name: &str, services: &'a [MeteredService]) -> Result<&'a MeteredService, Failure> {
+    if let Some(service) = services.iter().find(|service| service.name == name) {
+        return Ok(service);
     }
     let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
     let hint = match names[..] {
@@ -98,11 +102,11 @@ mod tests {
             name: "prices".to_owned(),
             ..MeteredService::default()
         };
-        check_service("prices", std::slice::from_ref(&prices)).unwrap();
-        let refused = check_service("prizes", &[prices]).unwrap_err();
+        find_service("prices", std::slice::from_ref(&prices)).unwrap();
+        let refused = find_service("prizes", &[prices]).unwrap_err();
         assert_eq!(refused.next(), Some("available services: prices"));
         assert!(
-            check_service("prices", &[])
+            find_service("prices", &[])
                 .unwrap_err()
                 .next()
                 .unwrap()

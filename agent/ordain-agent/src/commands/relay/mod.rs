@@ -8,11 +8,13 @@ use clap::Subcommand;
 use cli::{Failure, output};
 use relayer::Piece;
 use serde_json::json;
+use tonic::{Response, Status};
 
+use super::keys::{self, KeyArg};
 use super::receipts::Receipts;
 use super::waiting::OptionalLimit;
 use super::{Agent, AgentArgs, Relay, arguments, orders, outcome};
-use crate::api::v1::{OfferRequest, StakeRequest};
+use crate::api::v1::{Done, OfferRequest, StakeRequest};
 
 /// Sell a metered service to other members, or buy one from them.
 ///
@@ -22,7 +24,7 @@ use crate::api::v1::{OfferRequest, StakeRequest};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay service list
-  ordain-agent relay gateway weather --stake 5000
+  ordain-agent relay gateway weather --highest-price eur=3 --stake eur=5000
   ordain-agent relay status")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -57,36 +59,61 @@ enum Action {
     /// is released when the session is settled. A supplier needs one bond for each of its open sessions.
     #[command(after_long_help = "Example:
   ordain-agent relay stake eur 5000")]
-    Stake {
-        /// Name of the asset.
-        asset: String,
-        /// Amount, in the asset's unit.
-        #[arg(value_parser = arguments::amount)]
-        amount: u64,
-        #[command(flatten)]
-        limit: OptionalLimit,
-    },
+    Stake(StakeArgs),
     /// Withdraw a staked amount that no session has reserved.
     #[command(after_long_help = "Example:
   ordain-agent relay unstake eur 5000")]
-    Unstake {
-        /// Name of the asset.
-        asset: String,
-        /// Amount, in the asset's unit.
-        #[arg(value_parser = arguments::amount)]
-        amount: u64,
-        #[command(flatten)]
-        limit: OptionalLimit,
-    },
+    Unstake(StakeArgs),
     Status(status::Args),
     Gateway(gateway::Args),
 }
 
+#[derive(Debug, clap::Args)]
+struct StakeArgs {
+    /// Name of the asset.
+    asset: String,
+    /// Amount, in the asset's unit.
+    #[arg(value_parser = arguments::amount)]
+    amount: u64,
+    #[command(flatten)]
+    key: KeyArg,
+    #[command(flatten)]
+    limit: OptionalLimit,
+}
+
+impl StakeArgs {
+    async fn run(
+        self,
+        agent: Agent,
+        channel: String,
+        verb: &str,
+        call: impl AsyncFnOnce(StakeRequest) -> Result<Response<Done>, Status>,
+    ) -> Result<(), Failure> {
+        let Self {
+            asset,
+            amount,
+            key,
+            limit,
+        } = self;
+        let key = key.into_name();
+        let message = format!("{verb} {amount} {asset}");
+        let result = json!({"asset": asset, "amount": amount});
+        let calling = call(StakeRequest {
+            channel: channel.clone(),
+            asset,
+            amount,
+            key: key.clone(),
+        });
+        let response = orders::send_with_key(&agent, &channel, limit.get(), calling, &key).await?;
+        Receipts::read(&response).print(&message, result)
+    }
+}
+
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let transport = match self.action {
-            Action::Stake { limit, .. } | Action::Unstake { limit, .. } => {
-                limit.get().bound(agent.transport()).await?
+        let transport = match &self.action {
+            Action::Stake(args) | Action::Unstake(args) => {
+                keys::connect(args.limit.get().bound(agent.transport()), args.key.may_repeat()?).await?
             }
             _ => agent.transport().await?,
         };
@@ -106,37 +133,21 @@ impl Args {
                 };
                 offer(&mut api, channel, service, url).await
             }
-            Action::Stake { asset, amount, limit } => {
-                let message = format!("staked {amount} {asset}");
-                let result = json!({"asset": asset, "amount": amount});
-                let request = StakeRequest {
-                    channel: channel.clone(),
-                    asset,
-                    amount,
-                };
-                let (agent, staking) = (Agent::new(transport), api.stake(request));
-                let staked =
-                    orders::send_without_key(&agent, &channel, limit.get(), staking, "statement").await?;
-                Receipts::read(&staked).print(&message, result)
+            Action::Stake(args) => {
+                let stake = async |request| api.stake(request).await;
+                args.run(Agent::new(transport), channel, "staked", stake).await
             }
-            Action::Unstake { asset, amount, limit } => {
-                let message = format!("unstaked {amount} {asset}");
-                let result = json!({"asset": asset, "amount": amount});
-                let request = StakeRequest {
-                    channel: channel.clone(),
-                    asset,
-                    amount,
-                };
-                let (agent, unstaking) = (Agent::new(transport), api.unstake(request));
-                let taken =
-                    orders::send_without_key(&agent, &channel, limit.get(), unstaking, "statement").await;
-                let taken = taken.map_err(|failure| match failure.status() {
-                    outcome::FAILED if failure.next().is_none() => {
-                        failure.hint("run ordain-agent relay status to see the unreserved stake")
+            Action::Unstake(args) => {
+                let unstake = async |request| api.unstake(request).await;
+                let result = args
+                    .run(Agent::new(transport), channel, "unstaked", unstake)
+                    .await;
+                result.map_err(|failure| match failure.status() {
+                    outcome::FAILED => {
+                        failure.and_hint("ordain-agent relay status shows the unreserved stake")
                     }
                     _ => failure,
-                })?;
-                Receipts::read(&taken).print(&message, result)
+                })
             }
             Action::Status(args) => args.run(&mut api, channel).await,
             Action::Gateway(args) => args.run(&mut api, channel).await,

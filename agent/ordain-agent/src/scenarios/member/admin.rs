@@ -9,10 +9,11 @@ use prost::Message as _;
 use relayer::Relays;
 use services::member::Member;
 use services::modules::resolution::KV_SET;
+use services::state::operations::random_key;
 use services::wire::resolution::KvSet;
 use tokio::time::sleep;
 
-use super::{Done, User, channel, in_channel};
+use super::{Done, STAKE, User, channel, in_channel};
 use crate::api::v1;
 use crate::config::RelayConfig;
 use crate::scenarios::chain::{NOTES, POUND, sign_setup};
@@ -61,10 +62,11 @@ impl User {
             price: 1,
             bond: 1,
         };
-        let stake = v1::StakeRequest {
+        let stake = || v1::StakeRequest {
             channel: channel(),
-            asset,
-            amount: 5,
+            asset: asset.clone(),
+            amount: STAKE,
+            key: random_key(),
         };
         let offer = v1::OfferRequest {
             channel: channel(),
@@ -72,9 +74,9 @@ impl User {
             address: "http://member.invalid".to_owned(),
         };
         self.api.run("Relay/SetService", &set).await?;
-        self.api.run("Relay/Stake", &stake).await?;
+        self.run_with_key("Relay/Stake", &stake()).await?;
         self.api.run("Relay/Offer", &offer).await?;
-        self.api.run("Relay/Unstake", &stake).await
+        self.run_with_key("Relay/Unstake", &stake()).await
     }
 
     pub(super) async fn vote(self, random: u64) -> Done {
@@ -143,7 +145,7 @@ pub(in crate::scenarios) fn start_gateway(member: &Member, config: &RelayConfig)
     let gateway = config.gateway.clone()?;
     Some(
         Gateways::new(member, config, None)
-            .start(gateway.settings, gateway.stake, gateway.asset)
+            .start(gateway.settings, gateway.stake)
             .unwrap(),
     )
 }

@@ -1,7 +1,7 @@
 //! Pursues the member's intentions to move money. The member knows only what the API returns, and repeats whatever the
 //! manual allows it to repeat.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures::future::{join, join_all};
 use tokio::time::sleep;
@@ -23,10 +23,9 @@ const STEPS_MAX: usize = 6;
 const PAYMENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// An asset that the setup lacks. The rejection of its issuance consumes no number.
 const UNLISTED: &str = "miles";
-const DAY_SECONDS: i64 = 24 * 60 * 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Report {
+pub(super) enum Report {
     Done,
     Failed,
     Undecided,
@@ -34,7 +33,7 @@ enum Report {
 }
 
 impl Report {
-    fn of_call(response: &Result<(), Status>) -> Self {
+    pub(super) fn of_call(response: &Result<(), Status>) -> Self {
         match response.as_ref().map_err(|status| status.metadata().get(OUTCOME)) {
             Ok(()) => Self::Done,
             Err(Some(outcome)) if outcome == FAILED => Self::Failed,
@@ -66,21 +65,26 @@ impl User {
 
     /// Ends all intentions, and repeats the last key of each until it has an outcome.
     pub(in crate::scenarios) async fn repeat_all_keys(self) -> Done {
-        self.books.lock().intentions.abandon();
-        let count = self.books.lock().intentions.count();
-        for index in 0..count {
-            while self.repeat_key(index).await == Some(Report::Undecided) {
-                sleep(RETRY_DELAY).await;
-            }
-        }
+        self.reconcile(|_| true).await?;
         self.books.lock().has_repeated_keys = true;
         Ok(())
     }
 
+    /// Follows the manual's last steps of a restore, for the intentions of the wanted kinds.
+    pub(super) async fn reconcile(&self, is_wanted: fn(Kind) -> bool) -> Done {
+        self.books.lock().intentions.abandon();
+        let count = self.books.lock().intentions.count();
+        for index in (0..count).filter(|index| self.intention(*index, |intention| is_wanted(intention.kind)))
+        {
+            while self.repeat_key(index).await == Some(Report::Undecided) {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        self.api.run("Agent/ConfirmReconciled", &in_channel()).await
+    }
+
     async fn repeat_key(&self, index: usize) -> Option<Report> {
-        let request = self.intention(index, |intention| {
-            intention.request.clone().filter(|_| intention.has_key)
-        })?;
+        let request = self.intention(index, |intention| intention.request.clone())?;
         let report = self.call(index, request).await;
         self.intention(index, |intention| match (intention.is_done, report) {
             (None, Report::Done | Report::Failed) => intention.is_done = Some(report == Report::Done),
@@ -96,20 +100,18 @@ impl User {
     /// Continues after a restart of the agent.
     pub(in crate::scenarios) async fn resume(self) -> Done {
         let unfinished = self.books.lock().intentions.unfinished();
-        join_all(unfinished.into_iter().map(|index| self.pursue(index))).await;
+        let intentions = join_all(unfinished.into_iter().map(|index| self.pursue(index)));
+        join(intentions, self.repeat_calls()).await;
         Ok(())
     }
 
     async fn pursue(&self, index: usize) -> Done {
         for _ in 0..STEPS_MAX {
             let intention = self.intention(index, |intention| intention.clone());
-            self.add_key_if_listed(index).await?;
             let report = match intention.request {
                 _ if intention.is_abandoned => return Ok(()),
                 None => self.attempt(index).await?,
-                Some(request) if intention.has_key => self.call(index, request).await,
-                Some(_) if intention.kind == Kind::Transfer => self.look_up_transfer(index).await?,
-                Some(_) => return Ok(()),
+                Some(request) => self.call(index, request).await,
             };
             info!(
                 "intention {index} ({:?} of {}): {report:?}",
@@ -127,34 +129,6 @@ impl User {
                 return Ok(());
             }
             sleep(RETRY_DELAY).await;
-        }
-        Ok(())
-    }
-
-    /// Repeats a pending call that had no key with one, and with the check that the commands request.
-    async fn add_key_if_listed(&self, index: usize) -> Done {
-        let intention = self.intention(index, |intention| intention.clone());
-        let (false, Some(mut operation)) = (intention.has_key, intention.request) else {
-            return Ok(());
-        };
-        if !self.is_payment_listed(index).await? && self.open_order(index).await?.is_none() {
-            return Ok(());
-        }
-        match &mut operation {
-            Operation::Issue(issue) => issue.once = true,
-            Operation::Transfer(transfer) => transfer.once = true,
-            Operation::Redeem(redeem) => redeem.once = true,
-            Operation::Pay(payment) => payment.once = true,
-        }
-        let request = v1::RunOnceRequest {
-            key: format!("added to {index}.{}", intention.calls),
-            operation: Some(operation),
-            distinct_by_key: false,
-        };
-        let report = Report::of_call(&self.api.run("Agent/RunOnce", &request).await);
-        if report != Report::Unknown {
-            let problem = format!("a repetition with an added key was {report:?}");
-            self.intention(index, |intention| intention.problem = Some(problem));
         }
         Ok(())
     }
@@ -180,12 +154,10 @@ impl User {
                 (None, _) => {}
                 (Some(_), Operation::Pay(payment)) => {
                     sleep(PAYMENT_TIMEOUT).await;
-                    self.add_key_if_listed(index).await.ok();
                     self.close_during_payment(index, &payment.to).await.ok();
                 }
                 (Some(timeout), _) => {
                     sleep(timeout).await;
-                    self.add_key_if_listed(index).await.ok();
                     return self.cancel(index).await.unwrap_or(Report::Undecided);
                 }
             }
@@ -231,7 +203,6 @@ impl User {
                 asset: DOLLAR.to_owned(),
                 amount,
                 to: label(index),
-                once: false,
             }),
             Kind::Pay => {
                 let mut open = self.open_channel().await?;
@@ -239,7 +210,6 @@ impl User {
                 Operation::Pay(v1::SinglePayment {
                     channel: channel(),
                     to: open.id,
-                    once: false,
                     sub: sub.unwrap_or_default().id,
                     payment: Some(v1::Payment {
                         amount,
@@ -251,53 +221,47 @@ impl User {
         })
     }
 
-    /// Makes the call of the current attempt. With a key, it makes the call twice concurrently.
+    /// Makes the call of the current attempt twice concurrently.
     async fn call(&self, index: usize, request: Operation) -> Report {
-        let key = self.intention(index, |intention| {
-            intention.note_call();
-            intention.key(index)
-        });
-        let Some(key) = key else {
-            return self.call_without_key(request).await;
-        };
+        let key = self.intention(index, |intention| intention.key(index));
         let request = v1::RunOnceRequest {
             key,
             operation: Some(request),
-            distinct_by_key: false,
         };
-        let run = || self.api.run("Agent/RunOnce", &request);
-        let (first, second) = join(run(), run()).await;
-        match (Report::of_call(&first), Report::of_call(&second)) {
+        let run = || async { Report::of_call(&self.api.run("Agent/RunOnce", &request).await) };
+        let stream_or_run = async {
+            match request.operation.clone() {
+                Some(Operation::Pay(payment)) if index.is_multiple_of(2) => {
+                    self.stream(payment, &request.key).await
+                }
+                _ => run().await,
+            }
+        };
+        match join(stream_or_run, run()).await {
             (Report::Undecided, report) | (report, _) => report,
         }
     }
 
-    async fn call_without_key(&self, request: Operation) -> Report {
-        Report::of_call(&match request {
-            Operation::Issue(issue) => self.api.run("Agent/Issue", &issue).await,
-            Operation::Transfer(transfer) => self.api.run("Agent/Transfer", &transfer).await,
-            Operation::Redeem(redeem) => self.api.run("Agent/Redeem", &redeem).await,
-            Operation::Pay(payment) => {
-                let request = v1::PayRequest {
-                    channel: payment.channel,
-                    id: payment.to,
-                    payments: Vec::from_iter(payment.payment),
-                    sub: payment.sub,
-                };
-                match self.api.call::<v1::PayResponse>("Agent/Pay", &request).await {
-                    Ok(response) if !response.results[0].error.is_empty() => return Report::Failed,
-                    response => response.map(drop),
-                }
-            }
-        })
+    async fn stream(&self, single: v1::SinglePayment, key: &str) -> Report {
+        let payment = v1::Payment {
+            key: key.to_owned(),
+            ..single.payment.unwrap_or_default()
+        };
+        let request = v1::PayRequest {
+            channel: single.channel,
+            id: single.to,
+            payments: vec![payment],
+            sub: single.sub,
+        };
+        match self.api.call::<v1::PayResponse>("Agent/Pay", &request).await {
+            Ok(response) if !response.results[0].error.is_empty() => Report::Failed,
+            response => Report::of_call(&response.map(drop)),
+        }
     }
 
     /// Does what Ctrl-C does.
     async fn cancel(&self, index: usize) -> Result<Report, Status> {
-        let id = match self.intention(index, |intention| intention.key(index)) {
-            Some(key) => format!("key/{key}"),
-            None => self.open_order(index).await?.unwrap_or_default().id,
-        };
+        let id = format!("key/{}", self.intention(index, |intention| intention.key(index)));
         let request = v1::TakeBackOrderRequest {
             channel: channel(),
             id,
@@ -308,41 +272,6 @@ impl User {
         } else {
             Report::Undecided
         })
-    }
-
-    async fn open_order(&self, index: usize) -> Result<Option<v1::OpenOrder>, Status> {
-        let open: v1::ListOpenOrdersResponse = self.api.call("Agent/ListOpenOrders", &in_channel()).await?;
-        let recipients = [payee(index).to_string(), label(index)];
-        Ok(open
-            .orders
-            .into_iter()
-            .find(|order| recipients.contains(&order.to)))
-    }
-
-    /// Looks for a transfer without a key among the open orders, and then in today's statement.
-    async fn look_up_transfer(&self, index: usize) -> Result<Report, Status> {
-        let stale: v1::ListStaleChannelsResponse = self.api.call("Freshness/ListStaleChannels", &()).await?;
-        if !stale.channels.is_empty() || self.open_order(index).await?.is_some() {
-            return Ok(Report::Undecided);
-        }
-        let now = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
-        let request = v1::ReadStatementRequest {
-            channel: channel(),
-            account: String::new(),
-            from: now - 2 * DAY_SECONDS,
-            until: now + DAY_SECONDS,
-        };
-        let statement: v1::ReadStatementResponse = self.api.call("Agent/ReadStatement", &request).await?;
-        let payee = payee(index).to_string();
-        Ok(
-            if statement.bookings.iter().any(|booking| booking.other == payee) {
-                Report::Done
-            } else if self.books.lock().has_imported {
-                Report::Undecided
-            } else {
-                Report::Failed
-            },
-        )
     }
 
     /// Closes the payment channel of a payment that has no result. The caller drops this future once it has one.

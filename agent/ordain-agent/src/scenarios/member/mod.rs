@@ -3,6 +3,7 @@
 mod admin;
 pub(super) mod application;
 mod intentions;
+pub(super) mod keys;
 pub(super) mod names;
 mod orders;
 mod payments;
@@ -25,6 +26,8 @@ pub(super) use admin::{request_session, start_gateway};
 
 /// The member's deposit in each payment channel.
 pub(super) const DEPOSIT: u64 = 100;
+/// The amount that the member stakes to sell a service.
+pub(super) const STAKE: u64 = 5;
 
 /// An action ends at its first failed call.
 pub(super) type Done = Result<(), Status>;

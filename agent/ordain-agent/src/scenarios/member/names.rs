@@ -114,6 +114,5 @@ fn payment(number: u64, name: &str) -> v1::RunOnceRequest {
             payment: Some(payment),
             ..Default::default()
         })),
-        distinct_by_key: true,
     }
 }

@@ -1,10 +1,13 @@
 //! Calls about orders that belong to no intention.
 
+use services::state::operations::random_key;
 use tokio::time::sleep;
 
-use super::intentions::RETRY_DELAY;
+use super::intentions::{RETRY_DELAY, Report};
 use super::{Done, User, channel, in_channel};
 use crate::api::v1;
+use crate::api::v1::run_once_request::Operation;
+use crate::scenarios::intentions::Kind;
 
 impl User {
     pub(super) async fn cancel_order(self) -> Done {
@@ -32,7 +35,17 @@ impl User {
             amount: 1,
             ..Default::default()
         };
-        while self.api.run("Agent/Transfer", &request).await.is_err() {
+        let mut request = v1::RunOnceRequest {
+            key: random_key(),
+            operation: Some(Operation::Transfer(request)),
+        };
+        loop {
+            match Report::of_call(&self.api.run("Agent/RunOnce", &request).await) {
+                Report::Done => break,
+                Report::Unknown => self.reconcile(|kind| kind != Kind::Pay).await?,
+                Report::Failed | Report::Undecided => {}
+            }
+            request.key = random_key();
             sleep(RETRY_DELAY).await;
         }
         self.books.lock().unblocked += 1;

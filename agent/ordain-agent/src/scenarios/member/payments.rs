@@ -1,6 +1,7 @@
 //! Payment channels, sub-channels and invoices.
 
 use futures::future::{join, join_all};
+use services::state::operations::random_key;
 use tonic::{Code, Status};
 
 use super::names::NAMES;
@@ -42,8 +43,9 @@ impl User {
             own: DEPOSIT,
             theirs: PARTNER_DEPOSIT,
             window_ms: WINDOW_MS,
+            key: random_key(),
         };
-        self.api.run("Agent/OpenPaymentChannel", &request).await
+        self.run_with_key("Agent/OpenPaymentChannel", &request).await
     }
 
     pub(super) async fn finish(self) -> Done {
@@ -72,19 +74,14 @@ impl User {
         self.books.lock().asset(EURO).expenses += amount;
         let checked = v1::PayCheckedInvoiceRequest {
             channel: channel(),
-            invoice: invoice.clone(),
+            invoice,
             payee: key(PARTNER).account().to_string(),
             amount,
             ..Default::default()
         };
         self.expect_other_invoices(&checked).await;
-        let request = v1::PayInvoiceRequest {
-            channel: channel(),
-            invoice,
-            via: Vec::new(),
-        };
-        let pay = || self.api.run("Agent/PayInvoice", &request);
-        let _ = join(self.api.run("Agent/PayCheckedInvoice", &checked), pay()).await; // the repetition reports the outcome
+        let pay = || self.api.run("Agent/PayCheckedInvoice", &checked);
+        let _ = join(pay(), pay()).await; // the repetition reports the outcome
         pay().await
     }
 
@@ -118,8 +115,9 @@ impl User {
             asset: EURO.to_owned(),
             own: DEPOSIT / 5,
             theirs: PARTNER_DEPOSIT / 10,
+            key: random_key(),
         };
-        self.api.run("Agent/OpenSubChannel", &request).await
+        self.run_with_key("Agent/OpenSubChannel", &request).await
     }
 
     pub(super) async fn settle_sub(self) -> Done {

@@ -1,5 +1,6 @@
 //! Swap channels, in which the member buys francs for yen.
 
+use services::state::operations::random_key;
 use tonic::Status;
 
 use super::{DEPOSIT, Done, User};
@@ -16,8 +17,9 @@ impl User {
             own: vec![amount(YEN, DEPOSIT)],
             theirs: vec![amount(FRANC, PARTNER_DEPOSIT)],
             window_ms: WINDOW_MS,
+            key: random_key(),
         };
-        self.api.run("Swaps/OpenSwapChannel", &request).await
+        self.run_with_key("Swaps/OpenSwapChannel", &request).await
     }
 
     /// Accepts the partner's offer, or makes an offer if there is none.
@@ -35,6 +37,7 @@ impl User {
         let request = v1::AcceptExchangeRequest {
             id: id.clone(),
             exchange: partners_offer,
+            key: random_key(),
         };
         self.api.run("Swaps/AcceptExchange", &request).await?;
         let mut books = self.books.lock();
@@ -73,6 +76,7 @@ impl User {
                     id,
                     exchange,
                     valid_for_ms: WINDOW_MS,
+                    key: random_key(),
                 },
             )
             .await

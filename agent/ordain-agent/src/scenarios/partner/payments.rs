@@ -12,7 +12,9 @@ use services::payments::pair::{HashFacts, Pair, PairContext, Steps};
 use services::preimages::{Hash, Preimage, hash};
 use services::wire::payments::pair_message::Kind;
 use services::wire::payments::request::Change;
-use services::wire::payments::{Accept, AddLock, Invoice, Newest, Offer, Pair as Record, Pay, SettleLock};
+use services::wire::payments::{
+    Accept, AddLock, Decline, Invoice, Newest, Offer, Pair as Record, Pay, SettleLock,
+};
 use services::wire::settlement::{
     Balances, LedgerState, Open, Params, Part, ShownSub, Signed, settlement_message,
 };
@@ -69,6 +71,9 @@ impl Partner {
 
     pub(super) fn receive(&mut self, id: &Id, sub: &Id, kind: Kind) {
         match (kind, self.channels.iter().position(|channel| channel.id == id)) {
+            (Kind::Offer(offer), None) if offer.signature.is_empty() => {
+                self.send(id, Id::new(), Some(Kind::Decline(Decline::default())));
+            }
             (Kind::Offer(offer), None) => {
                 let index = self.add(offer.params.unwrap(), Part::Follower, false);
                 let signature = self.sign_params(index);

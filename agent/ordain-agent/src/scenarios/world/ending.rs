@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use services::modules::settlement::channels_of;
 use services::modules::settlement::states::{Id, channel_id};
-use services::state::operations::Pending;
 use tracing::info;
 
 use super::{Checked, IDLE_STEP, SETTLING_TIME, World};
@@ -32,6 +31,7 @@ impl World {
             self.elapse()?;
         }
         self.around.ledgers[0].set_fault(None);
+        self.around.books.lock().keyed_calls.abandon();
         self.replay_failed_orders();
         self.check_accounts()?;
         let deadline = self.now + PAYOUT_TIMEOUT;
@@ -137,7 +137,7 @@ impl World {
             world
                 .agents
                 .iter()
-                .all(|agent| agent.member().submitter().open(Pending::All).is_empty())
+                .all(|agent| agent.member().submitter().open().is_empty())
         })
     }
 

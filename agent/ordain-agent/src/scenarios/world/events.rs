@@ -164,10 +164,8 @@ impl World {
         let mut books = self.around.books.lock();
         match outage {
             Outage::Import => {
-                books.has_imported = true;
                 books.intentions.note_import();
             }
-            Outage::Restore => books.intentions.abandon(),
             Outage::Rollback => books.was_rolled_back_silently = true,
             _ => {}
         }

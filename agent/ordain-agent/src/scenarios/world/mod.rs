@@ -67,11 +67,15 @@ impl World {
         } else {
             &networks.raft
         };
-        let mut chains = vec![Chain::new(network, &[EURO, DOLLAR, POUND, GOLD, YEN])];
+        let mut chains = vec![Chain::new(
+            network,
+            &[EURO, DOLLAR, POUND, GOLD, YEN],
+            setting.rules(),
+        )];
         chains.extend(
             setting
                 .has(Feature::Swaps)
-                .then(|| Chain::new(&networks.second, &[FRANC])),
+                .then(|| Chain::new(&networks.second, &[FRANC], setting.rules())),
         );
         let around = Surroundings {
             books: Arc::new(Mutex::new(fund(&mut chains, setting))),

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::config::{ChannelConfig, Config};
 use crate::scenarios::books::FUNDS;
-use crate::scenarios::chain::{EURO, HOP_BEATS, INTERVAL, YEN};
+use crate::scenarios::chain::{EURO, HOP_BEATS, INTERVAL, POUND, YEN};
 use crate::scenarios::network::{GUARDS, MEMBER, key, temporary_folder};
 use crate::scenarios::orderers::Orderers;
 use crate::scenarios::partner::SERVICE;
@@ -42,12 +42,13 @@ fn load(org: &str, setting: &Setting) -> Config {
         "Accept": [format!("{EURO}={FUNDS}"), format!("{YEN}={FUNDS}")],
         "Forward": [format!("{EURO}={FUNDS}")],
         "HopDelta": format!("{}s", HOP_BEATS * INTERVAL.as_secs()),
+        "WithoutGuard": if org == MEMBER && setting.guards > 0 { "wait" } else { "go on" },
         "UnknownPaymentChannels": if setting.has_application() { "leave" } else { "close" },
     }});
     if setting.has(Feature::Sessions) && org == MEMBER {
-        // The amounts specify no asset, as if written while the service was priced in pounds.
         settings["Relay"] = json!({"Gateway": {
-            "Service": SERVICE, "Stake": 200, "HighestPrice": 3, "HighestDifficulty": 2, "ChallengeAbove": 0,
+            "Service": SERVICE, "Stake": format!("{POUND}=200"), "HighestPrice": format!("{POUND}=3"),
+            "HighestDifficulty": 2, "ChallengeAbove": format!("{POUND}=0"),
             "Challengers": GUARDS.map(|guard| key(guard).account().to_string()),
         }});
     } else if setting.has(Feature::Sessions) {

@@ -1,6 +1,7 @@
 //! The state of metered services, and a pure function that evaluates it.
 
 use client::diagnostics::Finding;
+use relayer::asset::PriceLimit;
 use relayer::channel::ChannelError;
 use services::modules::relay;
 use services::wire::relay::{Service, Staked};
@@ -19,25 +20,24 @@ pub(crate) struct Snapshot {
     sessions: Vec<Session>,
     /// Status of each configured service.
     served: Vec<ServiceStatus>,
-    /// Services priced in an asset other than the one their gateway pays in.
-    refused: Vec<RefusedService>,
+    /// Status of each gateway that has a listener.
+    bought: Vec<GatewayStatus>,
 }
 
+/// A service that this member buys.
 #[derive(Clone, Debug)]
-struct RefusedService {
+struct GatewayStatus {
     name: String,
-    asset: String,
-    /// The asset in which the gateway pays.
-    chosen: String,
+    price_max: PriceLimit,
+    /// The service's record on the channel.
+    service: Option<Service>,
 }
 
 /// A service that this member sells.
 #[derive(Clone, Debug)]
 struct ServiceStatus {
     name: String,
-    price_min: u64,
-    /// The asset of `price_min`, or `None` for any asset.
-    price_asset: Option<String>,
+    price_min: PriceLimit,
     /// The service's record on the channel.
     service: Option<Service>,
     is_offered: bool,
@@ -54,12 +54,7 @@ impl Snapshot {
                 let asset = service.as_ref().map(|service| service.asset.as_str());
                 ServiceStatus {
                     name: name.clone(),
-                    price_min: settings.price_min,
-                    price_asset: relay
-                        .miner
-                        .as_ref()
-                        .and_then(|miner| miner.price_asset(name))
-                        .map(str::to_owned),
+                    price_min: settings.price_min.clone(),
                     is_offered: relay::offer_of(state, name, account).is_some(),
                     staked: relay::staked(state, account, asset.unwrap_or_default()),
                     service,
@@ -67,15 +62,20 @@ impl Snapshot {
             });
             served.collect()
         })?;
-        let refused = relay.member.replica().read(|state| {
-            let refused = relay.gateways.assets().into_iter().filter_map(|(name, chosen)| {
-                let (asset, chosen) = (relay::service(state, &name)?.asset, chosen.chosen()?.to_owned());
-                (asset != chosen).then_some(RefusedService { name, asset, chosen })
-            });
-            refused.collect()
+        let bought = relay.member.replica().read(|state| {
+            let bought = relay
+                .gateways
+                .limits()
+                .into_iter()
+                .map(|(name, price_max)| GatewayStatus {
+                    service: relay::service(state, &name),
+                    name,
+                    price_max,
+                });
+            bought.collect()
         })?;
         Ok(Self {
-            refused,
+            bought,
             errors: relay.errors.clone(),
             sessions: relay.sessions()?,
             served,
@@ -95,21 +95,47 @@ impl Snapshot {
         let late = self.sessions.iter().filter(|session| session.is_late);
         let late = late.map(|session| late_step(location, session));
         let served = self.served.iter().filter_map(|served| served.findings(location));
-        let refused = self.refused.iter().map(|refused| refused.finding(location));
-        errors.chain(late).chain(served).chain(refused).collect()
+        let bought = self.bought.iter().filter_map(|bought| bought.finding(location));
+        let limits = self.missing_limits(location);
+        errors
+            .chain(late)
+            .chain(limits)
+            .chain(served)
+            .chain(bought)
+            .collect()
+    }
+
+    /// Returns a warning for each service that is not sold or bought for lack of a limit.
+    pub(super) fn missing_limits(&self, location: &str) -> Vec<Finding> {
+        let sold = self
+            .served
+            .iter()
+            .map(|sold| ("sell", &sold.name, &sold.price_min, &sold.service));
+        let bought = self
+            .bought
+            .iter()
+            .map(|bought| ("buy", &bought.name, &bought.price_max, &bought.service));
+        let findings = sold.chain(bought).filter_map(|(verb, name, limit, service)| {
+            let next = limit.as_ref().err()?.advice(service.as_ref());
+            let what =
+                format!("the agent does not {verb} {name}, because a limit is missing or names no asset");
+            Some(finding::warning(Code::LimitMissing, location, what, next))
+        });
+        findings.collect()
     }
 }
 
-impl RefusedService {
-    fn finding(&self, location: &str) -> Finding {
-        let Self { name, asset, chosen } = self;
+impl GatewayStatus {
+    fn finding(&self, location: &str) -> Option<Finding> {
+        let (name, asset) = (&self.name, &self.service.as_ref()?.asset);
+        let chosen = &self.price_max.as_ref().ok()?.asset;
         let what = format!(
             "the service {name} is priced in {asset}, but its gateway pays only in {chosen}, so it will not \
              open sessions"
         );
         let next =
             format!("to pay in {asset}, specify the gateway's stake and maximum price as {asset}=AMOUNT");
-        finding::warning(Code::GatewayAssetDiffers, location, what, next)
+        (asset != chosen).then(|| finding::warning(Code::GatewayAssetDiffers, location, what, next))
     }
 }
 
@@ -144,6 +170,7 @@ impl ServiceStatus {
             asset, price, bond, ..
         } = service;
         let free = self.staked.free();
+        let lowest = self.price_min.as_ref().ok();
         let (code, what, next) = if !self.is_offered {
             (
                 Code::ServiceNotOffered,
@@ -153,7 +180,10 @@ impl ServiceStatus {
                 ),
                 format!("ordain-agent relay offer {name} URL"),
             )
-        } else if let Some(chosen) = self.price_asset.as_ref().filter(|chosen| *chosen != asset) {
+        } else if let Some(chosen) = lowest
+            .map(|lowest| &lowest.asset)
+            .filter(|chosen| *chosen != asset)
+        {
             (
                 Code::ServiceAssetDiffers,
                 format!(
@@ -162,7 +192,7 @@ impl ServiceStatus {
                 ),
                 format!("to accept payment in {asset}, add {name}={asset}=AMOUNT to Relay.LowestPrices"),
             )
-        } else if self.price_min > *price {
+        } else if lowest.is_some_and(|lowest| lowest.value > *price) {
             (
                 Code::ServicePriceLow,
                 format!(
@@ -191,6 +221,7 @@ mod tests {
     use std::time::Duration;
 
     use client::diagnostics::Severity;
+    use relayer::asset::{Amount, MissingLimits};
 
     use super::super::session::tests::header;
     use super::*;
@@ -198,8 +229,7 @@ mod tests {
     fn good() -> ServiceStatus {
         ServiceStatus {
             name: "weather".to_owned(),
-            price_min: 3,
-            price_asset: Some("eur".to_owned()),
+            price_min: Ok(Amount::new("eur", 3)),
             service: Some(Service {
                 asset: "eur".to_owned(),
                 price: 3,
@@ -235,11 +265,15 @@ mod tests {
             ..good()
         };
         let cheap = ServiceStatus {
-            price_min: 4,
+            price_min: Ok(Amount::new("eur", 4)),
             ..good()
         };
         let other_asset = ServiceStatus {
-            price_asset: Some("gold".to_owned()),
+            price_min: Ok(Amount::new("gold", 3)),
+            ..good()
+        };
+        let unpriced = ServiceStatus {
+            price_min: Err(MissingLimits::default()),
             ..good()
         };
         let poor = ServiceStatus {
@@ -254,6 +288,7 @@ mod tests {
             (unlisted, "does not offer it on the channel"),
             (cheap, "costs 3 units of eur, less than"),
             (other_asset, "priced in eur, but its minimum price is set in gold"),
+            (unpriced, "does not sell weather"),
             (poor, "the free stake is 49 eur, less than the 50"),
         ] {
             let messages = messages(&snapshot(served));

@@ -13,7 +13,7 @@ use ::settings::Listen;
 use futures::future::join_all;
 use http_server::tls::roots;
 use parking_lot::Mutex;
-use relayer::asset::{Role, ServiceAsset};
+use relayer::asset::PriceLimit;
 use relayer::channel::{Channel as _, ChannelError, MemberChannel, Open};
 use relayer::gateway::{ApplicationSession, GatewayParts, GatewaySettings};
 use relayer::{ListenerSettings, RelayMeter, Relays};
@@ -108,7 +108,7 @@ impl Gateways {
             if exists {
                 continue;
             }
-            match self.start(GatewaySettings::new(&session.service), 0, None) {
+            match self.start(GatewaySettings::new(&session.service), 0) {
                 Ok(relays) => self.insert(session.service, relays, None),
                 Err(reason) => tracing::warn!("cannot check claims for {}: {reason}", session.service),
             }
@@ -130,7 +130,7 @@ impl Gateways {
             ));
         }
         self.end(&service).await;
-        let relays = self.start(gateway.settings, gateway.stake, gateway.asset)?;
+        let relays = self.start(gateway.settings, gateway.stake)?;
         let listener = ListenerSettings {
             tls: self.config.gateway_tls.clone(),
             ..ListenerSettings::new(gateway.listen)
@@ -197,20 +197,16 @@ impl Gateways {
         self.running.lock().insert(service, gateway);
     }
 
-    /// Starts a gateway without a listener. `asset` is the asset that the operator specified.
-    pub(crate) fn start(
-        &self,
-        settings: GatewaySettings,
-        stake: u64,
-        asset: Option<String>,
-    ) -> Result<Relays, String> {
+    /// Starts a gateway without a listener.
+    pub(crate) fn start(&self, settings: GatewaySettings, stake: u64) -> Result<Relays, String> {
+        let settings = self.config.complete(settings);
         let trusted = roots::read(&self.config.supplier_root_cas).map_err(|error| error.to_string())?;
         let buyer = Buyer {
             member: self.member.clone(),
             channel: MemberChannel::new(&self.member),
             stake,
             highest_difficulty: self.config.highest_difficulty,
-            asset: asset.clone(),
+            price_max: settings.price_max.clone(),
             meter: self.meter.clone(),
             sold: Arc::clone(&self.sold),
         };
@@ -219,13 +215,12 @@ impl Gateways {
             key: self.member.key().clone(),
             records: self.member.records().clone(),
         };
-        let (settings, assets) = self.config.complete(settings, asset);
         let settings = GatewaySettings {
             trusted,
             calls_loopback: self.config.calls_loopback || self.is_on_one_machine(),
             ..settings
         };
-        Relays::start(parts, settings, assets).map_err(|error| error.to_string())
+        Relays::start(parts, settings).map_err(|error| error.to_string())
     }
 
     /// Returns whether this is a local test channel: its orderers are reachable only on loopback, so all members run on
@@ -254,12 +249,12 @@ impl Gateways {
         Ok(sessions)
     }
 
-    /// Returns the service and payment asset of each gateway that is accepting requests.
-    pub(super) fn assets(&self) -> Vec<(String, ServiceAsset)> {
+    /// Returns the service and maximum price of each gateway that has a listener.
+    pub(super) fn limits(&self) -> Vec<(String, PriceLimit)> {
         let running = self.running.lock();
         let listening = running.iter().filter(|(_, gateway)| gateway.address.is_some());
         listening
-            .map(|(service, gateway)| (service.clone(), gateway.relays.asset().clone()))
+            .map(|(service, gateway)| (service.clone(), gateway.relays.price_max().clone()))
             .collect()
     }
 
@@ -295,8 +290,7 @@ struct Buyer {
     /// Amount staked for each session.
     stake: u64,
     highest_difficulty: u64,
-    /// The asset that the operator specified.
-    asset: Option<String>,
+    price_max: PriceLimit,
     /// `None` if the member has served no requests.
     meter: Option<RelayMeter>,
     /// Services that the member sells.
@@ -319,13 +313,11 @@ impl Buyer {
             return Ok(Code::Unknown);
         };
         // The gateway has already checked the service's asset, but a later block may have changed the asset.
-        let chosen = ServiceAsset::open(
-            self.member.records(),
-            Role::Buyer,
-            &opening.service,
-            self.asset.clone(),
-        )?;
-        if !chosen.allows(&service.asset) {
+        if !self
+            .price_max
+            .as_ref()
+            .is_ok_and(|most| most.asset == service.asset)
+        {
             return Err(ChannelError(format!(
                 "the asset of the service has changed to {}",
                 service.asset

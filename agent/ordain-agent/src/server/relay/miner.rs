@@ -1,14 +1,12 @@
 //! A member's relay miner, which serves the configured services and claims payment for served requests.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http_server::tls::roots;
-use relayer::asset::{Role, ServiceAsset};
-use relayer::channel::{Channel, ChannelError, MemberChannel};
+use relayer::channel::{Channel, MemberChannel};
 use relayer::mining::DifficultyMiner;
 use relayer::proxy::{HttpProxy, RelayCounts, RelayerProxySettings};
 use relayer::sessions::{
@@ -37,8 +35,6 @@ pub(crate) struct Miner {
     proxy: Arc<HttpProxy>,
     sessions: Arc<LoggedSessions>,
     meter: RelayMeter,
-    /// The asset in which each service's minimum price is denominated.
-    assets: BTreeMap<String, ServiceAsset>,
 }
 
 impl Miner {
@@ -65,14 +61,7 @@ impl Miner {
         let key = member.key().clone();
         let meter = RelayMeter::new(Arc::clone(&channel), key.account());
         let settings = proxy_settings(config, counts)?;
-        let assets = price_assets(member, config).map_err(|error| error.to_string())?;
-        let proxy = HttpProxy::new(
-            Arc::clone(&channel),
-            key.clone(),
-            meter.clone(),
-            settings,
-            assets.clone(),
-        );
+        let proxy = HttpProxy::new(Arc::clone(&channel), key.clone(), meter.clone(), settings);
         let proxy = Arc::new(proxy.map_err(|error| error.to_string())?);
         let mining = DifficultyMiner::new(key.clone(), *channel.tag(), meter.clone());
         let parts = SessionsParts {
@@ -96,17 +85,11 @@ impl Miner {
             proxy,
             sessions,
             meter,
-            assets,
         })
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.proxy.addresses()
-    }
-
-    /// Returns the asset in which a service's minimum price is denominated, if the service has a minimum price.
-    pub(super) fn price_asset(&self, service: &str) -> Option<&str> {
-        self.assets.get(service)?.chosen()
     }
 
     /// Returns the meter, which tracks the required bonds.
@@ -131,18 +114,6 @@ impl Miner {
             }
         }
     }
-}
-
-fn price_assets(
-    member: &Member,
-    config: Option<&RelayConfig>,
-) -> Result<BTreeMap<String, ServiceAsset>, ChannelError> {
-    let named = config.iter().flat_map(|config| &config.price_assets);
-    let open = |(service, named): (&String, &Option<String>)| {
-        let asset = ServiceAsset::open(member.records(), Role::Supplier, service, named.clone())?;
-        Ok((service.clone(), asset))
-    };
-    named.map(open).collect()
 }
 
 fn proxy_settings(config: Option<&RelayConfig>, counts: &Counts) -> Result<RelayerProxySettings, String> {

@@ -107,7 +107,7 @@ impl Relay {
         for error in &errors {
             tracing::error!("channel {}: {error}", member.channel());
         }
-        Self {
+        let relay = Self {
             member: member.clone(),
             config: config.clone(),
             counts,
@@ -115,7 +115,19 @@ impl Relay {
             gateways,
             errors,
             cas: read_cas(config),
+        };
+        let location = format!("channel {}", member.channel());
+        for finding in Snapshot::from_relay(&relay)
+            .unwrap_or_default()
+            .missing_limits(&location)
+        {
+            tracing::warn!(
+                "{location}: {}; next: {}",
+                finding.what,
+                finding.next.unwrap_or_default()
+            );
         }
+        relay
     }
 
     /// Whether the CA files have changed since the start.

@@ -4,19 +4,21 @@ use std::future::pending;
 use std::sync::Arc;
 
 use ::settings::Listen;
-use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
 use hoist_futures::hoist_futures;
+use relayer::asset::Amount;
 use relayer::gateway::GatewaySettings;
 use relayer::{UrlError, check_supplier_url};
 use services::Account;
 use services::account::Purpose;
+use services::member::Member;
 use services::modules::relay::{self as module, DIFFICULTY_MAX, OFFER, SET_SERVICE, STAKE, UNSTAKE};
 use services::modules::{RulesVersion, setup};
+use services::state::operations::{Key, Outcome};
 use services::state::receipt;
-use services::wire::asset::Order;
-use services::wire::relay::relay_message::Kind;
-use services::wire::relay::{self as wire, RelayMessage, SampledService};
+use services::wire::asset::Item;
+use services::wire::relay::{self as wire, SampledService};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
@@ -31,7 +33,7 @@ use crate::api::v1::{
 use crate::config::{ASSET_METADATA, DIFFICULTY_METADATA, GatewayConfig};
 use crate::refusal::failed;
 use crate::server::channels::Channels;
-use crate::server::outcomes;
+use crate::server::{keys, outcomes};
 
 /// Maximum number of services to list, and maximum number of suppliers to list per service.
 const LISTED_MAX: usize = 1000;
@@ -48,20 +50,35 @@ pub(crate) struct Service {
 
 impl Service {
     /// Submits a message on behalf of the member's account.
-    async fn order<B: prost::Message>(
-        &self,
-        channel: &str,
-        purpose: Purpose,
-        body: impl FnOnce(u64) -> B + Send,
-        kind: fn(Order) -> Kind,
-    ) -> RpcResult<Done> {
+    async fn order(&self, channel: &str, item: Item) -> RpcResult<Done> {
         let member = &self.channels.get(channel)?.member;
-        let message = |order| RelayMessage {
-            kind: Some(kind(order)),
-        };
-        let result = receipt::of_submission(member.order(purpose, body, message)).await;
-        outcomes::respond(member, &outcomes::order_outcome(result, |_| None))
+        outcomes::respond(member, &send(member, item, None).await)
     }
+
+    async fn change_stake(&self, request: StakeRequest, purpose: Purpose) -> RpcResult<Done> {
+        let member = &self.channels.get(&request.channel)?.member;
+        let StakeRequest {
+            asset, amount, key, ..
+        } = request;
+        let arguments = format!("{} {amount} {asset}", purpose.kind);
+        // An `Unstake` has the same fields.
+        let item = Item::new(
+            purpose,
+            &wire::Stake {
+                number: 0,
+                asset,
+                amount,
+            },
+        );
+        let sending = |key| send(member, item, Some(key)).map(Ok);
+        keys::run(member, (&key, arguments.as_bytes()), || Ok(()), sending).await
+    }
+}
+
+async fn send(member: &Member, item: Item, key: Option<Key>) -> Outcome {
+    outcomes::order_outcome(receipt::of_submission(member.send_order(item, key)).await, |_| {
+        None
+    })
 }
 
 #[tonic::async_trait]
@@ -76,18 +93,16 @@ impl Relay for Service {
         let current = member.replica().read(|state| module::difficulty(state, service));
         let difficulty = difficulty(request.metadata(), rules, current.map_err(failed)?)?;
         let request = request.into_inner();
-        let set = |number| SampledService {
+        let set = SampledService {
             // A difficulty of 1 is encoded as 0, which all rules versions accept.
             difficulty: if difficulty > 1 { difficulty } else { 0 },
-            number,
+            number: 0,
             service: request.service,
             asset: request.asset,
             price: request.price,
             bond: request.bond,
         };
-        let mut response = self
-            .order(&request.channel, SET_SERVICE, set, Kind::SetService)
-            .await?;
+        let mut response = self.order(&request.channel, Item::new(SET_SERVICE, &set)).await?;
         response
             .metadata_mut()
             .insert(DIFFICULTY_METADATA, difficulty.into());
@@ -128,33 +143,20 @@ impl Relay for Service {
                 return Err(invalid(format!("invalid address '{address}' ({form}): {error}")));
             }
         }
-        let offer = |number| wire::Offer {
-            number,
+        let offer = wire::Offer {
+            number: 0,
             service: request.service,
             address,
         };
-        self.order(&request.channel, OFFER, offer, Kind::Offer).await
+        self.order(&request.channel, Item::new(OFFER, &offer)).await
     }
 
     async fn stake(&self, request: Request<StakeRequest>) -> RpcResult<Done> {
-        let request = request.into_inner();
-        let stake = |number| wire::Stake {
-            number,
-            asset: request.asset,
-            amount: request.amount,
-        };
-        self.order(&request.channel, STAKE, stake, Kind::Stake).await
+        self.change_stake(request.into_inner(), STAKE).await
     }
 
     async fn unstake(&self, request: Request<StakeRequest>) -> RpcResult<Done> {
-        let request = request.into_inner();
-        let unstake = |number| wire::Unstake {
-            number,
-            asset: request.asset,
-            amount: request.amount,
-        };
-        self.order(&request.channel, UNSTAKE, unstake, Kind::Unstake)
-            .await
+        self.change_stake(request.into_inner(), UNSTAKE).await
     }
 
     async fn list_sessions(&self, request: Request<ChannelRequest>) -> RpcResult<ListSessionsResponse> {
@@ -180,19 +182,10 @@ impl Relay for Service {
     }
 
     async fn run_gateway(&self, request: Request<RunGatewayRequest>) -> RpcResult<Self::RunGatewayStream> {
-        let asset = request
-            .metadata()
-            .get(ASSET_METADATA)
-            .map(|asset| asset.to_str().map(str::to_owned));
-        let asset = asset
-            .transpose()
-            .map_err(|_| invalid(format!("{ASSET_METADATA} is not a valid asset name")))?;
-        let request = request.into_inner();
-        let gateways = Arc::clone(&self.channels.get(&request.channel)?.relay.gateways);
-        let gateway = GatewayConfig {
-            asset,
-            ..gateway(&request)?
-        };
+        let gateways = Arc::clone(&self.channels.get(&request.get_ref().channel)?.relay.gateways);
+        let asset = request.metadata().get(ASSET_METADATA);
+        let asset = asset.and_then(|asset| asset.to_str().ok()).unwrap_or_default();
+        let gateway = gateway(request.get_ref(), asset)?;
         let opened = gateways.open_while_held(gateway).await;
         let (address, guard) = opened.map_err(failed)?;
         let running = RunGatewayResponse {
@@ -262,10 +255,16 @@ fn invalid(why: String) -> Status {
     Status::invalid_argument(why)
 }
 
-/// Builds the gateway config from a request, and rejects non-loopback listen addresses.
-fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
+/// Builds the gateway config from a request whose amounts are in `asset`, and rejects non-loopback listen addresses.
+fn gateway(request: &RunGatewayRequest, asset: &str) -> Result<GatewayConfig, Status> {
     if request.service.is_empty() {
         return Err(invalid("the service field is missing".to_owned()));
+    }
+    if request.highest_price == 0 || asset.is_empty() {
+        return Err(invalid(format!(
+            "cannot run a gateway without a highest price and its asset; set highest_price above 0 and the metadata \
+             {ASSET_METADATA}, such as 3 and eur (--highest-price eur=3)"
+        )));
     }
     let text = match request.listen.as_str() {
         "" => FREE_PORT,
@@ -286,12 +285,11 @@ fn gateway(request: &RunGatewayRequest) -> Result<GatewayConfig, Status> {
         listen,
         settings: GatewaySettings {
             suppliers: suppliers.collect::<Result<_, _>>()?,
-            price_max: Some(request.highest_price).filter(|price| *price > 0),
-            challenge_above: request.challenge_above,
+            price_max: Ok(Amount::new(asset, request.highest_price)),
+            challenge_above: request.challenge_above.map(|above| Amount::new(asset, above)),
             ..GatewaySettings::new(&request.service)
         },
         stake: request.stake,
-        asset: None,
     })
 }
 
@@ -302,6 +300,7 @@ mod tests {
     fn request() -> RunGatewayRequest {
         RunGatewayRequest {
             service: "weather".to_owned(),
+            highest_price: 5,
             ..RunGatewayRequest::default()
         }
     }
@@ -328,14 +327,16 @@ mod tests {
 
     #[test]
     fn gateway_listens_only_on_loopback() {
-        let gateway = gateway(&request()).unwrap();
+        let gateway = gateway(&request(), "eur").unwrap();
         assert_eq!(gateway.listen.to_string(), FREE_PORT);
-        assert_eq!(gateway.settings, GatewaySettings::new("weather"));
         for listen in ["0.0.0.0:9055", ":9055", "shop.example:9055", "9055"] {
-            let refused = super::gateway(&RunGatewayRequest {
-                listen: listen.to_owned(),
-                ..request()
-            });
+            let refused = super::gateway(
+                &RunGatewayRequest {
+                    listen: listen.to_owned(),
+                    ..request()
+                },
+                "eur",
+            );
             let refused = refused.unwrap_err();
             assert!(
                 refused.message().contains("a gateway serves only this machine"),
@@ -345,22 +346,34 @@ mod tests {
     }
 
     #[test]
+    fn gateway_without_a_price_or_its_asset_is_refused() {
+        for (highest_price, asset) in [(0, "eur"), (5, "")] {
+            let request = RunGatewayRequest {
+                highest_price,
+                ..request()
+            };
+            let refused = gateway(&request, asset).unwrap_err();
+            assert!(refused.message().contains("--highest-price eur=3"), "{refused}");
+        }
+    }
+
+    #[test]
     fn gateway_uses_the_limits_in_the_request() {
         let account = Account([7; 32]);
         let limited = RunGatewayRequest {
             suppliers: vec![account.to_string()],
-            highest_price: 5,
             challenge_above: Some(0),
             ..request()
         };
-        let gateway = gateway(&limited).unwrap().settings;
+        let gateway = gateway(&limited, "eur").unwrap().settings;
         assert_eq!(gateway.suppliers, [account]);
-        assert_eq!((gateway.price_max, gateway.challenge_above), (Some(5), Some(0)));
+        assert_eq!(gateway.price_max, Ok(Amount::new("eur", 5)));
+        assert_eq!(gateway.challenge_above, Some(Amount::new("eur", 0)));
         let wrong = RunGatewayRequest {
             suppliers: vec!["shop".to_owned()],
             ..request()
         };
-        let refused = super::gateway(&wrong).unwrap_err();
+        let refused = super::gateway(&wrong, "eur").unwrap_err();
         assert!(
             refused.message().contains("'shop': invalid account: expected 64"),
             "{refused}"

@@ -34,7 +34,6 @@ use state::fold::Code;
 use state::modules::settlement::states::LEDGER_STATE;
 use state::modules::settlement::testing::{Pair, alice, bob, lock, opened};
 use state::modules::{Rules, asset, settlement};
-use state::operations::Pending;
 use state::testing::{Chain, EURO, MATERIAL, client, envelope, tick, until};
 use state::wire::settlement::settlement_message::Kind;
 use state::wire::settlement::{LedgerState, Part, Register, SettlementMessage};
@@ -265,7 +264,7 @@ impl Agent {
     fn is_at_rest(&self, world: &World) -> bool {
         let height = self.parts.replica.position().borrow().height;
         height == world.orderer.blocks().len() as u64
-            && self.parts.submitter.open(Pending::All).is_empty()
+            && self.parts.submitter.open().is_empty()
             && self.has_logged(&world.pair)
             && self
                 .arbitrator

@@ -29,6 +29,8 @@ pub struct PairContext {
     pub subs: BTreeMap<Bytes, Balances>,
     /// The sub-channel is about to be settled, so no new state is proposed.
     pub is_settling: bool,
+    /// The member could not defend new funds while it is offline, so the partner's payments are refused.
+    pub lacks_guards: bool,
 }
 
 /// Information about a hash that comes from outside the current payment channel.
@@ -65,6 +67,9 @@ impl Series {
         if let Change::SettleSub(settle) = change {
             let is_newest = outside.subs.get(&settle.nonce) == settle.last.as_ref();
             return check(is_newest, Verdict::Unsafe);
+        }
+        if matches!(change, Change::Pay(_)) && request.part != self.record.part {
+            return check(!outside.lacks_guards, Verdict::Unsafe);
         }
         let Some(hash) = hash_of(change) else {
             return Ok(());

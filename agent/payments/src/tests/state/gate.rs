@@ -429,7 +429,7 @@ impl GuardedMember for GuardedByAlice {
 }
 
 #[tokio::test]
-async fn partner_counts_only_as_the_sole_guard() {
+async fn partner_never_counts_as_a_guard() {
     let (_, pair) = opened();
     let (partner, record) = (new_guard(&pair), with_lock(&pair));
     let two = guards(&pair, vec![connect_to(partner.clone()), closing::away()]);
@@ -437,8 +437,8 @@ async fn partner_counts_only_as_the_sole_guard() {
     until_kept(&partner, &pair.id(), |kept| kept.ledger.is_some()).await;
     let one = guards(&pair, vec![connect_to(partner)]);
     let alone = one.for_channel(&record, Vec::new(), CancellationToken::new(), &GuardedByAlice);
-    until(|| alone.is_confirmed()).await;
-    assert!(alone.has_only_partner());
+    until(|| alone.lacks_guards() && alone.is_compared()).await;
+    assert!(alone.relies_on(alice().account()) && !alone.is_confirmed());
     assert!(!with_another.is_confirmed() && !with_another.is_compared());
     one.tasks.end().await;
     two.tasks.end().await;
@@ -477,7 +477,8 @@ async fn two_confirmations_need_two_different_guards() {
         let guards = guards(&pair, vec![connect_to(first.clone()), second]);
         let guarded = guards.for_channel(&record, Vec::new(), CancellationToken::new(), &NeedsTwo(account));
         until_kept(&first, &pair.id(), |kept| kept.ledger.is_some()).await;
-        until(|| guarded.is_confirmed() || guarded.blocking_reason().is_some()).await;
+        until(|| guarded.is_confirmed() || guarded.lacks_guards() || guarded.blocking_reason().is_some())
+            .await;
         assert_eq!(guarded.is_confirmed(), is_confirmed);
         guards.tasks.end().await;
     }

@@ -7,6 +7,7 @@ mod guarding;
 mod invoices;
 mod offers;
 mod outcomes;
+mod receipts;
 mod restored;
 mod swaps;
 mod unreadable;
@@ -137,8 +138,12 @@ impl Bob {
             guards: Guards {
                 tasks: tasks.clone(),
                 own: guard.clone(),
+                without: if remote.is_empty() {
+                    WithoutGuard::GoOn
+                } else {
+                    WithoutGuard::Wait
+                },
                 remote,
-                without: WithoutGuard::Wait,
             },
             peer_events: inbox,
             addresses: BTreeMap::new(),

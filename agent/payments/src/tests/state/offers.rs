@@ -225,7 +225,10 @@ async fn offer_of_an_open_channel_is_declined() {
     let reason = crate::opening::ID_IN_USE.to_owned();
     assert_eq!(
         sent.recv().await.unwrap()[0].kind,
-        Some(pair_message::Kind::Decline(Decline { reason }))
+        Some(pair_message::Kind::Decline(Decline {
+            reason,
+            lacks_guards: false
+        }))
     );
     member.tasks.end().await;
 }
@@ -273,6 +276,13 @@ async fn open_during_a_write(member: &Bob, pair: &Pair, chain: &mut Chain, order
     member.own_file.free();
 }
 
+/// Waits for the write that follows a start, so that the first write to fail is the test's own.
+async fn fill_disk(member: &Bob) {
+    let store = &member.payments.0.store;
+    until(|| store.get(b"openings seen").unwrap().is_some()).await;
+    member.own_file.fill();
+}
+
 #[tokio::test]
 async fn channel_that_opens_while_its_record_is_deleted_is_closed() {
     let (mut chain, _) = signed();
@@ -283,7 +293,7 @@ async fn channel_that_opens_while_its_record_is_deleted_is_closed() {
     let arbitrator = swaps::start_arbitrator(&member.payments).await;
     arbitrator.watch_new_channel(pair.id()).await.unwrap();
     assert!(member.is_running(&pair.id()).await);
-    member.own_file.fill();
+    fill_disk(&member).await;
     member.receive(&alice(), withdrawal(&pair)).await;
     open_during_a_write(&member, &pair, &mut chain, &orderer).await;
     let channel = || member.payments.in_state(&pair.id()).unwrap();
@@ -299,7 +309,7 @@ async fn channel_that_opens_while_its_offer_is_stored_gets_one_task() {
     let (orderer, address) = orderer(&chain).await;
     let member = Bob::start(address, chain.sealed(), &[]).await;
     member.payments.ready().await;
-    member.own_file.fill();
+    fill_disk(&member).await;
     offer(&member, &pair).await;
     open_during_a_write(&member, &pair, &mut chain, &orderer).await;
     // Unlike the handler of the event, this call can be awaited.

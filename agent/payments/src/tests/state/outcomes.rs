@@ -162,9 +162,16 @@ async fn full_payment_channel_fails_a_keyed_payment_and_blocks_no_other_key() {
     let agent = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
     let id = pair.id();
     let mut calls = futures::stream::FuturesUnordered::new();
-    for number in 0..=crate::task::KEYS_MAX {
-        let key = new_key(&agent, &number.to_string()).await;
-        calls.push(agent.payments.pay_until_decided(&id, None, one_euro(), Some(key)));
+    for numbers in [
+        0..crate::task::KEYS_MAX,
+        crate::task::KEYS_MAX..crate::task::KEYS_MAX + 1,
+    ] {
+        let mut keys = Vec::new();
+        for number in numbers {
+            keys.push(new_key(&agent, &number.to_string()).await);
+        }
+        let payments = vec![one_euro().remove(0); keys.len()];
+        calls.push(agent.payments.pay_until_decided(&id, None, payments, keys));
     }
     let excess = timeout(6 * TIMEOUT, futures::StreamExt::next(&mut calls)).await;
     let error = excess.expect("one call ends").unwrap().remove(0).unwrap_err();

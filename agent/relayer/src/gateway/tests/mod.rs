@@ -1,6 +1,6 @@
 //! Tests of an HTTP client, the gateway, suppliers and a channel over real connections.
 
-mod assets;
+mod limits;
 mod links;
 mod lost;
 mod sampled;
@@ -16,13 +16,14 @@ use services::Code;
 use settings::Listen;
 
 use super::*;
+use crate::asset::Amount;
 use crate::channel::ChainPosition;
 use crate::contracts::{RelayerProxy as _, RelaysObservable, StartStop as _};
 use crate::meter::RelayMeter;
 use crate::proxy::{BackEndSettings, HttpProxy, RelayCounts, RelayerProxySettings};
 use crate::testing::{
-    BOND, PRICE, SERVICE, TestChannel, TestServer, advance_after_request, application, read, send_request,
-    wait_until,
+    ASSET, BOND, OWNER, PRICE, SERVICE, TestChannel, TestServer, advance_after_request, application, read,
+    send_request, wait_until,
 };
 
 const GET: &Method = &Method::GET;
@@ -59,13 +60,17 @@ async fn shop_with(channel: &Arc<TestChannel>, number: u8, back_end: TestServer,
     let key = AccountKey::from_seed([number; 32]);
     let (account, counts) = (key.account(), RelayCounts::default());
     let meter = RelayMeter::new(Arc::clone(channel) as _, account);
+    let service = BackEndSettings {
+        price_min: Ok(Amount::new(ASSET, PRICE)),
+        ..BackEndSettings::new(&url)
+    };
     let settings = RelayerProxySettings {
         listeners: vec![listener()],
-        services: BTreeMap::from([(SERVICE.to_owned(), BackEndSettings::new(&url))]),
+        services: BTreeMap::from([(SERVICE.to_owned(), service)]),
         counts: counts.clone(),
         ..RelayerProxySettings::default()
     };
-    let proxy = HttpProxy::new(Arc::clone(channel) as _, key, meter, settings, BTreeMap::new()).unwrap();
+    let proxy = HttpProxy::new(Arc::clone(channel) as _, key, meter, settings).unwrap();
     let served = proxy.served_relays();
     proxy.start(CancellationToken::new()).await.unwrap();
     channel.set_stake(account, 100 * BOND, 0);
@@ -82,7 +87,7 @@ async fn shop_with(channel: &Arc<TestChannel>, number: u8, back_end: TestServer,
 impl Market {
     async fn new(suppliers: u8) -> Self {
         let (channel, folder) = (TestChannel::new(), tempfile::tempdir().unwrap());
-        let opening = (0..suppliers).map(|number| shop(&channel, 10 + number));
+        let opening = (0..suppliers).map(|number| shop(&channel, OWNER + number));
         Self {
             suppliers: join_all(opening).await,
             records: Store::open(&folder.path().join("own.redb")).unwrap(),
@@ -91,11 +96,8 @@ impl Market {
         }
     }
 
+    /// Starts a gateway that accepts the current price and allows every current supplier.
     fn relays(&self, change: impl FnOnce(&mut GatewaySettings)) -> Relays {
-        self.relays_with_assets(GatewayAssets::default(), change)
-    }
-
-    fn relays_with_assets(&self, assets: GatewayAssets, change: impl FnOnce(&mut GatewaySettings)) -> Relays {
         let parts = GatewayParts {
             channel: Arc::clone(&self.channel) as _,
             key: application(),
@@ -103,8 +105,10 @@ impl Market {
         };
         let mut settings = GatewaySettings::new(SERVICE);
         settings.calls_loopback = true;
+        settings.price_max = Ok(Amount::new(ASSET, PRICE));
+        settings.suppliers = self.channel.offering();
         change(&mut settings);
-        Relays::start(parts, settings, assets).unwrap()
+        Relays::start(parts, settings).unwrap()
     }
 
     fn served(&self) -> Vec<u64> {
@@ -332,7 +336,7 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
     let text = String::from_utf8(read(refused).await.unwrap().to_vec()).unwrap();
     assert!(text.contains("next: stake more"), "{text}");
     market.channel.refuse(None);
-    let expensive = market.relays(|settings| settings.price_max = Some(PRICE - 1));
+    let expensive = market.relays(|settings| settings.price_max = Ok(Amount::new(ASSET, PRICE - 1)));
     let refused = get(&expensive, "/echo").await.unwrap_err().to_string();
     assert!(refused.contains("maximum price"), "{refused}");
 }
@@ -342,9 +346,6 @@ async fn failure_to_open_a_session_is_reported_to_the_client() {
 async fn rejected_session_is_retried_with_backoff() {
     let market = Market::new(1).await;
     market.channel.refuse(Some(Code::InsufficientFunds));
-    // Bind first, since the paused clock does not wait for disk I/O.
-    let asset = ServiceAsset::open(&market.records, Role::Buyer, SERVICE, None).unwrap();
-    asset.bind(&*market.channel).await;
     let relays = market.relays(|settings| settings.opening_time = Duration::from_mins(1));
     let until = Instant::now() + Duration::from_mins(2);
     while Instant::now() < until {
@@ -434,13 +435,13 @@ async fn session_status_reports_signed_count_and_suspect_claims() {
 #[tokio::test]
 async fn honest_claim_is_paid_without_a_challenge() {
     let market = Market::new(1).await;
-    let relays = market.relays(|settings| settings.challenge_above = Some(PRICE));
+    let relays = market.relays(|settings| settings.challenge_above = Some(Amount::new(ASSET, PRICE)));
     assert_eq!(challenged(&market, &relays, 1).await, None);
 }
 
 #[tokio::test]
 async fn claim_above_the_threshold_is_always_challenged() {
     let market = Market::new(1).await;
-    let relays = market.relays(|settings| settings.challenge_above = Some(PRICE - 1));
+    let relays = market.relays(|settings| settings.challenge_above = Some(Amount::new(ASSET, PRICE - 1)));
     assert_eq!(challenged(&market, &relays, 1).await, Some(BTreeSet::from([0])));
 }

@@ -27,7 +27,7 @@ async fn read_words(relays: &Relays, server: &TestServer, delay: Duration) {
 #[tokio::test]
 async fn each_word_arrives_before_the_next_one_is_sent() {
     let market = Market::new(1).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     read_words(&relays, &market.suppliers[0].back_end, Duration::ZERO).await;
     wait_until("the answer is paid", async || market.served() == [1]).await;
 }
@@ -35,7 +35,7 @@ async fn each_word_arrives_before_the_next_one_is_sent() {
 #[tokio::test]
 async fn response_is_paid_by_time_if_the_offer_specifies_it() {
     let market = market_of(Piece::Time(Duration::from_secs(1))).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let delay = Duration::from_millis(600);
     read_words(&relays, &market.suppliers[0].back_end, delay).await;
     let signed = relays.sessions().unwrap()[0].signed;
@@ -46,7 +46,7 @@ async fn response_is_paid_by_time_if_the_offer_specifies_it() {
 #[tokio::test]
 async fn client_receives_data_from_an_endless_response() {
     let market = Market::new(1).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let url = format!("http://{}/endless", relays.serve(&listener()).await.unwrap());
     let mut response = send_request((GET, &url), "", None).await.unwrap();
     let first = response.body_mut().frame().await.unwrap().unwrap();
@@ -60,7 +60,7 @@ async fn client_receives_data_from_an_endless_response() {
 #[tokio::test]
 async fn many_endless_feeds_do_not_block_other_requests() {
     let market = Market::new(1).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let mut feeds = Vec::new();
     for _ in 0..8 {
         for mut feed in join_all((0..10).map(|_| begin(&relays, "/endless"))).await {
@@ -77,7 +77,7 @@ async fn many_endless_feeds_do_not_block_other_requests() {
 #[tokio::test]
 async fn client_detects_an_interrupted_slow_response() {
     let market = Market::new(1).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let request = Request::get("/broken").body(Bytes::new()).unwrap();
     if let Ok(response) = relays.send(request).await {
         assert!(response.into_body().collect().await.is_err());
@@ -113,7 +113,7 @@ async fn read_all(mut response: Body) -> (usize, bool) {
 #[tokio::test]
 async fn each_response_piece_is_signed_and_paid() {
     let market = market_of(PIECE).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let large = begin(&relays, "/large").await;
     assert_eq!(read_all(large).await, (1_000_000, true));
     let pieces = 1_000_000_u64.div_ceil(64 << 10);
@@ -128,7 +128,7 @@ async fn each_response_piece_is_signed_and_paid() {
 #[tokio::test]
 async fn nothing_is_signed_after_the_client_disconnects() {
     let market = market_of(PIECE).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let mut large = begin(&relays, "/large").await;
     large.frame().await.unwrap().unwrap();
     drop(large);
@@ -139,7 +139,7 @@ async fn nothing_is_signed_after_the_client_disconnects() {
 #[tokio::test]
 async fn piece_aborted_by_the_server_is_not_paid() {
     let market = market_of(PIECE).await;
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let torn = begin(&relays, "/torn").await;
     let (bytes, is_whole) = read_all(torn).await;
     assert!((64 << 10..=100_000).contains(&bytes) && !is_whole, "{bytes}");
@@ -164,7 +164,7 @@ async fn supplier_sending_short_pieces_is_paid_for_one() {
     let cheat = shop(&market.channel, 2).await;
     offer(&market.channel, &cheat, PIECE);
     market.channel.open(1000 * PRICE);
-    let relays = market.relays(|_| {});
+    let relays = market.relays(|settings| settings.pieces_max = 100);
     let is_known = async || !relays.0.sessions.borrow().is_empty();
     wait_until("the gateway knows the session", is_known).await;
     offer(&market.channel, &cheat, Piece::Bytes(16 << 10));

@@ -99,15 +99,9 @@ async fn custom_server_runs_with_the_proxy_and_serves_only_its_service() {
 async fn unregistered_server_is_reported_by_name() {
     let channel = TestChannel::new();
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-    let error = HttpProxy::new(
-        channel,
-        supplier(),
-        meter,
-        serving("custom:missing"),
-        BTreeMap::new(),
-    )
-    .err()
-    .unwrap();
+    let error = HttpProxy::new(channel, supplier(), meter, serving("custom:missing"))
+        .err()
+        .unwrap();
     assert!(
         error.reason.contains("\"missing\" for the service weather"),
         "{error}"

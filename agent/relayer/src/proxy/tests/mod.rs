@@ -11,9 +11,11 @@ use settings::Listen;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
+use crate::asset::Amount;
 use crate::relay::{PayloadHash, REFUSED, RelayRequest, RelayResponse};
 use crate::testing::{
-    PRICE, SERVICE, TAG, TestChannel, TestServer, application, read, send_request, sign, supplier, wait_until,
+    ASSET, PRICE, SERVICE, TAG, TestChannel, TestServer, application, read, send_request, sign, supplier,
+    wait_until,
 };
 
 struct TestProxy {
@@ -31,7 +33,7 @@ const POST: &Method = &Method::POST;
 
 fn back_end(url: &str) -> BackEndSettings {
     BackEndSettings {
-        price_min: PRICE,
+        price_min: Ok(Amount::new(ASSET, PRICE)),
         ..BackEndSettings::new(url)
     }
 }
@@ -57,13 +59,7 @@ impl TestProxy {
         let mut settings = serving(&url);
         settings.counts = counts.clone();
         change(&mut settings);
-        let proxy = HttpProxy::new(
-            Arc::clone(&channel) as _,
-            supplier(),
-            meter.clone(),
-            settings,
-            BTreeMap::new(),
-        );
+        let proxy = HttpProxy::new(Arc::clone(&channel) as _, supplier(), meter.clone(), settings);
         let proxy = proxy.unwrap();
         let relays = proxy.served_relays();
         proxy.start(CancellationToken::new()).await.unwrap();
@@ -161,7 +157,7 @@ async fn supplier_disk_errors_are_not_exposed_to_clients() {
 async fn session_below_the_minimum_price_is_refused() {
     let setup = TestProxy::with(|settings| {
         for service in settings.services.values_mut() {
-            service.price_min = PRICE + 1;
+            service.price_min = Ok(Amount::new(ASSET, PRICE + 1));
         }
     });
     let setup = setup.await;
@@ -172,25 +168,27 @@ async fn session_below_the_minimum_price_is_refused() {
 
 #[tokio::test]
 async fn session_in_a_different_asset_is_refused() {
-    let (channel, folder) = (TestChannel::new(), tempfile::tempdir().unwrap());
-    let records = services::store::Store::open(&folder.path().join("own.redb")).unwrap();
-    let asset = ServiceAsset::open(&records, crate::asset::Role::Supplier, SERVICE, None).unwrap();
-    let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-    let settings = serving(&TestServer::start().await.url());
-    let assets = BTreeMap::from([(SERVICE.to_owned(), asset.clone())]);
-    let proxy = HttpProxy::new(Arc::clone(&channel) as _, supplier(), meter, settings, assets).unwrap();
-    let refusal = || {
-        let checked = proxy
-            .admission
-            .check(&sign(&channel.open(100), 0, (GET, "/"), b""));
-        checked.err().map(|error| error.refusal().unwrap().0)
-    };
-    assert_eq!(refusal(), Some("Busy"));
-    proxy.start(CancellationToken::new()).await.unwrap();
-    wait_until("the asset is bound", async || asset.chosen().is_some()).await;
+    let setup = TestProxy::new().await;
+    let refusal = || setup.verify(&sign(&setup.channel.open(100), 0, (GET, "/"), b""));
     assert_eq!(refusal(), None);
-    channel.set_asset("gold");
+    setup.channel.set_asset("gold");
     assert_eq!(refusal(), Some("Service"));
+}
+
+#[tokio::test]
+async fn service_without_a_minimum_price_is_refused() {
+    let setup = TestProxy::with(|settings| {
+        for service in settings.services.values_mut() {
+            *service = BackEndSettings::new(&service.url);
+        }
+    });
+    let setup = setup.await;
+    let signed = sign(&setup.channel.open(100), 0, (GET, "/"), b"");
+    let refused = setup.proxy.admission.check(&signed).err().unwrap().to_string();
+    assert!(
+        refused.contains("`Relay.LowestPrices: [weather=eur=10]`"),
+        "{refused}"
+    );
 }
 
 /// If the gateway were served, it would get whole responses for the price of one piece.
@@ -359,14 +357,7 @@ impl RelayServer for Faulty {}
 async fn failed_server_start_stops_the_other_servers() {
     let (channel, server) = (TestChannel::new(), TestServer::start().await);
     let meter = RelayMeter::new(Arc::clone(&channel) as _, supplier().account());
-    let proxy = HttpProxy::new(
-        channel,
-        supplier(),
-        meter,
-        serving(&server.url()),
-        BTreeMap::new(),
-    )
-    .unwrap();
+    let proxy = HttpProxy::new(channel, supplier(), meter, serving(&server.url())).unwrap();
     let proxy = proxy.with_server(Arc::new(Faulty)).with_server(Arc::new(Faulty));
     let failed = proxy.start(CancellationToken::new()).await.unwrap_err();
     assert_eq!(failed, RelayError::File("does not start".to_owned()));

@@ -101,7 +101,7 @@ fn settings(key: AccountKey, port: u16, partners: BTreeMap<String, String>) -> M
         partners,
         guards: Vec::new(),
         guard_for: Vec::new(),
-        without_guard: WithoutGuard::Wait,
+        without_guard: WithoutGuard::GoOn,
         terms: Terms {
             accept: BTreeMap::from([(EURO.to_owned(), DEPOSIT)]),
             shortest_window: Duration::ZERO,

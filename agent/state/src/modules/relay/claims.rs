@@ -33,7 +33,9 @@ const BOND_FACTOR: u64 = 10;
 pub fn bond(header: &SessionHeader, sum: u64, rules: RulesVersion) -> u64 {
     match rules {
         RulesVersion::V1 => header.bond,
-        RulesVersion::V2 | RulesVersion::V3 => header.bond.min(sum.saturating_mul(BOND_FACTOR)),
+        RulesVersion::V2 | RulesVersion::V3 | RulesVersion::V4 => {
+            header.bond.min(sum.saturating_mul(BOND_FACTOR))
+        }
     }
 }
 
