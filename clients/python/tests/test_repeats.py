@@ -106,10 +106,10 @@ class ResumeTest(unittest.TestCase):
         with serving(list(self.PRUNED), []) as client:
             self.assertEqual(texts(client, self.POSITION), ["0", "new"])
 
+    @patch("ordain_client.repeats.STEP_MIN", 16)
     def test_rereading_is_bounded(self) -> None:
         for limit in ("WINDOW", "REREAD_BYTES_MAX"):
-            limits = {"STEP_MIN": 16, limit: 4 * RECORD}
-            with patch.multiple("ordain_client.repeats", **limits), serving(self.BLOCKS) as client:
+            with patch(f"ordain_client.repeats.{limit}", 4 * RECORD), serving(self.BLOCKS) as client:
                 self.assertEqual(texts(client, self.POSITION), ["0", "30", "new"])
 
     def test_later_stream_of_a_client_rereads_nothing(self) -> None:
