@@ -93,4 +93,5 @@ class Call {
   }
 }
 
-module.exports = { Call, UndecidedError };
+exports.Call = Call;
+exports.UndecidedError = UndecidedError;

@@ -243,4 +243,6 @@ function subject(pem) {
   }
 }
 
-module.exports = { Certificate, subject, unpadded };
+exports.Certificate = Certificate;
+exports.subject = subject;
+exports.unpadded = unpadded;

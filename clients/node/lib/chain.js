@@ -344,4 +344,7 @@ function isNotFound(error) {
   return error instanceof RefusedError && error.status === Status.NOT_FOUND;
 }
 
-module.exports = { Chain, STREAM, isNotFound, ordererFault };
+exports.Chain = Chain;
+exports.STREAM = STREAM;
+exports.isNotFound = isNotFound;
+exports.ordererFault = ordererFault;

@@ -307,4 +307,4 @@ function wrongType(name, expected, value) {
   return new TypeError(`${name} must be ${expected}, not ${inspect(value, { depth: -1 })}`);
 }
 
-module.exports = { Client };
+exports.Client = Client;

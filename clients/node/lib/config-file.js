@@ -114,4 +114,5 @@ function splitLine(content) {
   return [content.toString('utf8', 0, end), content.subarray(end + 1)];
 }
 
-module.exports = { ConfigFile, isOlder };
+exports.ConfigFile = ConfigFile;
+exports.isOlder = isOlder;

@@ -113,4 +113,6 @@ class ChannelConfig {
   }
 }
 
-module.exports = { BareIdentity, ChannelConfig, faultyMax };
+exports.BareIdentity = BareIdentity;
+exports.ChannelConfig = ChannelConfig;
+exports.faultyMax = faultyMax;

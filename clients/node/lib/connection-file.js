@@ -175,4 +175,6 @@ function connectionAdvice({ tls }) {
   );
 }
 
-module.exports = { connectionAdvice, parseAddress, readConnectionFile };
+exports.connectionAdvice = connectionAdvice;
+exports.parseAddress = parseAddress;
+exports.readConnectionFile = readConnectionFile;

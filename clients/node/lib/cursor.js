@@ -202,4 +202,10 @@ function synced(path, mode, work) {
   }
 }
 
-module.exports = { Cursor, copyOwner, formatPosition, keepWindow, parsePosition, positionLost, readRecords };
+exports.Cursor = Cursor;
+exports.copyOwner = copyOwner;
+exports.formatPosition = formatPosition;
+exports.keepWindow = keepWindow;
+exports.parsePosition = parsePosition;
+exports.positionLost = positionLost;
+exports.readRecords = readRecords;

@@ -88,4 +88,7 @@ class Deadline {
   }
 }
 
-module.exports = { Deadline, PAUSE, PendingError, logFailure };
+exports.Deadline = Deadline;
+exports.PAUSE = PAUSE;
+exports.PendingError = PendingError;
+exports.logFailure = logFailure;

@@ -281,4 +281,4 @@ class Discovery {
   }
 }
 
-module.exports = { Discovery };
+exports.Discovery = Discovery;

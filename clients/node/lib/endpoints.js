@@ -245,4 +245,7 @@ class Selection {
   }
 }
 
-module.exports = { Endpoints, Selection, includes, validAddresses };
+exports.Endpoints = Endpoints;
+exports.Selection = Selection;
+exports.includes = includes;
+exports.validAddresses = validAddresses;

@@ -68,14 +68,12 @@ class UnknownOutcomeError extends ClientError {
   }
 }
 
-module.exports = {
-  AbortError,
-  ClientError,
-  ClosedError,
-  FileError,
-  PositionLostError,
-  RefusedError,
-  UnavailableError,
-  UnknownOutcomeError,
-  UntrustedError,
-};
+exports.AbortError = AbortError;
+exports.ClientError = ClientError;
+exports.ClosedError = ClosedError;
+exports.FileError = FileError;
+exports.PositionLostError = PositionLostError;
+exports.RefusedError = RefusedError;
+exports.UnavailableError = UnavailableError;
+exports.UnknownOutcomeError = UnknownOutcomeError;
+exports.UntrustedError = UntrustedError;

@@ -93,4 +93,6 @@ function suspectsLast(orderers) {
   return orderers.slice().sort((a, b) => Number(a.isSuspect) - Number(b.isSuspect));
 }
 
-module.exports = { gather, suspectsLast, within };
+exports.gather = gather;
+exports.suspectsLast = suspectsLast;
+exports.within = within;

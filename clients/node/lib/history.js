@@ -140,4 +140,5 @@ class History {
   }
 }
 
-module.exports = { History, SEARCH_TIME_MAX };
+exports.History = History;
+exports.SEARCH_TIME_MAX = SEARCH_TIME_MAX;

@@ -24,20 +24,18 @@ const { loadTransaction, saveTransaction } = require('./saved.js');
 /** @typedef {import('./prover.js').Proof} Proof */
 /** @typedef {import('./proof.js').Proven} Proven */
 
-module.exports = {
-  AbortError,
-  Client,
-  ClientError,
-  ClosedError,
-  Cursor,
-  FileError,
-  InvalidProofError,
-  PositionLostError,
-  RefusedError,
-  UnavailableError,
-  UnknownOutcomeError,
-  UntrustedError,
-  loadTransaction,
-  saveTransaction,
-  verifyProof,
-};
+exports.AbortError = AbortError;
+exports.Client = Client;
+exports.ClientError = ClientError;
+exports.ClosedError = ClosedError;
+exports.Cursor = Cursor;
+exports.FileError = FileError;
+exports.InvalidProofError = InvalidProofError;
+exports.PositionLostError = PositionLostError;
+exports.RefusedError = RefusedError;
+exports.UnavailableError = UnavailableError;
+exports.UnknownOutcomeError = UnknownOutcomeError;
+exports.UntrustedError = UntrustedError;
+exports.loadTransaction = loadTransaction;
+exports.saveTransaction = saveTransaction;
+exports.verifyProof = verifyProof;

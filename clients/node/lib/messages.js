@@ -36,9 +36,8 @@ const HeaderType = { MESSAGE: 0, CONFIG: 1, ENDORSER_TRANSACTION: 3, DELIVER_SEE
 
 /** @param {...Uint8Array} parts */
 function sha256(...parts) {
-  // Node.js 20.12 has added this function, which is cheaper for the small inputs of a submission.
-  if (parts.length <= 2 && typeof crypto.hash === 'function')
-    return crypto.hash('sha256', Buffer.concat(parts), 'buffer');
+  // One call is cheaper for the small inputs of a submission.
+  if (parts.length <= 2) return crypto.hash('sha256', Buffer.concat(parts), 'buffer');
   const hash = crypto.createHash('sha256');
   for (const part of parts) hash.update(part);
   return hash.digest();
@@ -392,21 +391,19 @@ function entry(message, field, key) {
   return found ? found.embedded(2) : new Message(Buffer.alloc(0));
 }
 
-module.exports = {
-  Block,
-  HeaderType,
-  Message,
-  Status,
-  batchTimeout,
-  bftConsenters,
-  bftEntries,
-  channelAddresses,
-  channelGroup,
-  configSequence,
-  encode,
-  ordererOrgs,
-  raftEntries,
-  sha256,
-  statusName,
-  withHeight,
-};
+exports.Block = Block;
+exports.HeaderType = HeaderType;
+exports.Message = Message;
+exports.Status = Status;
+exports.batchTimeout = batchTimeout;
+exports.bftConsenters = bftConsenters;
+exports.bftEntries = bftEntries;
+exports.channelAddresses = channelAddresses;
+exports.channelGroup = channelGroup;
+exports.configSequence = configSequence;
+exports.encode = encode;
+exports.ordererOrgs = ordererOrgs;
+exports.raftEntries = raftEntries;
+exports.sha256 = sha256;
+exports.statusName = statusName;
+exports.withHeight = withHeight;

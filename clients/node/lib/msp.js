@@ -284,22 +284,20 @@ function hasLevel(capabilities, level) {
   });
 }
 
-module.exports = {
-  hasLevel,
-  ADMIN,
-  EMPTY,
-  GROUPS,
-  Identity,
-  Msp,
-  ORDERER,
-  Organisations,
-  POLICIES,
-  VALUES,
-  child,
-  children,
-  isOrganisation,
-  messages,
-  mspIdOf,
-  organisationGroups,
-  unlessMalformed,
-};
+exports.hasLevel = hasLevel;
+exports.ADMIN = ADMIN;
+exports.EMPTY = EMPTY;
+exports.GROUPS = GROUPS;
+exports.Identity = Identity;
+exports.Msp = Msp;
+exports.ORDERER = ORDERER;
+exports.Organisations = Organisations;
+exports.POLICIES = POLICIES;
+exports.VALUES = VALUES;
+exports.child = child;
+exports.children = children;
+exports.isOrganisation = isOrganisation;
+exports.messages = messages;
+exports.mspIdOf = mspIdOf;
+exports.organisationGroups = organisationGroups;
+exports.unlessMalformed = unlessMalformed;

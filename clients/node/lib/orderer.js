@@ -407,4 +407,9 @@ function seek(signer, first, last, isBestEffort, wantsHeaders = false) {
   return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, newNonce());
 }
 
-module.exports = { CONNECT, IdleError, Orderer, SILENCE, SLOW, seek };
+exports.CONNECT = CONNECT;
+exports.IdleError = IdleError;
+exports.Orderer = Orderer;
+exports.SILENCE = SILENCE;
+exports.SLOW = SLOW;
+exports.seek = seek;

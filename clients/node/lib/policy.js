@@ -296,4 +296,5 @@ function content(kind, element) {
   return [common, element.bytes(2)];
 }
 
-module.exports = { Signers, Update };
+exports.Signers = Signers;
+exports.Update = Update;

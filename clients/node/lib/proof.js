@@ -426,4 +426,10 @@ function named({ msp, certificate }) {
   return { mspId: msp.id, subject: subject(certificate.pem) };
 }
 
-module.exports = { HASH_BYTES, InvalidProofError, PROOF_BYTES_MAX, VerifiedConfig, verify, verifyProof, write };
+exports.HASH_BYTES = HASH_BYTES;
+exports.InvalidProofError = InvalidProofError;
+exports.PROOF_BYTES_MAX = PROOF_BYTES_MAX;
+exports.VerifiedConfig = VerifiedConfig;
+exports.verify = verify;
+exports.verifyProof = verifyProof;
+exports.write = write;

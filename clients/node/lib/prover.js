@@ -246,4 +246,4 @@ class Prover {
   }
 }
 
-module.exports = { fetchProof };
+exports.fetchProof = fetchProof;

@@ -33,7 +33,7 @@ function digest(...parts) {
  * @param {string} position
  */
 function endOf(records, position) {
-  const end = records.lastIndexOf(digest(Buffer.from(position)), undefined, 'latin1') + DIGEST;
+  const end = records.lastIndexOf(digest(Buffer.from(position)), 'latin1') + DIGEST;
   return end % RECORD ? 0 : end;
 }
 
@@ -118,4 +118,8 @@ class Repeats {
   }
 }
 
-module.exports = { KEPT_MAX, RECORD, Repeats, WINDOW, endOf };
+exports.KEPT_MAX = KEPT_MAX;
+exports.RECORD = RECORD;
+exports.Repeats = Repeats;
+exports.WINDOW = WINDOW;
+exports.endOf = endOf;

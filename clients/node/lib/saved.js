@@ -171,18 +171,16 @@ function readChannelHeader(envelope) {
   return new Message(envelope).message(1).embedded(1).message(1);
 }
 
-module.exports = {
-  SETTLE,
-  absentBelow,
-  createTransaction,
-  hasContent,
-  isInDoubt,
-  isSaved,
-  isShared,
-  loadTransaction,
-  originOf,
-  readChannelHeader,
-  readContent,
-  restore,
-  saveTransaction,
-};
+exports.SETTLE = SETTLE;
+exports.absentBelow = absentBelow;
+exports.createTransaction = createTransaction;
+exports.hasContent = hasContent;
+exports.isInDoubt = isInDoubt;
+exports.isSaved = isSaved;
+exports.isShared = isShared;
+exports.loadTransaction = loadTransaction;
+exports.originOf = originOf;
+exports.readChannelHeader = readChannelHeader;
+exports.readContent = readContent;
+exports.restore = restore;
+exports.saveTransaction = saveTransaction;

@@ -97,4 +97,7 @@ async function find(chain, call, end) {
   return undefined;
 }
 
-module.exports = { coveringHeight, find, overlappingQuorum, reachedHeight };
+exports.coveringHeight = coveringHeight;
+exports.find = find;
+exports.overlappingQuorum = overlappingQuorum;
+exports.reachedHeight = reachedHeight;

@@ -159,4 +159,8 @@ function newNonce() {
   return nonce;
 }
 
-module.exports = { CURVE_ORDERS, Signer, newNonce, readIdentity, transactionId };
+exports.CURVE_ORDERS = CURVE_ORDERS;
+exports.Signer = Signer;
+exports.newNonce = newNonce;
+exports.readIdentity = readIdentity;
+exports.transactionId = transactionId;

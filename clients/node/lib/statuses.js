@@ -115,4 +115,7 @@ class Answer {
   }
 }
 
-module.exports = { Answer, DELIVER_CAUSES, Disposition, Text };
+exports.Answer = Answer;
+exports.DELIVER_CAUSES = DELIVER_CAUSES;
+exports.Disposition = Disposition;
+exports.Text = Text;

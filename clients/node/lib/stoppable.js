@@ -48,4 +48,4 @@ function stoppable(generate, signal) {
   return generator;
 }
 
-module.exports = { stoppable };
+exports.stoppable = stoppable;

@@ -95,4 +95,5 @@ class Stream {
   }
 }
 
-module.exports = { BROADCAST, Stream };
+exports.BROADCAST = BROADCAST;
+exports.Stream = Stream;

@@ -454,4 +454,4 @@ function descending(items, key) {
   return items.slice().sort((a, b) => key(b) - key(a));
 }
 
-module.exports = { Submitter };
+exports.Submitter = Submitter;

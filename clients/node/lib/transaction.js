@@ -106,4 +106,5 @@ function statedTime(channelHeader) {
   return channelHeader.all(3).length && !Number.isNaN(time.getTime()) ? time : undefined;
 }
 
-module.exports = { statedTime, transactions };
+exports.statedTime = statedTime;
+exports.transactions = transactions;

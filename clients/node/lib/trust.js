@@ -459,4 +459,4 @@ function checkSignatures(block, config) {
   }
 }
 
-module.exports = { Trust };
+exports.Trust = Trust;

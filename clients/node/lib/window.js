@@ -75,4 +75,5 @@ function shared(work) {
   return () => (run ??= work().finally(() => (run = undefined)));
 }
 
-module.exports = { Window, shared };
+exports.Window = Window;
+exports.shared = shared;

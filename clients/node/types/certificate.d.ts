@@ -1,12 +1,19 @@
+export { Certificate };
+export { subject };
+export { unpadded };
 export type Element = {
     tag: number;
     content: Buffer;
     whole: Buffer;
 };
+/**
+ * Removes the bytes after the two numbers of an ECDSA signature, which orderers ignore.
+ * @param {Buffer} signature
+ */
+declare function unpadded(signature: Buffer): Buffer<ArrayBuffer>;
 /** The first certificate of a PEM text. The constructor throws a RangeError if it is malformed. */
-export class Certificate {
-    /** @param {Buffer} pem */
-    constructor(pem: Buffer);
+declare class Certificate {
+    #private;
     /** Identifies the certificate. Anyone can re-encode its other parts. */
     signed: Buffer<ArrayBufferLike>;
     /** The public key in hexadecimal. */
@@ -17,6 +24,8 @@ export class Certificate {
     units: string[];
     /** The certificate alone, in the usual encoding. */
     pem: Buffer<ArrayBuffer>;
+    /** @param {Buffer} pem */
+    constructor(pem: Buffer);
     /** False for a CA, and for extended key usages without that of a server. */
     mayBeIdentity(): boolean;
     /**
@@ -34,15 +43,9 @@ export class Certificate {
      * @param {Certificate} other @param {Buffer} crl
      */
     hasRevoked(other: Certificate, crl: Buffer): boolean;
-    #private;
 }
 /**
  * The subject of a `Certificate.pem` as text; empty if it has no standard encoding.
  * @param {Buffer} pem
  */
-export function subject(pem: Buffer): string;
-/**
- * Removes the bytes after the two numbers of an ECDSA signature, which orderers ignore.
- * @param {Buffer} signature
- */
-export function unpadded(signature: Buffer): Buffer<ArrayBuffer>;
+declare function subject(pem: Buffer): string;

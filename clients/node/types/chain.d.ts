@@ -1,25 +1,43 @@
-export type Orderer = import("./orderer.js").Orderer;
+export { Chain };
+export { STREAM };
+export { isNotFound };
+export { ordererFault };
+import { Deadline, PAUSE, logFailure } from './deadline.js';
+import { Discovery } from './discovery.js';
+import { Block, Status } from './messages.js';
+import { Trust } from './trust.js';
+export type Orderer = import('./orderer.js').Orderer;
 export type ReadOptions = {
     /**
      * Whether the wait for the first block ends after `patience`.
      */
-    mustExist?: boolean | undefined;
+    mustExist?: boolean;
     /**
      * Whether to end at a block that an orderer has pruned and no other delivers.
      */
-    untilPruned?: boolean | undefined;
+    untilPruned?: boolean;
     /**
      * Cancels the stream, and prevents further attempts.
      */
-    signal?: AbortSignal | undefined;
+    signal?: AbortSignal;
 };
+/** @typedef {import('./orderer.js').Orderer} Orderer */
+/**
+ * @typedef {object} ReadOptions
+ * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
+ * @property {boolean} [untilPruned] Whether to end at a block that an orderer has pruned and no other delivers.
+ * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
+ */
+/** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
+declare const STREAM = 60000;
 /** The blocks of a channel. */
-export class Chain {
-    /** @param {import('./connection-file.js').Connection} file */
-    constructor(file: import("./connection-file.js").Connection);
+declare class Chain {
+    #private;
     discovery: Discovery;
     orderers: import("./orderer.js").Orderer[];
     trust: Trust<import("./orderer.js").Orderer>;
+    /** @param {import('./connection-file.js').Connection} file */
+    constructor(file: import('./connection-file.js').Connection);
     /**
      * Starts the timeout of a call, which excludes the verification of a long config history.
      * @param {number} patience
@@ -54,26 +72,12 @@ export class Chain {
      * @param {number} number
      */
     block(number: number): Promise<Block>;
-    #private;
 }
-/** @typedef {import('./orderer.js').Orderer} Orderer */
-/**
- * @typedef {object} ReadOptions
- * @property {boolean} [mustExist] Whether the wait for the first block ends after `patience`.
- * @property {boolean} [untilPruned] Whether to end at a block that an orderer has pruned and no other delivers.
- * @property {AbortSignal} [signal] Cancels the stream, and prevents further attempts.
- */
-/** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
-export const STREAM: 60000;
-/** @param {unknown} error */
-export function isNotFound(error: unknown): boolean;
 /**
  * Returns an error that concerns one orderer, and throws any other.
  * @param {unknown} error
  * @returns {Error}
  */
-export function ordererFault(error: unknown): Error;
-import { Discovery } from "./discovery.js";
-import { Trust } from "./trust.js";
-import { Deadline } from "./deadline.js";
-import { Block } from "./messages.js";
+declare function ordererFault(error: unknown): Error;
+/** @param {unknown} error */
+declare function isNotFound(error: unknown): boolean;

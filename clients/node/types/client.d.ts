@@ -1,14 +1,17 @@
-export type Place = import("./cursor.js").Place;
-export type SignedTransaction = import("./transaction.js").SignedTransaction;
+export { Client };
+import { Cursor, formatPosition, keepWindow, parsePosition, positionLost, readRecords } from './cursor.js';
+export type Place = import('./cursor.js').Place;
+export type SignedTransaction = import('./transaction.js').SignedTransaction;
 export type FollowOptions = {
-    until?: number | "end";
+    until?: number | 'end';
     dropRepeats?: boolean;
     signal?: AbortSignal;
 };
 /** @typedef {import('./cursor.js').Place} Place */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
-export class Client {
+declare class Client {
+    #private;
     /**
      * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
      * @param {string} connectionFile
@@ -19,6 +22,8 @@ export class Client {
     });
     /** Closes the connections, which ends `follow`. Safe to call twice. */
     close(): void;
+    /** For `using client = new Client(file)`. */
+    [Symbol.dispose](): void;
     /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
     height(): Promise<number>;
     /**
@@ -65,7 +70,7 @@ export class Client {
      * @param {FollowOptions} [options]
      * @returns {AsyncGenerator<import('./transaction.js').Transaction, void>}
      */
-    follow(start?: number | string | Cursor, options?: FollowOptions): AsyncGenerator<import("./transaction.js").Transaction, void>;
+    follow(start?: number | string | Cursor, options?: FollowOptions): AsyncGenerator<import('./transaction.js').Transaction, void>;
     /**
      * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
      *
@@ -74,11 +79,7 @@ export class Client {
      * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
      * @param {{ fromConfig?: number }} [options]
      */
-    proof(position: import("./transaction.js").Receipt | import("./transaction.js").Transaction, options?: {
+    proof(position: import('./transaction.js').Receipt | import('./transaction.js').Transaction, options?: {
         fromConfig?: number;
     }): Promise<import("./prover.js").Proof>;
-    /** For `using client = new Client(file)`. */
-    [Symbol.dispose](): void;
-    #private;
 }
-import { Cursor } from "./cursor.js";

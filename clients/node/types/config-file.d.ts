@@ -1,15 +1,21 @@
-/**
- * A config block, with its endpoints and those saved before it. They distinguish a removed node from a proxy.
- */
+export { ConfigFile };
+export { isOlder };
+import { Block, bftEntries, configSequence, encode, sha256 } from './messages.js';
 export type SavedConfig = {
     block: Block;
     endpoints: string[];
 };
+/**
+ * BFT configs are newer than all others: one member can sign Raft configs up to any sequence, to hide a migration.
+ * @param {Block} config @param {Block} other
+ */
+declare function isOlder(config: Block, other: Block): boolean;
 /** The saved config of the channel with this genesis block. Other processes may update it at any time. */
-export class ConfigFile {
+declare class ConfigFile {
+    #private;
+    genesis: Block;
     /** @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file. */
     constructor(genesis: Block, genesisPath: string, listed: string[], extension?: string);
-    genesis: Block;
     /**
      * Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version.
      * @returns {SavedConfig}
@@ -22,11 +28,4 @@ export class ConfigFile {
      * @param {Block} config @param {string[]} endpoints @param {boolean} mayRollBack
      */
     write(config: Block, endpoints: string[], mayRollBack: boolean): void;
-    #private;
 }
-/**
- * BFT configs are newer than all others: one member can sign Raft configs up to any sequence, to hide a migration.
- * @param {Block} config @param {Block} other
- */
-export function isOlder(config: Block, other: Block): boolean;
-import { Block } from "./messages.js";

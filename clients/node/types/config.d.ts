@@ -1,13 +1,24 @@
-export type Block = import("./messages.js").Block;
+export { BareIdentity };
+export { ChannelConfig };
+export { faultyMax };
+import { Message, bftEntries, channelGroup, encode } from './messages.js';
+import { GROUPS, Identity, Msp, Organisations, child, messages, unlessMalformed } from './msp.js';
+export type Block = import('./messages.js').Block;
+/**
+ * How many members of a BFT channel may be faulty.
+ * @param {number} members
+ */
+declare function faultyMax(members: number): number;
 /** An identity that ignores the settings of its MSP. The constructor throws a RangeError if it is malformed. */
-export class BareIdentity extends Identity {
+declare class BareIdentity extends Identity {
     /** @param {Buffer | string} mspId @param {Buffer} pem */
     constructor(mspId: Buffer | string, pem: Buffer);
+    /** @override @param {Buffer} message @param {Buffer} signature */
+    hasSigned(message: Buffer, signature: Buffer): boolean;
 }
 /** The config in a config block. The constructor throws a RangeError if the block is malformed. */
-export class ChannelConfig {
-    /** @param {Block} block */
-    constructor(block: Block);
+declare class ChannelConfig {
+    #private;
     number: number;
     hash: NonSharedBuffer;
     channel: string;
@@ -16,6 +27,8 @@ export class ChannelConfig {
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     consenters: Map<number, Message>;
     signaturesMax: number;
+    /** @param {Block} block */
+    constructor(block: Block);
     /**
      * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
      * @param {number} id
@@ -32,13 +45,4 @@ export class ChannelConfig {
      * @param {Identity[]} signers
      */
     maySignBlocks(signers: Identity[], mayReuse?: boolean): boolean;
-    #private;
 }
-/**
- * How many members of a BFT channel may be faulty.
- * @param {number} members
- */
-export function faultyMax(members: number): number;
-import { Identity } from "./msp.js";
-import { Message } from "./messages.js";
-import { Organisations } from "./msp.js";

@@ -1,25 +1,27 @@
+export { connectionAdvice };
+export { parseAddress };
+export { readConnectionFile };
+import { Block, sha256 } from './messages.js';
+import { Signer, readIdentity } from './signer.js';
 export type TlsFiles = {
     ca: string;
-    certificate?: string | undefined;
-    key?: string | undefined;
-    server_name?: string | undefined;
+    certificate?: string;
+    key?: string;
+    server_name?: string;
 };
 export type Settings = {
     channel: string;
-    genesis?: string | undefined;
+    genesis?: string;
     identity: {
         msp_id: string;
         msp: string;
     };
-    tls?: TlsFiles | undefined;
+    tls?: TlsFiles;
     orderers: {
         address: string;
         admin?: string;
     }[];
 };
-/**
- * The loaded contents of a connection file. `tls` is absent without TLS.
- */
 export type Connection = {
     signer: Signer;
     addresses: string[];
@@ -35,22 +37,15 @@ export type Connection = {
      * Returns nothing while the files are unusable.
      */
     reload: () => Connection | undefined;
-    genesis?: Block | undefined;
-    genesisPath?: string | undefined;
+    genesis?: Block;
+    genesisPath?: string;
     tls?: {
         ca: Buffer;
         certificate: Buffer | null;
         key: Buffer | null;
         serverName?: string;
-    } | undefined;
+    };
 };
-/**
- * The next step after a failed connection.
- * @param {Connection} connection
- */
-export function connectionAdvice({ tls }: Connection): string;
-/** @param {string} text */
-export function parseAddress(text: string): string;
 /**
  * @typedef {object} TlsFiles
  * @property {string} ca
@@ -83,6 +78,11 @@ export function parseAddress(text: string): string;
  * @param {string} path
  * @returns {Connection}
  */
-export function readConnectionFile(path: string): Connection;
-import { Signer } from "./signer.js";
-import { Block } from "./messages.js";
+declare function readConnectionFile(path: string): Connection;
+/** @param {string} text */
+declare function parseAddress(text: string): string;
+/**
+ * The next step after a failed connection.
+ * @param {Connection} connection
+ */
+declare function connectionAdvice({ tls }: Connection): string;

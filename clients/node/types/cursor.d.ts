@@ -1,25 +1,37 @@
-/**
- * A position in a chain. The block header's hash identifies the chain, and the index in the block starts at 0.
- */
+export { Cursor };
+export { copyOwner };
+export { formatPosition };
+export { keepWindow };
+export { parsePosition };
+export { positionLost };
+export { readRecords };
+import { FileError, PositionLostError } from './errors.js';
 export type Place = {
     channel: string;
     block: number;
     hash: string;
     index: number;
 };
+/** @param {Place} place */
+declare function formatPosition({ channel, block, index, hash }: Place): string;
+/** @param {string} text @param {string} channel @returns {Place} */
+declare function parsePosition(text: string, channel: string): Place;
+/** @param {string} reason */
+declare function positionLost(reason: string): PositionLostError;
 /**
  * A file that stores the last transaction that an application processed. Compatible with the `sdk` crate.
  *
  * A second file, with `.seen` added to the name, stores the recent transactions that `follow` must not repeat.
  */
-export class Cursor {
+declare class Cursor {
+    #private;
+    /** @type {Place | undefined} */
+    place: Place | undefined;
     /**
      * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
      * @param {string} path
      */
     constructor(path: string);
-    /** @type {Place | undefined} */
-    place: Place | undefined;
     /**
      * Marks this transaction as processed. Blocks until the file is synced to disk.
      * @param {{ place: Place }} transaction
@@ -27,18 +39,10 @@ export class Cursor {
     save(transaction: {
         place: Place;
     }): void;
-    #private;
 }
-/** @param {string} original @param {number} file */
-export function copyOwner(original: string, file: number): void;
-/** @param {Place} place */
-export function formatPosition({ channel, block, index, hash }: Place): string;
 /** @param {Cursor} cursor @param {import('./repeats.js').Repeats} window */
-export function keepWindow(cursor: Cursor, window: import("./repeats.js").Repeats): void;
-/** @param {string} text @param {string} channel @returns {Place} */
-export function parsePosition(text: string, channel: string): Place;
-/** @param {string} reason */
-export function positionLost(reason: string): PositionLostError;
+declare function keepWindow(cursor: Cursor, window: import('./repeats.js').Repeats): void;
 /** @param {Cursor} cursor */
-export function readRecords(cursor: Cursor): Buffer<ArrayBuffer>;
-import { PositionLostError } from "./errors.js";
+declare function readRecords(cursor: Cursor): Buffer<ArrayBuffer>;
+/** @param {string} original @param {number} file */
+declare function copyOwner(original: string, file: number): void;

@@ -1,11 +1,27 @@
+export { Deadline };
+export { PAUSE };
+export { PendingError };
+export { logFailure };
+import { UnavailableError } from './errors.js';
+/** Polling interval. */
+declare const PAUSE = 200;
+/** A search has not found the transaction yet. That is normal for a plain copy, so it is not logged. */
+declare class PendingError extends UnavailableError {
+}
+/**
+ * Reports the first failure of a call, which would otherwise be silent until its timeout.
+ * @param {UnavailableError} error @param {number} patience
+ */
+declare function logFailure(error: UnavailableError, patience: number): void;
 /** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
-export class Deadline {
+declare class Deadline {
+    #private;
+    start: number;
     /**
      * @param {number} patience
      * @param {() => number} progressAt Returns the time of the last progress in work that all calls may need.
      */
     constructor(patience: number, progressAt?: () => number);
-    start: number;
     /** Whether it is too late for another attempt. */
     hasPassed(): boolean;
     /**
@@ -21,16 +37,4 @@ export class Deadline {
      * @returns {Promise<Result>}
      */
     wait<Result>(result: Promise<Result>, progressAt?: () => number): Promise<Result>;
-    #private;
 }
-/** Polling interval. */
-export const PAUSE: 200;
-/** A search has not found the transaction yet. That is normal for a plain copy, so it is not logged. */
-export class PendingError extends UnavailableError {
-}
-/**
- * Reports the first failure of a call, which would otherwise be silent until its timeout.
- * @param {UnavailableError} error @param {number} patience
- */
-export function logFailure(error: UnavailableError, patience: number): void;
-import { UnavailableError } from "./errors.js";

@@ -1,16 +1,19 @@
-export type Connection = import("./connection-file.js").Connection;
-export type Block = import("./messages.js").Block;
+export { Discovery };
+import { CONNECT, Orderer, seek } from './orderer.js';
+export type Connection = import('./connection-file.js').Connection;
+export type Block = import('./messages.js').Block;
 /** Owns the connections. */
-export class Discovery {
+declare class Discovery {
+    #private;
+    file: import("./connection-file.js").Connection;
+    /** Changes in place. */
+    orderers: Orderer[];
     /**
      * `newerConfig` resolves to a verified config block after a number, if there is one.
      * @param {Connection} file
      * @param {(known: number) => Promise<Block | undefined>} newerConfig
      */
     constructor(file: Connection, newerConfig: (known: number) => Promise<Block | undefined>);
-    file: import("./connection-file.js").Connection;
-    /** Changes in place. */
-    orderers: Orderer[];
     close(): void;
     /** Starts a check in the background if one is due. */
     poll(): Promise<void>;
@@ -18,7 +21,5 @@ export class Discovery {
      * Whether the files have newer certificates than `refused`, which are in use now.
      * @param {import('./signer.js').Signer} refused
      */
-    hasRenewed(refused: import("./signer.js").Signer): Promise<boolean>;
-    #private;
+    hasRenewed(refused: import('./signer.js').Signer): Promise<boolean>;
 }
-import { Orderer } from "./orderer.js";

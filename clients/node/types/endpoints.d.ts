@@ -1,21 +1,33 @@
-export type Message = import("./messages.js").Message;
-/**
- * An orderer organisation's endpoints and CAs.
- */
+export { Endpoints };
+export { Selection };
+export { includes };
+export { validAddresses };
+export type Message = import('./messages.js').Message;
 export type Offer = {
     id: string;
     offered: string[];
     cas: Buffer[];
 };
+/**
+ * Whether the address is in the list, in any spelling.
+ * @param {string[]} addresses @param {string} address
+ */
+declare const includes: (addresses: string[], address: string) => boolean;
+/**
+ * Skips the texts that are not addresses.
+ * @param {string[]} texts
+ */
+declare function validAddresses(texts: string[]): string[];
 /** The orderer endpoints of a verified config block. */
-export class Endpoints {
-    /** @param {import('./messages.js').Block} block @param {string[]} listed The addresses in the file. */
-    constructor(block: import("./messages.js").Block, listed: string[]);
-    /** @type {string[]} */
-    addresses: string[];
+declare class Endpoints {
+    #private;
     number: number;
     isBft: boolean;
     consenters: number;
+    /** @type {string[]} */
+    addresses: string[];
+    /** @param {import('./messages.js').Block} block @param {string[]} listed The addresses in the file. */
+    constructor(block: import('./messages.js').Block, listed: string[]);
     /**
      * Whether the addresses lead to most nodes. Raft nodes may share the address of a load balancer.
      * @param {string[]} addresses
@@ -42,18 +54,18 @@ export class Endpoints {
         id: string;
         cas: Buffer<ArrayBufferLike>[];
     }[];
-    #private;
 }
 /** The addresses that a client uses. */
-export class Selection {
+declare class Selection {
+    #private;
+    used: string[];
+    /** Whether the orderers have ever reported their config. */
+    isConfirmed: boolean;
     /**
      * @param {string[]} listed
      * @param {string[]} [ownNodes]
      */
     constructor(listed: string[], ownNodes?: string[]);
-    /** Whether the orderers have ever reported their config. */
-    isConfirmed: boolean;
-    used: string[];
     /**
      * Records that these addresses are or were endpoints.
      * @param {string[]} endpoints
@@ -71,15 +83,4 @@ export class Selection {
      * @param {string[]} responding
      */
     update(config: Endpoints, responding: string[]): void;
-    #private;
 }
-/**
- * Whether the address is in the list, in any spelling.
- * @param {string[]} addresses @param {string} address
- */
-export function includes(addresses: string[], address: string): boolean;
-/**
- * Skips the texts that are not addresses.
- * @param {string[]} texts
- */
-export function validAddresses(texts: string[]): string[];

@@ -1,37 +1,51 @@
-export type SignedTransaction = import("./transaction.js").SignedTransaction;
-/** An AbortSignal has ended `follow`, or a submission whose transaction will not be ordered. */
-export class AbortError extends ClientError {
-}
+export { AbortError };
+export { ClientError };
+export { ClosedError };
+export { FileError };
+export { PositionLostError };
+export { RefusedError };
+export { UnavailableError };
+export { UnknownOutcomeError };
+export { UntrustedError };
+export type SignedTransaction = import('./transaction.js').SignedTransaction;
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** Base class of all errors in this package. */
-export class ClientError extends Error {
+declare class ClientError extends Error {
     /** @param {string} message @param {ErrorOptions} [options] */
     constructor(message: string, options?: ErrorOptions);
 }
-/** The client was closed. Create a new one. */
-export class ClosedError extends ClientError {
-    constructor();
-}
 /** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
-export class FileError extends ClientError {
+declare class FileError extends ClientError {
 }
-/** The channel does not contain the block of a position or cursor, as after a restore. */
-export class PositionLostError extends UntrustedError {
+/** No orderer is currently available. A submitted transaction was not ordered. Retry. */
+declare class UnavailableError extends ClientError {
 }
 /** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
-export class RefusedError extends ClientError {
+declare class RefusedError extends ClientError {
+    /** The `common.Status` of the rejection, if there was a single one. */
+    status: number | undefined;
     /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
     constructor(message: string, options?: ErrorOptions & {
         status?: number;
     });
-    /** The `common.Status` of the rejection, if there was a single one. */
-    status: number | undefined;
 }
-/** No orderer is currently available. A submitted transaction was not ordered. Retry. */
-export class UnavailableError extends ClientError {
+/** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
+declare class UntrustedError extends ClientError {
+}
+/** The channel does not contain the block of a position or cursor, as after a restore. */
+declare class PositionLostError extends UntrustedError {
+}
+/** The client was closed. Create a new one. */
+declare class ClosedError extends ClientError {
+    constructor();
+}
+/** An AbortSignal has ended `follow`, or a submission whose transaction will not be ordered. */
+declare class AbortError extends ClientError {
 }
 /** The transaction may have been ordered, or may still be. Submit `transaction` to find out. */
-export class UnknownOutcomeError extends ClientError {
+declare class UnknownOutcomeError extends ClientError {
+    #private;
+    txId: string;
     /**
      * @param {string} txId @param {string} reason
      * @param {ErrorOptions & { transaction?: SignedTransaction }} [options]
@@ -39,11 +53,6 @@ export class UnknownOutcomeError extends ClientError {
     constructor(txId: string, reason: string, options?: ErrorOptions & {
         transaction?: SignedTransaction;
     });
-    txId: string;
     /** Can be saved, and submitted any number of times. Logging the error does not disclose it. */
     get transaction(): SignedTransaction;
-    #private;
-}
-/** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
-export class UntrustedError extends ClientError {
 }

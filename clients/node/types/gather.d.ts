@@ -1,4 +1,7 @@
-export type Orderer = import("./orderer.js").Orderer;
+export { gather };
+export { suspectsLast };
+export { within };
+export type Orderer = import('./orderer.js').Orderer;
 /** @typedef {import('./orderer.js').Orderer} Orderer */
 /**
  * Collects results until `isDone`, or until SLOW after `isEnough`.
@@ -10,20 +13,20 @@ export type Orderer = import("./orderer.js").Orderer;
  * @param {{ isEnough: (all: Result[]) => boolean, isDone?: (all: Result[]) => boolean, stagger?: number }} rules
  * @returns {Promise<Map<Orderer, Result>>}
  */
-export function gather<Result>(orderers: Orderer[], call: (orderer: Orderer) => Promise<Result>, { isEnough, isDone, stagger }: {
+declare function gather<Result>(orderers: Orderer[], call: (orderer: Orderer) => Promise<Result>, { isEnough, isDone, stagger }: {
     isEnough: (all: Result[]) => boolean;
     isDone?: (all: Result[]) => boolean;
     stagger?: number;
 }): Promise<Map<Orderer, Result>>;
-/**
- * Also checks in the background whether the suspects have recovered.
- * @param {Orderer[]} orderers
- */
-export function suspectsLast(orderers: Orderer[]): import("./orderer.js").Orderer[];
 /**
  * @template Result
  * @param {Promise<Result>} promise
  * @param {number} timeout
  * @returns {Promise<Result | undefined>}
  */
-export function within<Result>(promise: Promise<Result>, timeout: number): Promise<Result | undefined>;
+declare function within<Result>(promise: Promise<Result>, timeout: number): Promise<Result | undefined>;
+/**
+ * Also checks in the background whether the suspects have recovered.
+ * @param {Orderer[]} orderers
+ */
+declare function suspectsLast(orderers: Orderer[]): import("./orderer.js").Orderer[];

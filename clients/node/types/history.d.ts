@@ -1,13 +1,15 @@
-export type Block = import("./messages.js").Block;
-/**
- * A range that may contain unknown config blocks.
- */
+export { History };
+export { SEARCH_TIME_MAX };
+export type Block = import('./messages.js').Block;
 export type Gap = {
     first: number;
     last: number;
 };
+/** Milliseconds for which a search counts as progress without a verified block. */
+declare const SEARCH_TIME_MAX = 180000;
 /** The unverified config blocks from `first` to `last`, in ascending order. */
-export class History {
+declare class History {
+    #private;
     /**
      * @param {number} first @param {number} last
      * @param {(number: number, isOptional: boolean) => Promise<Block>} fetch Resolves to a header, or to a whole config
@@ -17,7 +19,4 @@ export class History {
     constructor(first: number, last: number, fetch: (number: number, isOptional: boolean) => Promise<Block>, onSearch: () => void);
     /** @returns {AsyncGenerator<Block, void>} */
     [Symbol.asyncIterator](): AsyncGenerator<Block, void>;
-    #private;
 }
-/** Milliseconds for which a search counts as progress without a verified block. */
-export const SEARCH_TIME_MAX: 180000;

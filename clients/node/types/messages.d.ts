@@ -1,36 +1,58 @@
-/** A block. Has no data if only the header was requested. */
-export class Block {
-    /** @param {Buffer} content */
-    constructor(content: Buffer);
-    number: number;
-    previousHash: Buffer<ArrayBufferLike>;
-    dataHash: Buffer<ArrayBufferLike>;
-    entries: Buffer<ArrayBufferLike>[];
-    /** The first slot of the metadata: a value and its signatures. */
-    metadata: Message;
-    /** Number of the latest config block. */
-    lastConfig: number;
-    /** SHA-256 of the header, to which the next block links. */
-    hash(): NonSharedBuffer;
-    /** The header in DER. */
-    headerBytes(): Buffer<ArrayBuffer>;
-    /** Whether the entries match the header's data hash. */
-    hasItsData(): boolean;
-    /** The channel that the first envelope names. */
-    channel(): string;
-    /** Whether its only entry is a config. */
-    isConfig(): boolean;
-    /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
-    isWellFormed(): boolean;
-}
-export namespace HeaderType {
-    let MESSAGE: number;
-    let CONFIG: number;
-    let ENDORSER_TRANSACTION: number;
-    let DELIVER_SEEK_INFO: number;
-}
+export { Block };
+export { HeaderType };
+export { Message };
+export { Status };
+export { batchTimeout };
+export { bftConsenters };
+export { bftEntries };
+export { channelAddresses };
+export { channelGroup };
+export { configSequence };
+export { encode };
+export { ordererOrgs };
+export { raftEntries };
+export { sha256 };
+export { statusName };
+export { withHeight };
+/** `common.Status`. */
+declare const Status: {
+    SUCCESS: number;
+    BAD_REQUEST: number;
+    FORBIDDEN: number;
+    NOT_FOUND: number;
+    REQUEST_ENTITY_TOO_LARGE: number;
+    INTERNAL_SERVER_ERROR: number;
+    NOT_IMPLEMENTED: number;
+    SERVICE_UNAVAILABLE: number;
+};
+/**
+ * The name of a status, or its number.
+ * @param {number} status
+ */
+declare function statusName(status: number): string;
+/** `common.HeaderType`. */
+declare const HeaderType: {
+    MESSAGE: number;
+    CONFIG: number;
+    ENDORSER_TRANSACTION: number;
+    DELIVER_SEEK_INFO: number;
+};
+/** @param {...Uint8Array} parts */
+declare function sha256(...parts: Uint8Array[]): NonSharedBuffer;
+/**
+ * Encodes a message from a map of field numbers to values.
+ * @param {Record<number, number | string | Uint8Array>} fields
+ */
+declare function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;
+/**
+ * Prefixes an envelope with the statement that it is in no block below `height`.
+ * @param {Buffer} envelope
+ * @param {number} height
+ */
+declare function withHeight(envelope: Buffer, height: number): Buffer<ArrayBuffer>;
 /** A decoded message. The constructor throws if the bytes are malformed. */
-export class Message {
+declare class Message {
+    #private;
     /** @param {Buffer} content */
     constructor(content: Buffer);
     /**
@@ -70,77 +92,73 @@ export class Message {
      * @returns {Message}
      */
     after(field: number): Message;
-    #private;
 }
-export namespace Status {
-    let SUCCESS: number;
-    let BAD_REQUEST: number;
-    let FORBIDDEN: number;
-    let NOT_FOUND: number;
-    let REQUEST_ENTITY_TOO_LARGE: number;
-    let INTERNAL_SERVER_ERROR: number;
-    let NOT_IMPLEMENTED: number;
-    let SERVICE_UNAVAILABLE: number;
+/** A block. Has no data if only the header was requested. */
+declare class Block {
+    number: number;
+    previousHash: Buffer<ArrayBufferLike>;
+    dataHash: Buffer<ArrayBufferLike>;
+    entries: Buffer<ArrayBufferLike>[];
+    /** The first slot of the metadata: a value and its signatures. */
+    metadata: Message;
+    /** Number of the latest config block. */
+    lastConfig: number;
+    /** @param {Buffer} content */
+    constructor(content: Buffer);
+    /** SHA-256 of the header, to which the next block links. */
+    hash(): NonSharedBuffer;
+    /** The header in DER. */
+    headerBytes(): Buffer<ArrayBuffer>;
+    /** Whether the entries match the header's data hash. */
+    hasItsData(): boolean;
+    /** The channel that the first envelope names. */
+    channel(): string;
+    /** Whether its only entry is a config. */
+    isConfig(): boolean;
+    /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
+    isWellFormed(): boolean;
 }
-/**
- * Returns the batch timeout of a config block, in milliseconds.
- * @param {Block} configBlock
- */
-export function batchTimeout(configBlock: Block): number;
 /**
  * The certificates of the consenters by id; empty unless the channel is of type BFT.
  * @param {Block} configBlock
  * @returns {Map<number, Buffer>}
  */
-export function bftConsenters(configBlock: Block): Map<number, Buffer>;
+declare function bftConsenters(configBlock: Block): Map<number, Buffer>;
 /**
  * Each `common.Consenter`; empty unless the channel is of type BFT.
  * @param {Block} configBlock
  */
-export function bftEntries(configBlock: Block): Message[];
-/**
- * The channel-wide orderer addresses.
- * @param {Block} configBlock
- */
-export function channelAddresses(configBlock: Block): Message;
-/**
- * The root of the config.
- * @param {Block} configBlock
- */
-export function channelGroup(configBlock: Block): Message;
-/**
- * The number of config updates since the channel's creation.
- * @param {Block} configBlock
- */
-export function configSequence(configBlock: Block): number;
-/**
- * Encodes a message from a map of field numbers to values.
- * @param {Record<number, number | string | Uint8Array>} fields
- */
-export function encode(fields: Record<number, number | string | Uint8Array>): Buffer<ArrayBuffer>;
-/**
- * The MSP config and the endpoints of each orderer organisation.
- * @param {Block} configBlock
- */
-export function ordererOrgs(configBlock: Block): {
-    msp: Message;
-    endpoints: Message;
-}[];
+declare function bftEntries(configBlock: Block): Message[];
 /**
  * Each `etcdraft.Consenter`; empty unless the channel uses Raft.
  * @param {Block} configBlock
  */
-export function raftEntries(configBlock: Block): Message[];
-/** @param {...Uint8Array} parts */
-export function sha256(...parts: Uint8Array[]): NonSharedBuffer;
+declare function raftEntries(configBlock: Block): Message[];
 /**
- * The name of a status, or its number.
- * @param {number} status
+ * The MSP config and the endpoints of each orderer organisation.
+ * @param {Block} configBlock
  */
-export function statusName(status: number): string;
+declare function ordererOrgs(configBlock: Block): {
+    msp: Message;
+    endpoints: Message;
+}[];
 /**
- * Prefixes an envelope with the statement that it is in no block below `height`.
- * @param {Buffer} envelope
- * @param {number} height
+ * The channel-wide orderer addresses.
+ * @param {Block} configBlock
  */
-export function withHeight(envelope: Buffer, height: number): Buffer<ArrayBuffer>;
+declare function channelAddresses(configBlock: Block): Message;
+/**
+ * The root of the config.
+ * @param {Block} configBlock
+ */
+declare function channelGroup(configBlock: Block): Message;
+/**
+ * The number of config updates since the channel's creation.
+ * @param {Block} configBlock
+ */
+declare function configSequence(configBlock: Block): number;
+/**
+ * Returns the batch timeout of a config block, in milliseconds.
+ * @param {Block} configBlock
+ */
+declare function batchTimeout(configBlock: Block): number;

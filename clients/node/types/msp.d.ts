@@ -1,18 +1,83 @@
+export { hasLevel };
+export { ADMIN };
+export { EMPTY };
+export { GROUPS };
+export { Identity };
+export { Msp };
+export { ORDERER };
+export { Organisations };
+export { POLICIES };
+export { VALUES };
+export { child };
+export { children };
+export { isOrganisation };
+export { messages };
+export { mspIdOf };
+export { organisationGroups };
+export { unlessMalformed };
+import { Certificate } from './certificate.js';
+import { Message } from './messages.js';
+declare const [GROUPS, VALUES, POLICIES]: [number, number, number];
+declare const [MEMBER, ADMIN, CLIENT, PEER, ORDERER]: [number, number, number, number, number];
+declare const EMPTY: Message;
 /**
- * Whether a capability, such as `V1_4_3`, has at least this level. Each level includes the earlier ones.
- * @param {string[]} capabilities @param {number[]} level
+ * The values of a repeated field of a message type.
+ * @param {Message} message @param {number} field
  */
-export function hasLevel(capabilities: string[], level: number[]): boolean;
-export const ADMIN: number;
-export const EMPTY: Message;
-export const GROUPS: number;
+declare function messages(message: Message, field: number): Message[];
+/**
+ * The groups, values or policies of a config group, by name. Each call returns the same objects.
+ * @param {Message} group @param {number} kind
+ */
+declare function children(group: Message, kind: number): Map<string, Message>;
+/**
+ * One of the `children`; empty if it is missing.
+ * @param {Message} group @param {number} kind @param {string} name
+ */
+declare function child(group: Message, kind: number, name: string): Message;
+/**
+ * Whether the config group belongs to one organisation.
+ * @param {Message} group
+ */
+declare function isOrganisation(group: Message): boolean;
+/**
+ * The group itself if it is an organisation's, or else those below it.
+ * @param {Message} group
+ * @returns {Message[]}
+ */
+declare function organisationGroups(group: Message): Message[];
+/** Empty unless the group is an organisation's. @param {Message} group */
+declare function mspIdOf(group: Message): string;
+/**
+ * Returns undefined if `read` finds its input malformed.
+ * @template Result
+ * @param {() => Result} read
+ */
+declare function unlessMalformed<Result>(read: () => Result): Result | undefined;
+/** An organisation's `msp.FabricMSPConfig`. The orderers have validated its CAs. */
+declare class Msp {
+    #private;
+    id: string;
+    hash: string;
+    /** @type {Map<number, Message>} The `msp.FabricOUIdentifier` of each role; empty if node OUs are disabled. */
+    nodeUnits: Map<number, Message>;
+    /** @param {Message} config @param {string[]} capabilities */
+    constructor(config: Message, capabilities: string[]);
+    /** @param {Certificate} certificate */
+    listsAsAdmin(certificate: Certificate): boolean;
+    /**
+     * Whether a CA of the organisation has issued the certificate to a member, and has not revoked it.
+     * @param {Certificate} certificate
+     */
+    isValid(certificate: Certificate): boolean;
+}
 /** A certificate, and the organisation that it claims. */
-export class Identity {
-    /** @param {Msp} msp @param {Certificate} certificate @param {boolean} isValid */
-    constructor(msp: Msp, certificate: Certificate, isValid: boolean);
+declare class Identity {
     msp: Msp;
     certificate: Certificate;
     isValid: boolean;
+    /** @param {Msp} msp @param {Certificate} certificate @param {boolean} isValid */
+    constructor(msp: Msp, certificate: Certificate, isValid: boolean);
     /**
      * Verifies a signature with the organisation's hash function.
      * @param {Buffer} message @param {Buffer} signature
@@ -26,33 +91,16 @@ export class Identity {
     /** False if the organisation defines the orderer OU, and the identity lacks it. */
     mayBeNode(): boolean;
 }
-/** An organisation's `msp.FabricMSPConfig`. The orderers have validated its CAs. */
-export class Msp {
-    /** @param {Message} config @param {string[]} capabilities */
-    constructor(config: Message, capabilities: string[]);
-    /** @type {Map<number, Message>} The `msp.FabricOUIdentifier` of each role; empty if node OUs are disabled. */
-    nodeUnits: Map<number, Message>;
-    id: string;
-    hash: string;
-    /** @param {Certificate} certificate */
-    listsAsAdmin(certificate: Certificate): boolean;
-    /**
-     * Whether a CA of the organisation has issued the certificate to a member, and has not revoked it.
-     * @param {Certificate} certificate
-     */
-    isValid(certificate: Certificate): boolean;
-    #private;
-}
-export const ORDERER: number;
 /** The organisations of a config. */
-export class Organisations {
+declare class Organisations {
+    #private;
+    unverified: Set<Message>;
+    barred: Set<string>;
     /**
      * The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
      * @param {Message} root The channel group. @param {Set<Message>} unverified @param {Set<string>} barred
      */
     constructor(root: Message, unverified?: Set<Message>, barred?: Set<string>);
-    unverified: Set<Message>;
-    barred: Set<string>;
     /**
      * Reads an X.509 identity of the channel, which may be invalid.
      * @param {Buffer} serialized
@@ -73,43 +121,9 @@ export class Organisations {
      * @param {Message} envelope
      */
     signer(envelope: Message): Identity | undefined;
-    #private;
 }
-export const POLICIES: number;
-export const VALUES: number;
 /**
- * One of the `children`; empty if it is missing.
- * @param {Message} group @param {number} kind @param {string} name
+ * Whether a capability, such as `V1_4_3`, has at least this level. Each level includes the earlier ones.
+ * @param {string[]} capabilities @param {number[]} level
  */
-export function child(group: Message, kind: number, name: string): Message;
-/**
- * The groups, values or policies of a config group, by name. Each call returns the same objects.
- * @param {Message} group @param {number} kind
- */
-export function children(group: Message, kind: number): Map<string, Message>;
-/**
- * Whether the config group belongs to one organisation.
- * @param {Message} group
- */
-export function isOrganisation(group: Message): boolean;
-/**
- * The values of a repeated field of a message type.
- * @param {Message} message @param {number} field
- */
-export function messages(message: Message, field: number): Message[];
-/** Empty unless the group is an organisation's. @param {Message} group */
-export function mspIdOf(group: Message): string;
-/**
- * The group itself if it is an organisation's, or else those below it.
- * @param {Message} group
- * @returns {Message[]}
- */
-export function organisationGroups(group: Message): Message[];
-/**
- * Returns undefined if `read` finds its input malformed.
- * @template Result
- * @param {() => Result} read
- */
-export function unlessMalformed<Result>(read: () => Result): Result | undefined;
-import { Message } from "./messages.js";
-import { Certificate } from "./certificate.js";
+declare function hasLevel(capabilities: string[], level: number[]): boolean;

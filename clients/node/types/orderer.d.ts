@@ -1,26 +1,40 @@
+export { CONNECT };
+export { IdleError };
+export { Orderer };
+export { SILENCE };
+export { SLOW };
+export { seek };
+import { ClosedError, RefusedError, UnavailableError, UntrustedError } from './errors.js';
+import { Block, HeaderType, Message, Status, encode, statusName } from './messages.js';
+import { Answer, DELIVER_CAUSES, Disposition, Text } from './statuses.js';
 /** Timeout for connecting, and for requests that need no consensus. */
-export const CONNECT: 5000;
+declare const CONNECT = 5000;
+/** Response timeout. */
+declare const SILENCE = 10000;
+/** An orderer that takes longer to respond is not waited for if others have responded. */
+declare const SLOW = 500;
 /** No new block arrived within the timeout. */
-export class IdleError extends UnavailableError {
+declare class IdleError extends UnavailableError {
 }
 /** One orderer of the channel. */
-export class Orderer {
-    /**
-     * By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB.
-     * @param {string} address @param {import('./connection-file.js').Connection} file
-     */
-    constructor(address: string, file: import("./connection-file.js").Connection, responseBytesMax?: number);
+declare class Orderer {
+    #private;
+    address: string;
     /** Whether the orderer has failed to respond, and has not responded since. */
     isSuspect: boolean;
     /** Names the other endpoints that were tried in vain. */
     failoverError: string;
     pingedAt: number;
-    address: string;
+    /**
+     * By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB.
+     * @param {string} address @param {import('./connection-file.js').Connection} file
+     */
+    constructor(address: string, file: import('./connection-file.js').Connection, responseBytesMax?: number);
     /**
      * Uses other TLS settings for new calls. Calls in flight keep their connection until the next change.
      * @param {import('./connection-file.js').Connection} file
      */
-    use(file: import("./connection-file.js").Connection): void;
+    use(file: import('./connection-file.js').Connection): void;
     /** Closes the connection and cancels its calls. */
     close(): void;
     /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
@@ -53,7 +67,7 @@ export class Orderer {
      * @param {import('./signer.js').Signer} signer @param {number} number @param {boolean} isOptional
      * @returns {Promise<Block>}
      */
-    header(signer: import("./signer.js").Signer, number: number, isOptional: boolean): Promise<Block>;
+    header(signer: import('./signer.js').Signer, number: number, isOptional: boolean): Promise<Block>;
     /**
      * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
      * @param {Buffer} request
@@ -62,12 +76,7 @@ export class Orderer {
         signer: Buffer<ArrayBufferLike>;
         signature: Buffer<ArrayBufferLike>;
     } | undefined>;
-    #private;
 }
-/** Response timeout. */
-export const SILENCE: 10000;
-/** An orderer that takes longer to respond is not waited for if others have responded. */
-export const SLOW: 500;
 /**
  * Builds a request for blocks. Without numbers, requests the header of the newest block.
  * @param {import('./signer.js').Signer} signer
@@ -75,7 +84,4 @@ export const SLOW: 500;
  * @param {number | undefined} last
  * @param {boolean} isBestEffort
  */
-export function seek(signer: import("./signer.js").Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean, wantsHeaders?: boolean): Buffer<ArrayBuffer>;
-import { UnavailableError } from "./errors.js";
-import { Answer } from "./statuses.js";
-import { Block } from "./messages.js";
+declare function seek(signer: import('./signer.js').Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean, wantsHeaders?: boolean): Buffer<ArrayBuffer>;

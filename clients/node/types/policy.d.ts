@@ -1,9 +1,10 @@
-/**
- * An identity whose signature is verified, or the MSP ID that a signer claims.
- */
-export type Signer = import("./msp.js").Identity | string;
+export { Signers };
+export { Update };
+import { Message } from './messages.js';
+export type Signer = import('./msp.js').Identity | string;
 /** Evaluates policies for distinct signers. */
-export class Signers {
+declare class Signers {
+    #private;
     /**
      * @param {Signer[]} signers
      * @param {Set<Message>} excluded The policies of these groups are never satisfied.
@@ -16,8 +17,14 @@ export class Signers {
      * @returns {boolean}
      */
     satisfy(base: Message, path: string): boolean;
-    #private;
 }
+export type Element = {
+    kind: number;
+    parent: Message;
+    old?: Message;
+    written?: Message;
+    result: Message;
+};
 /**
  * A `common.ConfigUpdateEnvelope` for the config with the channel group `root`.
  *
@@ -25,20 +32,19 @@ export class Signers {
  * authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
  * needs one verified administrator, or verified signers that satisfy its policy, which may itself be unverified.
  */
-export class Update {
-    /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
-    constructor(envelope: Message, root: Message, organisations: import("./msp.js").Organisations);
+declare class Update {
+    #private;
+    /** The MSP IDs whose groups an unverified change has altered or removed. No other group may take them. */
+    barred: Set<string>;
     /** Whether `produces` has found a new version. */
     changesConfig: boolean;
     /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
     unverified: Set<Message>;
-    /** The MSP IDs whose groups an unverified change has altered or removed. No other group may take them. */
-    barred: Set<string>;
+    /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
+    constructor(envelope: Message, root: Message, organisations: import('./msp.js').Organisations);
     /**
      * Whether the update is authorised for the channel, and results in `newRoot`.
      * @param {string} channel @param {Message} newRoot
      */
     produces(channel: string, newRoot: Message): boolean;
-    #private;
 }
-import { Message } from "./messages.js";

@@ -1,21 +1,24 @@
-/**
- * A member of the channel whose signature was verified.
- */
+export { HASH_BYTES };
+export { InvalidProofError };
+export { PROOF_BYTES_MAX };
+export { VerifiedConfig };
+export { verify };
+export { verifyProof };
+export { write };
+import { BareIdentity, ChannelConfig, faultyMax } from './config.js';
+import { ClientError } from './errors.js';
+import { Block, Message, encode, sha256 } from './messages.js';
+declare const PROOF_BYTES_MAX: number;
+declare const HASH_BYTES = 32;
 export type ProofSigner = {
     mspId: string;
     subject: string;
 };
-export type Identity = import("./msp.js").Identity;
-/**
- * Distinct orderers whose signatures are sufficient.
- */
+export type Identity = import('./msp.js').Identity;
 export type Witnesses = {
     orderers: Identity[];
     isBft: boolean;
 };
-/**
- * The facts that a valid proof establishes.
- */
 export type Proven = {
     channel: string;
     block: number;
@@ -43,14 +46,13 @@ export type Proven = {
     /**
      * The time that the signer has stated. Orderers do not check it.
      */
-    time?: Date | undefined;
+    time?: Date;
     /**
      * Whether a user could have made the proof, because the vouching organisations do
      * not define the orderer OU.
      */
     lacksOrdererRole: boolean;
 };
-export const HASH_BYTES: 32;
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
 /** @typedef {import('./msp.js').Identity} Identity */
 /** @typedef {{ orderers: Identity[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
@@ -73,21 +75,41 @@ export const HASH_BYTES: 32;
  * not define the orderer OU.
  */
 /** The proof does not verify against the trusted block. Do not rely on it. */
-export class InvalidProofError extends ClientError {
+declare class InvalidProofError extends ClientError {
 }
-export const PROOF_BYTES_MAX: number;
+/**
+ * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
+ *
+ * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
+ * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
+ * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
+ * @param {Uint8Array} proof
+ * @param {Uint8Array | string} genesis
+ * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
+ * @returns {Proven}
+ */
+declare function verifyProof(proof: Uint8Array, genesis: Uint8Array | string, options?: {
+    requireBft?: boolean;
+    configHash?: Uint8Array | string;
+}): Proven;
+/**
+ * The content of the file with this `Proof` message.
+ * @param {Message} file
+ */
+declare function write(file: Message): Buffer<ArrayBuffer>;
 /** A config block of a proof. The constructor trusts it, and `successor` verifies the next one. */
-export class VerifiedConfig {
-    /** @param {Message} record */
-    constructor(record: Message);
-    /** False for a Raft or solo config whose update changes nothing. */
-    mayEndProof: boolean;
+declare class VerifiedConfig {
+    #private;
     block: Block;
     config: ChannelConfig;
     isBft: boolean;
     statementsNeeded: number;
     /** @type {Witnesses} The orderers that signed the block. */
     witnesses: Witnesses;
+    /** False for a Raft or solo config whose update changes nothing. */
+    mayEndProof: boolean;
+    /** @param {Message} record */
+    constructor(record: Message);
     /**
      * Verifies the config that follows this one.
      * @param {Message} record
@@ -115,35 +137,10 @@ export class VerifiedConfig {
      * @param {string} statement @param {Buffer} identity @param {Buffer} signature
      */
     statementSigner(statement: string, identity: Buffer, signature: Buffer): import("./msp.js").Identity | undefined;
-    #private;
 }
 /**
  * Like `verifyProof`, but throws a RangeError.
  * @param {Buffer} proof @param {Buffer} trustedHash
  * @returns {Proven}
  */
-export function verify(proof: Buffer, trustedHash: Buffer): Proven;
-/**
- * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
- *
- * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
- * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
- * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
- * @param {Uint8Array} proof
- * @param {Uint8Array | string} genesis
- * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
- * @returns {Proven}
- */
-export function verifyProof(proof: Uint8Array, genesis: Uint8Array | string, options?: {
-    requireBft?: boolean;
-    configHash?: Uint8Array | string;
-}): Proven;
-/**
- * The content of the file with this `Proof` message.
- * @param {Message} file
- */
-export function write(file: Message): Buffer<ArrayBuffer>;
-import { ClientError } from "./errors.js";
-import { Block } from "./messages.js";
-import { ChannelConfig } from "./config.js";
-import { Message } from "./messages.js";
+declare function verify(proof: Buffer, trustedHash: Buffer): Proven;

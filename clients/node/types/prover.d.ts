@@ -1,16 +1,15 @@
-export type Chain = import("./chain.js").Chain;
-export type Block = import("./messages.js").Block;
-export type Orderer = import("./orderer.js").Orderer;
-export type Receipt = import("./transaction.js").Receipt;
-/**
- * A proof that was fetched and verified.
- */
+export { fetchProof };
+import { Deadline } from './deadline.js';
+export type Chain = import('./chain.js').Chain;
+export type Block = import('./messages.js').Block;
+export type Orderer = import('./orderer.js').Orderer;
+export type Receipt = import('./transaction.js').Receipt;
 export type Proof = {
     /**
      * The content of the proof file.
      */
     bytes: Buffer;
-    proven: import("./proof.js").Proven;
+    proven: import('./proof.js').Proven;
 };
 /** @typedef {import('./chain.js').Chain} Chain */
 /** @typedef {import('./messages.js').Block} Block */
@@ -28,5 +27,4 @@ export type Proof = {
  * @param {Deadline} deadline
  * @returns {Promise<Proof>}
  */
-export function fetchProof(chain: Chain, receipt: Receipt, fromConfig: number, patience: number, deadline: Deadline): Promise<Proof>;
-import { Deadline } from "./deadline.js";
+declare function fetchProof(chain: Chain, receipt: Receipt, fromConfig: number, patience: number, deadline: Deadline): Promise<Proof>;

@@ -1,18 +1,31 @@
-export type Block = import("./messages.js").Block;
-export type Transaction = import("./transaction.js").Transaction;
-/**
- * Returns the blocks from `first` to below `end`, with their transactions. Ends early at a pruned block.
- */
+export { KEPT_MAX };
+export { RECORD };
+export { Repeats };
+export { WINDOW };
+export { endOf };
+export type Block = import('./messages.js').Block;
+export type Transaction = import('./transaction.js').Transaction;
 export type Read = (first: number, end: number) => AsyncIterable<{
     block: Block;
     found: Iterable<Transaction>;
 }>;
-/** Old records are deleted in bulk, from memory and from a cursor's file. */
-export const KEPT_MAX: number;
 /** A record is the digest of a transaction, followed by the digest of its position. */
-export const RECORD: number;
+declare const RECORD: number;
+/** The records of as many transactions as the orderers remember. */
+declare const WINDOW: number;
+/** Old records are deleted in bulk, from memory and from a cursor's file. */
+declare const KEPT_MAX: number;
+/**
+ * Returns the offset after the record of a position, or 0 if there is no such record.
+ * @param {Buffer} records
+ * @param {string} position
+ */
+declare function endOf(records: Buffer, position: string): number;
 /** The window of a stream: the transactions that it remembers. */
-export class Repeats {
+declare class Repeats {
+    #private;
+    /** @param {Buffer} [records] */
+    constructor(records?: Buffer);
     /**
      * Returns the window at a position, unless `records` lack it or may have lost the start of its window.
      * @param {string} position
@@ -25,8 +38,6 @@ export class Repeats {
      * @param {Read} read
      */
     static before(end: number, read: Read): Promise<Repeats>;
-    /** @param {Buffer} [records] */
-    constructor(records?: Buffer);
     /** Oldest first. */
     get records(): Buffer<ArrayBuffer>;
     /**
@@ -35,13 +46,4 @@ export class Repeats {
      * @param {Block} block
      */
     isRepeat({ mspId, place, position }: Transaction, { entries }: Block): boolean;
-    #private;
 }
-/** The records of as many transactions as the orderers remember. */
-export const WINDOW: number;
-/**
- * Returns the offset after the record of a position, or 0 if there is no such record.
- * @param {Buffer} records
- * @param {string} position
- */
-export function endOf(records: Buffer, position: string): number;

@@ -1,10 +1,27 @@
-export type Chain = import("./chain.js").Chain;
+export { coveringHeight };
+export { find };
+export { overlappingQuorum };
+export { reachedHeight };
+export type Chain = import('./chain.js').Chain;
+/** @typedef {import('./chain.js').Chain} Chain */
+/**
+ * The smallest number of orderers of which any two sets share a correct one.
+ * @param {number} orderers
+ * @param {number} faulty
+ */
+declare function overlappingQuorum(orderers: number, faulty: number): number;
+/**
+ * Returns a height that a correct orderer has reached.
+ * @param {Chain} chain
+ * @param {number} faulty
+ */
+declare function reachedHeight(chain: Chain, faulty: number): Promise<number>;
 /**
  * Returns a height that a quorum has not passed, so that it covers the config behind another quorum's refusal.
  * @param {Chain} chain
  * @param {number} faulty
  */
-export function coveringHeight(chain: Chain, faulty: number): Promise<number>;
+declare function coveringHeight(chain: Chain, faulty: number): Promise<number>;
 /**
  * Searches the verified blocks below `end`, and raises the transaction's height.
  *
@@ -14,17 +31,4 @@ export function coveringHeight(chain: Chain, faulty: number): Promise<number>;
  * @param {number} end
  * @returns {Promise<import('./transaction.js').Receipt | undefined>}
  */
-export function find(chain: Chain, call: import("./call.js").Call, end: number): Promise<import("./transaction.js").Receipt | undefined>;
-/** @typedef {import('./chain.js').Chain} Chain */
-/**
- * The smallest number of orderers of which any two sets share a correct one.
- * @param {number} orderers
- * @param {number} faulty
- */
-export function overlappingQuorum(orderers: number, faulty: number): number;
-/**
- * Returns a height that a correct orderer has reached.
- * @param {Chain} chain
- * @param {number} faulty
- */
-export function reachedHeight(chain: Chain, faulty: number): Promise<number>;
+declare function find(chain: Chain, call: import('./call.js').Call, end: number): Promise<import('./transaction.js').Receipt | undefined>;

@@ -1,22 +1,42 @@
-/**
- * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
- */
+export { CURVE_ORDERS };
+export { Signer };
+export { newNonce };
+export { readIdentity };
+export { transactionId };
+/** The group orders of the ECDSA curves that orderers accept. */
+declare const CURVE_ORDERS: Map<string, bigint>;
 export type Identity = {
     creator: Buffer;
-    key: import("node:crypto").KeyObject;
+    key: import('node:crypto').KeyObject;
     order?: bigint;
 };
-/** The group orders of the ECDSA curves that orderers accept. */
-export const CURVE_ORDERS: Map<string, bigint>;
+/**
+ * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
+ * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
+ */
+/**
+ * Reads an MSP folder: the first certificate that has a key in the keystore, and that key.
+ * @param {string} mspId
+ * @param {string} folder
+ * @returns {Identity}
+ */
+declare function readIdentity(mspId: string, folder: string): Identity;
+/**
+ * Returns the SHA-256 of the nonce and the creator, in hex.
+ * @param {Uint8Array} nonce
+ * @param {Uint8Array} creator
+ */
+declare function transactionId(nonce: Uint8Array, creator: Uint8Array): string;
 /** Signs envelopes of one identity for one channel. */
-export class Signer {
+declare class Signer {
+    #private;
+    channel: string;
     /**
      * @param {string} channel
      * @param {Identity} identity
      * @param {Buffer} tlsCertificateHash
      */
     constructor(channel: string, identity: Identity, tlsCertificateHash: Buffer);
-    channel: string;
     /**
      * The id of the transaction with this nonce.
      * @param {Buffer} nonce
@@ -34,24 +54,6 @@ export class Signer {
      * @param {Buffer} nonce
      */
     envelope(type: number, data: Uint8Array, nonce: Buffer, txId?: string): Buffer<ArrayBuffer>;
-    #private;
 }
 /** Takes random bytes in batches, because each call to the generator has a high fixed cost. */
-export function newNonce(): Buffer<ArrayBuffer>;
-/**
- * A signer: MSP id and certificate as in headers, the key, and for ECDSA the order of its curve.
- * @typedef {{ creator: Buffer, key: import('node:crypto').KeyObject, order?: bigint }} Identity
- */
-/**
- * Reads an MSP folder: the first certificate that has a key in the keystore, and that key.
- * @param {string} mspId
- * @param {string} folder
- * @returns {Identity}
- */
-export function readIdentity(mspId: string, folder: string): Identity;
-/**
- * Returns the SHA-256 of the nonce and the creator, in hex.
- * @param {Uint8Array} nonce
- * @param {Uint8Array} creator
- */
-export function transactionId(nonce: Uint8Array, creator: Uint8Array): string;
+declare function newNonce(): Buffer<ArrayBuffer>;

@@ -1,5 +1,50 @@
+export { Answer };
+export { DELIVER_CAUSES };
+export { Disposition };
+export { Text };
+import { Message, Status, statusName } from './messages.js';
+declare const Text: {
+    NO_LEADER: string;
+    CHAIN_STOPPED: string;
+    CHAIN_NOT_STARTED: string;
+    NODE_STOPPING: string;
+    INTAKE_PAUSED: string;
+    IDENTITY_REFUSED: string;
+    MAINTENANCE: string;
+    NO_CHANNEL: string;
+    ONLY_TRANSACTIONS: string;
+    IDENTITY_EXPIRED: string;
+    ENVELOPE_TOO_LARGE: string;
+    MESSAGE_TOO_LARGE: string;
+};
+declare const DELIVER_CAUSES: {
+    [Status.BAD_REQUEST]: string;
+    [Status.FORBIDDEN]: string;
+    [Status.NOT_FOUND]: string;
+    [Status.INTERNAL_SERVER_ERROR]: string;
+    [Status.SERVICE_UNAVAILABLE]: string;
+};
+/** The fate of one copy of an envelope. Only an ORDERED or UNKNOWN copy can be in a block. */
+declare const Disposition: {
+    ORDERED: number;
+    STALE: number;
+    UNSUPPORTED: number;
+    RETRY: number;
+    INVALID: number;
+    UNKNOWN: number;
+};
 /** The result of a broadcast. */
-export class Answer {
+declare class Answer {
+    disposition: number;
+    reason: string;
+    status: number;
+    block: number;
+    index: number;
+    height: number;
+    /** Whether the orderer does not know idempotent requests: it runs Fabric. */
+    isUnrecognized: boolean;
+    /** @param {number} disposition @param {string} reason */
+    constructor(disposition: number, reason: string, status?: number);
     /**
      * Decodes a response. Throws a RangeError if it is malformed.
      * @param {Buffer} content
@@ -7,16 +52,6 @@ export class Answer {
      * @returns {Answer}
      */
     static read(content: Buffer, isIdempotent: boolean): Answer;
-    /** @param {number} disposition @param {string} reason */
-    constructor(disposition: number, reason: string, status?: number);
-    block: number;
-    index: number;
-    height: number;
-    /** Whether the orderer does not know idempotent requests: it runs Fabric. */
-    isUnrecognized: boolean;
-    disposition: number;
-    reason: string;
-    status: number;
     /** Whether the orderer has rejected the copy, temporarily or permanently. */
     get isRejection(): boolean;
     /** Whether the orderer is not a member of the channel. */
@@ -26,33 +61,3 @@ export class Answer {
     /** Describes a refusal, and the next step. */
     explain(): string;
 }
-export const DELIVER_CAUSES: {
-    [Status.BAD_REQUEST]: string;
-    [Status.FORBIDDEN]: string;
-    [Status.NOT_FOUND]: string;
-    [Status.INTERNAL_SERVER_ERROR]: string;
-    [Status.SERVICE_UNAVAILABLE]: string;
-};
-export namespace Disposition {
-    let ORDERED: number;
-    let STALE: number;
-    let UNSUPPORTED: number;
-    let RETRY: number;
-    let INVALID: number;
-    let UNKNOWN: number;
-}
-export namespace Text {
-    let NO_LEADER: string;
-    let CHAIN_STOPPED: string;
-    let CHAIN_NOT_STARTED: string;
-    let NODE_STOPPING: string;
-    let INTAKE_PAUSED: string;
-    let IDENTITY_REFUSED: string;
-    let MAINTENANCE: string;
-    let NO_CHANNEL: string;
-    let ONLY_TRANSACTIONS: string;
-    let IDENTITY_EXPIRED: string;
-    let ENVELOPE_TOO_LARGE: string;
-    let MESSAGE_TOO_LARGE: string;
-}
-import { Status } from "./messages.js";

@@ -1,3 +1,4 @@
+export { stoppable };
 /**
  * Returns the items of `generate`, until `return()` is called or `signal` is aborted.
  * @template Item
@@ -5,4 +6,4 @@
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<Item, void>}
  */
-export function stoppable<Item>(generate: (stop: AbortSignal) => AsyncGenerator<Item, void>, signal?: AbortSignal): AsyncGenerator<Item, void>;
+declare function stoppable<Item>(generate: (stop: AbortSignal) => AsyncGenerator<Item, void>, signal?: AbortSignal): AsyncGenerator<Item, void>;

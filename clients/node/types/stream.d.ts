@@ -1,6 +1,12 @@
-export const BROADCAST: "/orderer.AtomicBroadcast/Broadcast";
+export { BROADCAST };
+export { Stream };
+import grpc = require('@grpc/grpc-js');
+declare const BROADCAST = "/orderer.AtomicBroadcast/Broadcast";
 /** Uses gRPC's call directly, because the wrapping in a Node.js stream costs more than a request. */
-export class Stream {
+declare class Stream {
+    #private;
+    /** Whether the stream takes another request. */
+    isOpen: boolean;
     /**
      * @param {grpc.Client} client
      * @param {{ onStart: () => void, onEnd: () => void }} events A stream starts with the orderer's headers.
@@ -9,8 +15,6 @@ export class Stream {
         onStart: () => void;
         onEnd: () => void;
     });
-    /** Whether the stream takes another request. */
-    isOpen: boolean;
     /**
      * Returns the response. Rejects with gRPC's status, or with a RangeError if the stream ends normally without one.
      * @param {Buffer} request @param {number} timeout
@@ -20,6 +24,4 @@ export class Stream {
     /** Call this after each `send`. @param {boolean} mayReuse */
     release(mayReuse: boolean): void;
     cancel(code?: grpc.status, details?: string): void;
-    #private;
 }
-import grpc = require("@grpc/grpc-js");

@@ -1,11 +1,14 @@
-export type Orderer = import("./orderer.js").Orderer;
-export type SignedTransaction = import("./transaction.js").SignedTransaction;
-export type Mode = "query" | "idempotent" | "plain";
+export { Submitter };
+import { Call, UndecidedError } from './call.js';
+export type Orderer = import('./orderer.js').Orderer;
+export type SignedTransaction = import('./transaction.js').SignedTransaction;
+export type Mode = 'query' | 'idempotent' | 'plain';
 /** Submits transactions, and shares its knowledge of the orderers between them. */
-export class Submitter {
-    /** @param {import('./chain.js').Chain} chain */
-    constructor(chain: import("./chain.js").Chain);
+declare class Submitter {
+    #private;
     refreshHeight: () => Promise<void>;
+    /** @param {import('./chain.js').Chain} chain */
+    constructor(chain: import('./chain.js').Chain);
     /**
      * Signs a new transaction. Any height that the channel has already reached is true for it.
      * @param {Uint8Array} data
@@ -16,6 +19,4 @@ export class Submitter {
      * @param {Call} call
      */
     submit(call: Call): Promise<import("./transaction.js").Receipt>;
-    #private;
 }
-import { Call } from "./call.js";

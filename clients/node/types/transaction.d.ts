@@ -1,14 +1,11 @@
-/**
- * The position of an ordered transaction.
- */
+export { statedTime };
+export { transactions };
+import { HeaderType, Message } from './messages.js';
 export type Receipt = {
     txId: string;
     block: number;
     index: number;
 };
-/**
- * A transaction that is safe to resubmit. This object records its attempts, so that it is ordered only once.
- */
 export type SignedTransaction = {
     txId: string;
     data: Buffer;
@@ -18,7 +15,7 @@ export type SignedTransaction = {
     /**
      * The earliest block that can contain it. Absent if it was never sent.
      */
-    firstBlock?: number | undefined;
+    firstBlock?: number;
     /**
      * Until when blocks are searched for a copy that must not be resent; 0 without one.
      */
@@ -31,21 +28,17 @@ export type SignedTransaction = {
     /**
      * Whether a BFT member has seen it. A faulty one may order it after rejecting it.
      */
-    hasEarlierCopy?: boolean | undefined;
+    hasEarlierCopy?: boolean;
     /**
      * The address of the orderer for each copy that may be ordered.
      */
     holders: string[];
-    receipt?: Receipt | undefined;
+    receipt?: Receipt;
     /**
      * The result of `saveTransaction` in Base64.
      */
-    saved?: string | undefined;
+    saved?: string;
 };
-/**
- * A transaction in a block. `mspId`, `certificate` and `signer` are empty unless a valid X.509 member of the channel has
- * signed it.
- */
 export type Transaction = {
     data: Buffer;
     txId: string;
@@ -69,21 +62,16 @@ export type Transaction = {
     /**
      * The time that the signer has stated. Orderers do not check it.
      */
-    time?: Date | undefined;
+    time?: Date;
     block: number;
-    place: import("./cursor.js").Place;
+    place: import('./cursor.js').Place;
     /**
      * `follow` resumes after this string, in any language. Store it atomically with the
      * transaction's effects.
      */
     position: string;
 };
-export type Organisations = import("./msp.js").Organisations;
-/**
- * The timestamp of a channel header.
- * @param {Message} channelHeader
- */
-export function statedTime(channelHeader: Message): Date | undefined;
+export type Organisations = import('./msp.js').Organisations;
 /**
  * The position of an ordered transaction.
  * @typedef {{ txId: string, block: number, index: number }} Receipt
@@ -130,5 +118,9 @@ export function statedTime(channelHeader: Message): Date | undefined;
  * @param {Organisations} [organisations]
  * @returns {Generator<Transaction, void>}
  */
-export function transactions(channel: string, block: import("./messages.js").Block, organisations?: Organisations): Generator<Transaction, void>;
-import { Message } from "./messages.js";
+declare function transactions(channel: string, block: import('./messages.js').Block, organisations?: Organisations): Generator<Transaction, void>;
+/**
+ * The timestamp of a channel header.
+ * @param {Message} channelHeader
+ */
+declare function statedTime(channelHeader: Message): Date | undefined;

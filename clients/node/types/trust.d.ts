@@ -1,13 +1,15 @@
-export type Block = import("./messages.js").Block;
-/**
- * Verified configs by block number.
- */
+export { Trust };
+import { ChannelConfig, faultyMax } from './config.js';
+export type Block = import('./messages.js').Block;
 export type Configs = Map<number, ChannelConfig>;
 /**
  * The client's knowledge of its channel's consensus type and consenters.
  * @template Node
  */
-export class Trust<Node> {
+declare class Trust<Node> {
+    #private;
+    /** When the verification of the config history last advanced. Repeating a part of it does not count. */
+    progressAt: number;
     /**
      * @param {Node[]} nodes
      * @param {Block | undefined} genesis
@@ -16,9 +18,7 @@ export class Trust<Node> {
      * @param {import('./config-file.js').ConfigFile[]} files The verification continues from the first that has a
      *   config, and saves its work in the first.
      */
-    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>, header?: (node: Node, number: number, isOptional: boolean) => Promise<Block>, files?: import("./config-file.js").ConfigFile[]);
-    /** When the verification of the config history last advanced. Repeating a part of it does not count. */
-    progressAt: number;
+    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>, header?: (node: Node, number: number, isOptional: boolean) => Promise<Block>, files?: import('./config-file.js').ConfigFile[]);
     /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
     get isBft(): boolean;
     /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */
@@ -58,6 +58,4 @@ export class Trust<Node> {
      * @param {Block} block
      */
     configOf(block: Block): ChannelConfig | undefined;
-    #private;
 }
-import { ChannelConfig } from "./config.js";

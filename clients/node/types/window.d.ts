@@ -1,5 +1,8 @@
+export { Window };
+export { shared };
 /** Runs calls in the order of their arrival. */
-export class Window {
+declare class Window {
+    #private;
     /**
      * Waits for the result until the deadline. Once started, the work keeps its place in the window until it ends.
      * @template Result
@@ -7,11 +10,10 @@ export class Window {
      * @param {() => Promise<Result>} work
      * @returns {Promise<Result>}
      */
-    run<Result>(deadline: import("./deadline.js").Deadline, work: () => Promise<Result>, size?: number): Promise<Result>;
-    #private;
+    run<Result>(deadline: import('./deadline.js').Deadline, work: () => Promise<Result>, size?: number): Promise<Result>;
 }
 /**
  * Returns a function whose concurrent callers share one run of `work`.
  * @param {() => Promise<void>} work
  */
-export function shared(work: () => Promise<void>): () => Promise<void>;
+declare function shared(work: () => Promise<void>): () => Promise<void>;

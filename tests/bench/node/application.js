@@ -88,7 +88,7 @@ async function main() {
   });
   const started = now();
   const calls = [];
-  for (let due = started; !isStopping; ) {
+  for (let due = started; !isStopping;) {
     if (due > now()) await sleep(due - now());
     calls.push(submit(Math.min(due, now())));
     const share = Math.min(1, (due - started) / (1000 * settings.warm_up_seconds));
