@@ -249,18 +249,26 @@ class Client {
   /**
    * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
    *
-   * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
-   * you share it.
+   * The proof starts at config block `fromConfig`, which its verifiers must trust. If too few orderers can sign
+   * statements, a proof must contain the block's other transactions. That rejects with RefusedError unless `wholeBlock`
+   * is true.
    * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
-   * @param {{ fromConfig?: number }} [options]
+   * @param {{ fromConfig?: number, wholeBlock?: boolean }} [options]
    */
   async proof(position, options = {}) {
-    checkOptions(options, { fromConfig: 'number' });
+    checkOptions(options, { fromConfig: 'number', wholeBlock: 'boolean' });
     if (typeof position?.txId !== 'string') throw wrongType('position', 'a receipt or a transaction', position);
     const index = checkNumber('index', 'place' in position ? position.place.index : position.index);
     const receipt = { txId: position.txId, block: checkNumber('block', position.block), index };
     const start = checkNumber('fromConfig', options.fromConfig ?? 0);
-    return this.#read((deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline));
+    const proof = await this.#read((deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline));
+    if (proof.proven.disclosesBlock && !options.wholeBlock) {
+      throw new RefusedError(
+        'too few orderers can sign statements, so the proof would disclose the other transactions ' +
+          `of block ${receipt.block}; pass wholeBlock: true to accept that`,
+      );
+    }
+    return proof;
   }
 }
 

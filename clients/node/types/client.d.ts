@@ -74,12 +74,14 @@ declare class Client {
     /**
      * Fetches a proof of a transaction, which anyone can check offline with `verifyProof`.
      *
-     * The proof starts at config block `fromConfig`, which its verifiers must trust. Check `proven.disclosesBlock` before
-     * you share it.
+     * The proof starts at config block `fromConfig`, which its verifiers must trust. If too few orderers can sign
+     * statements, a proof must contain the block's other transactions. That rejects with RefusedError unless `wholeBlock`
+     * is true.
      * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
-     * @param {{ fromConfig?: number }} [options]
+     * @param {{ fromConfig?: number, wholeBlock?: boolean }} [options]
      */
     proof(position: import('./transaction.js').Receipt | import('./transaction.js').Transaction, options?: {
         fromConfig?: number;
+        wholeBlock?: boolean;
     }): Promise<import("./prover.js").Proof>;
 }

@@ -55,9 +55,9 @@ class AsyncClient:
         with self._client._new_call(data) as call:
             return await self._client._submit_job(call).run_async()
 
-    async def proof(self, position: Receipt | Transaction, *, from_config: int = 0) -> Proof:
+    async def proof(self, position: Receipt | Transaction, *, from_config: int = 0, whole_block: bool = False) -> Proof:
         """Fetches a proof as `Client.proof` does."""
-        return await self._client._proof_job(position, from_config).run_async()
+        return await self._client._proof_job(position, from_config, whole_block).run_async()
 
     async def follow(
         self, start: int | str | Cursor = 0, *, until: Until = None, drop_repeats: bool = True

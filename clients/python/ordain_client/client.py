@@ -151,23 +151,32 @@ class Client:
         """
         return (transaction for batch in self._batches(start, until, drop_repeats) for transaction in batch)
 
-    def proof(self, position: Receipt | Transaction, *, from_config: int = 0) -> Proof:
+    def proof(self, position: Receipt | Transaction, *, from_config: int = 0, whole_block: bool = False) -> Proof:
         """Fetches a proof of a transaction, which anyone can check offline with `verify_proof`.
 
-        The proof starts at config block `from_config`, which its verifiers must trust. Check `proven.discloses_block`
-        before you share it.
+        The proof starts at config block `from_config`, which its verifiers must trust. If too few orderers can sign
+        statements, a proof must contain the block's other transactions. That raises RefusedError unless `whole_block`
+        is true.
         """
-        return self._proof_job(position, from_config).run()
+        return self._proof_job(position, from_config, whole_block).run()
 
-    def _proof_job(self, position: Receipt | Transaction, from_config: int) -> Job[Proof]:
+    def _proof_job(self, position: Receipt | Transaction, from_config: int, whole_block: bool) -> Job[Proof]:
         if not isinstance(position, Receipt | Transaction):
             raise TypeError(f"position must be a Receipt or a Transaction, not {type(position).__name__}")
         index = position.index if isinstance(position, Receipt) else position.place.index
         receipt = Receipt(position.tx_id, _block_number(position.block, "block"), _block_number(index, "index"))
         start = _block_number(from_config, "from_config")
-        return self._read_job(
-            lambda deadline: on_thread(fetch_proof, self._chain, receipt, start, self._patience, deadline)
-        )
+
+        async def proof(deadline: Deadline) -> Proof:
+            fetched = await on_thread(fetch_proof, self._chain, receipt, start, self._patience, deadline)
+            if fetched.proven.discloses_block and not whole_block:
+                raise RefusedError(
+                    "too few orderers can sign statements, so the proof would disclose the other transactions "
+                    f"of block {receipt.block}; pass whole_block=True to accept that"
+                )
+            return fetched
+
+        return self._read_job(proof)
 
     def _batches(self, start: int | str | Cursor, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
         """Validates the arguments immediately, and returns the transactions block by block."""

@@ -15,7 +15,7 @@ ENTRY = Signer("raft-three", read_identity("Org1MSP", MSP), b"").envelope(Header
 BLOCKS = extended(RAFT[:1], [ENTRY])
 
 
-def proof(*responses: Exception | None) -> Proof:
+def proof(*responses: Exception | None, **options: bool) -> Proof:
     """An orderer whose response is None lacks the method, as Fabric's do."""
 
     def sign_statement(orderer: Orderer, _: bytes) -> None:
@@ -24,14 +24,17 @@ def proof(*responses: Exception | None) -> Proof:
 
     with serving(*[BLOCKS] * len(responses)) as client, patch.object(Orderer, "sign_statement", sign_statement):
         client._patience = 1
-        return client.proof(next(client.follow()))
+        return client.proof(next(client.follow()), **options)
 
 
 class DisclosureTest(unittest.TestCase):
-    def test_block_is_disclosed_if_no_orderer_can_sign(self) -> None:
+    def test_disclosure_is_refused_by_default(self) -> None:
+        self.assertRaisesRegex(RefusedError, "too few orderers .* other transactions.*whole_block=True", proof, None)
+
+    def test_block_is_disclosed_on_request_if_no_orderer_can_sign(self) -> None:
         for last in (None, RefusedError("pruned", status=404)):
-            self.assertTrue(proof(None, None, last).proven.discloses_block)
+            self.assertTrue(proof(None, None, last, whole_block=True).proven.discloses_block)
 
     def test_orderer_that_may_sign_later_prevents_the_disclosure(self) -> None:
         for last in (UnavailableError("down"), RefusedError("lags", status=403)):
-            self.assertRaisesRegex(UnavailableError, f"0 signed; {last}", proof, None, None, last)
+            self.assertRaisesRegex(UnavailableError, f"0 signed; {last}", proof, None, None, last, whole_block=True)
