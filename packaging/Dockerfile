@@ -6,7 +6,7 @@
 #   ordain-agent  /etc/ordain/agent.yaml                 /var/lib/ordain-agent                 the account's key, records
 # docs/operating/install.md has examples.
 
-FROM docker.io/library/rust:1.95-bookworm AS toolchain
+FROM docker.io/library/rust:1.100-bookworm AS toolchain
 
 # packaging/release replaces this stage with the binaries and notices of the packages.
 FROM toolchain AS build

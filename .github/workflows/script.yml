@@ -19,7 +19,7 @@ permissions:
 
 env:
   # A newer clippy can fail on unchanged code. `release.yml` uses the same version.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   CACHED_PATHS: |
     ~/.cargo/registry
     target/debug

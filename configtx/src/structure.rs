@@ -122,7 +122,7 @@ impl<'a> GroupAt<'a> {
 
     /// Returns the absolute path, such as `/Channel/Orderer/Org`.
     pub(crate) fn path(&self) -> String {
-        let above = self.parent.map(GroupAt::path).unwrap_or_default();
+        let above = self.parent.map_or_default(GroupAt::path);
         format!("{above}/{}", self.name)
     }
 

@@ -66,11 +66,7 @@ impl Placement {
 
     /// Returns the response to an idempotent submission.
     pub fn response(placement: Option<Self>, outcome: &Outcome) -> IdempotentResponse {
-        let info = outcome
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let info = outcome.as_ref().err().map_or_default(ToString::to_string);
         match (placement, outcome) {
             (Some(Self::At(position)), Ok(_)) => IdempotentResponse::ordered(position),
             (Some(Self::Stale(height) | Self::Behind(height)), _) => IdempotentResponse::stale(height, info),

@@ -161,6 +161,7 @@ impl CurveConfig for G1Config {
 }
 
 impl SWCurveConfig for G1Config {
+    type ZeroFlag = bool;
     const COEFF_A: Fq = Fq::ZERO;
     const COEFF_B: Fq = MontFp!("3");
     const GENERATOR: G1 = G1::new_unchecked(Fq::ONE, MontFp!("2"));
@@ -184,6 +185,7 @@ impl CurveConfig for G2Config {
 }
 
 impl SWCurveConfig for G2Config {
+    type ZeroFlag = bool;
     const COEFF_A: Fq2 = Fq2::ZERO;
     const COEFF_B: Fq2 = Fq2::new(MontFp!("3"), MontFp!("3"));
     const GENERATOR: G2 = G2::new_unchecked(

@@ -47,7 +47,7 @@ impl IssuerKey {
     /// Checks that `product` is `point` times the issuer's secret.
     pub(crate) fn check_multiple(&self, point: G1, product: G1) -> Result<(), Error> {
         // With the point at infinity on the left, the equation would hold without any credential.
-        let holds = !point.infinity && !self.w.infinity && pairings_match(point, self.w, product);
+        let holds = !point.is_zero() && !self.w.is_zero() && pairings_match(point, self.w, product);
         holds.then_some(()).ok_or(Error::Issuer)
     }
 }
@@ -55,7 +55,7 @@ impl IssuerKey {
 /// Verifies that `w` and the key's `image` have the same discrete logarithm, and that the issuer knows it.
 fn verify_possession(key: &wire::IssuerKey, w: G2) -> Result<(), Error> {
     let (base, image) = (wire::g1(key.base.as_ref())?, wire::g1(key.image.as_ref())?);
-    if base.infinity {
+    if base.is_zero() {
         return Err(Error::Challenge);
     }
     let (minus_c, response) = (-wire::scalar(&key.challenge), wire::scalar(&key.response));

@@ -1,5 +1,6 @@
 //! Challenges of the Fiat-Shamir transform: SHA-256 of the proof's public values, modulo the group order.
 
+use ark_ec::AffineRepr as _;
 use ark_ec::short_weierstrass::{Affine, Projective, SWCurveConfig};
 use ark_ff::{BigInteger as _, PrimeField as _};
 use aws_lc_rs::digest::{self, Context, SHA256};
@@ -67,6 +68,6 @@ pub(crate) fn hash_to_scalar(bytes: &[u8]) -> Scalar {
 /// defined encoding as the result of a sum and never occurs as a random commitment.
 pub(crate) fn commitment<C: SWCurveConfig>(sum: Projective<C>) -> Result<Affine<C>, Error> {
     Some(Affine::from(sum))
-        .filter(|point| !point.infinity)
+        .filter(|point| !point.is_zero())
         .ok_or(Error::Challenge)
 }

@@ -1,5 +1,6 @@
 //! Messages, and the encodings of points and scalars. Messages omit the fields that verification ignores.
 
+use ark_ec::AffineRepr as _;
 use ark_ff::{AdditiveGroup as _, BigInteger as _, Field as _, PrimeField};
 use prost::Message;
 
@@ -183,7 +184,7 @@ pub(crate) fn g2(point: Option<&Point2>) -> Result<G2, Error> {
 
 /// Encodes a point as `x || y`, using (0, 1) for the point at infinity.
 pub(crate) fn g1_bytes(point: &G1) -> Vec<u8> {
-    let coordinates = if point.infinity {
+    let coordinates = if point.is_zero() {
         [Fq::ZERO, Fq::ONE]
     } else {
         [point.x, point.y]
@@ -193,7 +194,7 @@ pub(crate) fn g1_bytes(point: &G1) -> Vec<u8> {
 
 /// Encodes a point as `x || y` with the real part of each coordinate first, using (0, 1) for the point at infinity.
 pub(crate) fn g2_bytes(point: &G2) -> Vec<u8> {
-    let (x, y) = if point.infinity {
+    let (x, y) = if point.is_zero() {
         (Fq2::ZERO, Fq2::ONE)
     } else {
         (point.x, point.y)

@@ -89,7 +89,7 @@ fn stage<T, R>(
 
 fn print_row(name: &str, row: Option<&str>, count: usize, time: Duration) {
     let nanos = time.as_nanos() / count as u128;
-    println!("{name:<44} {nanos:>9}   {}", row.map(budget).unwrap_or_default());
+    println!("{name:<44} {nanos:>9}   {}", row.map_or_default(budget));
 }
 
 /// Returns the CPU time of this thread.

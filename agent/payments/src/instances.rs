@@ -73,7 +73,7 @@ impl Instances {
             }
             Some(Kind::OtherInstance(other)) => {
                 self.note(partner, other);
-                refused = Some(&other.address).filter(|_| other.is_refused).cloned();
+                refused = other.is_refused.then(|| other.address.clone());
                 response.push(self::message(Kind::Alive(Alive {})));
                 false
             }

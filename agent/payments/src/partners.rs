@@ -136,7 +136,7 @@ async fn store_answers(
         let account = *answered.borrow_and_update();
         let record = Record {
             address: address.clone(),
-            account: account.map(Account::to_bytes).unwrap_or_default(),
+            account: account.map_or_default(Account::to_bytes),
         };
         if stored.is_none() || (account.is_some() && stored.as_ref() != Some(&record)) {
             let writes = Writes::from([(record_key.clone(), Some(record.encode_to_vec()))]);

@@ -217,7 +217,7 @@ impl ChannelHandle {
 
 /// Returns the payment channel ID of a record. For a sub-channel's record, this is the parent's ID.
 fn id_of(record: &Record) -> Id {
-    record.params.as_ref().map(channel_id).unwrap_or_default()
+    record.params.as_ref().map_or_default(channel_id)
 }
 
 /// Returns the key under which the member stores a payment channel's record.

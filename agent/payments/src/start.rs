@@ -108,7 +108,7 @@ impl Payments {
         let partner = params.account(other(part));
         let record = Record {
             part: part.into(),
-            partner: partner.map(|partner| self.name_of(partner)).unwrap_or_default(),
+            partner: partner.map_or_default(|partner| self.name_of(partner)),
             is_over: true,
             // A payment channel that was opened before this start may have been used.
             is_restored: !*self.0.is_ready.borrow(),

@@ -170,8 +170,7 @@ fn profile_from_block(block: &Block) -> Profile {
                 .orderer()
                 .organizations
                 .get(name)
-                .map(|org| org.endpoints.clone())
-                .unwrap_or_default(),
+                .map_or_default(|org| org.endpoints.clone()),
             anchor_peers: Vec::new(),
         })
         .collect()

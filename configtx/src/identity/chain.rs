@@ -78,9 +78,7 @@ pub enum LinkFault {
 }
 
 fn hint(fault: Option<LinkFault>) -> String {
-    fault
-        .map(|fault| format!(" (a candidate issuer with that name {fault})"))
-        .unwrap_or_default()
+    fault.map_or_default(|fault| format!(" (a candidate issuer with that name {fault})"))
 }
 
 /// A time rounded down and up to whole seconds, for comparison with certificate validity periods.

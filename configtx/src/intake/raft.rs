@@ -133,7 +133,7 @@ fn read(bundle: &Bundle) -> Result<Vec<Consenter>, RaftMetadataError> {
 pub fn consenters(bundle: &Bundle) -> Vec<Consenter> {
     let metadata = &bundle.orderer().consensus_type.metadata;
     let read = RaftMetadata::read(metadata, Severity::Commit);
-    read.map(|metadata| metadata.consenters).unwrap_or_default()
+    read.map_or_default(|metadata| metadata.consenters)
 }
 
 fn tls_authorities(bundle: &Bundle) -> TlsAuthorities {

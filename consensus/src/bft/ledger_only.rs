@@ -231,7 +231,7 @@ fn check_records(records: &[Record], end: &LedgerEnd<'_>) -> LogCheck {
 pub(crate) fn last_decision(end: &LedgerEnd<'_>) -> ViewMetadata {
     // The config sequence does not affect the metadata.
     let decision = Decision::from_block(end.newest, ConfigSeq(0));
-    let metadata = decision.map(|decision| decision.metadata()).unwrap_or_default();
+    let metadata = decision.map_or_default(|decision| decision.metadata());
     ViewMetadata {
         view_id: metadata.view_id,
         latest_sequence: metadata.latest_sequence,

@@ -223,8 +223,8 @@ fn replace_entries(tree: &sled::Tree, first: BlockNumber, locations: &[RecordLoc
 fn encode(location: &RecordLocation) -> [u8; LOCATION_BYTES] {
     let mut out = [0; LOCATION_BYTES];
     let fields = [location.segment.0, location.offset, location.len];
-    for (slot, field) in out.chunks_exact_mut(8).zip(fields) {
-        slot.copy_from_slice(&field.to_be_bytes());
+    for (slot, field) in out.as_chunks_mut().0.iter_mut().zip(fields) {
+        *slot = field.to_be_bytes();
     }
     out
 }

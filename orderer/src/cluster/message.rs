@@ -192,10 +192,7 @@ impl Outgoing {
                     payload: Bytes::new(),
                     mark: mark.map(mark_to_wire),
                 };
-                let prefix = envelope
-                    .idempotent_height()
-                    .map(height_prefix)
-                    .unwrap_or_default();
+                let prefix = envelope.idempotent_height().map_or_default(height_prefix);
                 self.push_request(
                     SUBMIT_REQUEST,
                     &rest,
@@ -220,7 +217,7 @@ impl Outgoing {
             // Other implementations send no config sequence either, and their receivers verify every envelope.
             QueuedMessage::Submit { envelope, .. } => {
                 let rest = NodeTransactionOrderRequest::default();
-                let prefix = envelope.absent_below().map(height_prefix).unwrap_or_default();
+                let prefix = envelope.absent_below().map_or_default(height_prefix);
                 self.push_request(
                     SUBMIT_REQUEST,
                     &rest,

@@ -70,7 +70,7 @@ impl ProposalChecks {
     fn budget(&self, rules: &Rules, sender: ConsenterId, has_config: bool) -> Arc<CpuBudget> {
         let mut consenters = rules.bundle().orderer().consenters.iter();
         let sender = consenters.find(|one| u64::from(one.id) == sender.0);
-        let certificate = sender.map(|one| one.identity.clone()).unwrap_or_default();
+        let certificate = sender.map_or_default(|one| one.identity.clone());
         let mut budgets = self.senders.lock();
         budgets.retain(|_, budget| Arc::strong_count(budget) > 1 || !budget.is_full());
         let new = || Arc::new(CpuBudget::new(INVALID_SHARES));

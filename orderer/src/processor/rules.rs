@@ -224,10 +224,7 @@ impl Rules {
         self.check_size(&opened.envelope)?;
         // An unreadable header has no creator that could have expired. The signature filter refuses it.
         let header = opened.signature_header();
-        let creator = header
-            .as_ref()
-            .map(|header| &header.creator[..])
-            .unwrap_or_default();
+        let creator = header.as_ref().map_or_default(|header| &header.creator[..]);
         let writers = self.current_writers();
         let known = writers.known(creator);
         if self.checks_expiry {

@@ -177,7 +177,7 @@ pub fn to_f64(count: u64) -> f64 {
 fn add_bits(bits: &AtomicU64, difference: f64) {
     let add = |bits| Some((f64::from_bits(bits) + difference).to_bits());
     // The closure always returns a value.
-    let _ = bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+    let _ = bits.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ impl Chain {
 
     fn append(&self, entries: Vec<Bytes>) {
         let mut blocks = self.blocks.lock();
-        let previous = blocks.last().map(|block| *block.hash()).unwrap_or_default();
+        let previous = blocks.last().map_or_default(|block| *block.hash());
         let number = BlockNumber(blocks.len() as u64);
         let block = SealedBlock::seal(&protos::block::next(number, &previous, entries)).unwrap();
         // Append an unknown field, to check that readers preserve the exact bytes.

@@ -163,8 +163,8 @@ pub(crate) async fn every_command_fails_over_and_reports_it() {
     cluster.members[0].node.kill();
     cluster.members[2].node.kill();
     let errors = fail(&connection, "config fetch");
-    for node in 0..3 {
-        let address = &cluster.members[node].addresses().client;
+    for member in &cluster.members[..3] {
+        let address = &member.addresses().client;
         assert!(
             errors.contains(&format!("cannot connect to {address}")),
             "{errors}"

@@ -130,7 +130,7 @@ async fn config_updates_are_limited_by_nodes_and_tools() {
         let read = pair.map(|envelope| UpdateEnvelope::from_bytes(envelope).err());
         assert_boundary(
             &limit,
-            read.map(|error| error.map(|error| error.to_string()).unwrap_or_default()),
+            read.map(|error| error.map_or_default(|error| error.to_string())),
         );
     }
     let growth = memory::peak_bytes(network.node.id()) - before;

@@ -274,14 +274,13 @@ fn members_report_leader_and_cluster_size() {
             .equal_heights(&[0, 1, 2], scraped.cluster.channel())
             .await;
         let newest = u32::try_from(height - 1).map(f64::from).expect("a short chain");
-        for node in 0..3 {
-            let scrape =
-                scraped.scrapers[node].wait_for("all members active, and nothing left to do", |scrape| {
-                    scrape.get(&of("consensus_etcdraft_active_nodes")) == Some(3.0)
-                        && scrape.get(&of("consensus_etcdraft_committed_block_number")) == Some(newest)
-                        && scrape.get(&of("ordain_channel_lag_blocks")) == Some(0.0)
-                        && scrape.get(&of("ordain_chain_pending_envelopes")) == Some(0.0)
-                });
+        for (node, scraper) in scraped.scrapers[..3].iter().enumerate() {
+            let scrape = scraper.wait_for("all members active, and nothing left to do", |scrape| {
+                scrape.get(&of("consensus_etcdraft_active_nodes")) == Some(3.0)
+                    && scrape.get(&of("consensus_etcdraft_committed_block_number")) == Some(newest)
+                    && scrape.get(&of("ordain_channel_lag_blocks")) == Some(0.0)
+                    && scrape.get(&of("ordain_chain_pending_envelopes")) == Some(0.0)
+            });
             let value = |name: &str| scrape.value(&of(name));
             let leads = f64::from(u8::from(node == leader));
             assert_eq!(value("consensus_etcdraft_is_leader"), leads, "node {node}");

@@ -102,9 +102,7 @@ pub(crate) async fn query_admin_listeners(file: &ConnectionFile) -> RunningNodes
         operations_tls: None,
         ..file.clone()
     };
-    let mut nodes = Nodes::from_file(&file)
-        .map(|nodes| nodes.access)
-        .unwrap_or_default();
+    let mut nodes = Nodes::from_file(&file).map_or_default(|nodes| nodes.access);
     nodes.retain(|node| !node.admin.as_ref().is_some_and(|admin| is_silent(admin.url())));
     RunningNodes::ask(&nodes).await
 }

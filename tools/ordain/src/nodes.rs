@@ -133,9 +133,7 @@ impl NodesArgs {
         if let Some(file) = file.as_ref().filter(|_| named.is_empty()) {
             return from_file(file, self.tls);
         }
-        let (operations_tls, admin_tls) = file
-            .map(|file| (file.operations_tls, file.admin_tls))
-            .unwrap_or_default();
+        let (operations_tls, admin_tls) = file.map_or_default(|file| (file.operations_tls, file.admin_tls));
         let operations_tls = load(self.tls.clone(), operations_tls)?;
         let tls = load(self.tls, admin_tls)?;
         Ok(Nodes {

@@ -54,7 +54,7 @@ pub(crate) fn warnings(config: &Bundle) -> Vec<String> {
 
 /// Describes the new BFT consenters whose enrolment certificates other orderers do not support.
 pub(crate) fn key_warnings(before: Option<&Bundle>, after: &Bundle) -> Vec<String> {
-    let known = before.map(entries).unwrap_or_default();
+    let known = before.map_or_default(entries);
     let mut new = entries(after);
     new.retain(|entry| known.iter().all(|old| old.identity != entry.identity));
     new.iter().filter_map(|entry| key_warning(after, entry)).collect()

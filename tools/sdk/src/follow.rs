@@ -253,10 +253,7 @@ impl Transactions {
         let transaction = Transaction {
             data: opened.data,
             tx_id: TxId::compute(&header.nonce, &header.creator),
-            msp_id: signer
-                .as_ref()
-                .map(|signer| signer.msp_id.clone())
-                .unwrap_or_default(),
+            msp_id: signer.as_ref().map_or_default(|signer| signer.msp_id.clone()),
             block: position.block,
             index,
         };

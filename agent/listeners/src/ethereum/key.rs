@@ -46,7 +46,7 @@ impl Key {
         let digits = content.trim_ascii();
         let secret = hex::decode(digits.strip_prefix(b"0x").unwrap_or(digits)).ok()?;
         let secret = SigningKey::from_slice(&secret).ok()?;
-        let point = secret.verifying_key().to_encoded_point(false);
+        let point = secret.verifying_key().to_sec1_point(false);
         let hash = keccak256(point.as_bytes().get(1..)?);
         Some(Self {
             secret,
@@ -58,13 +58,12 @@ impl Key {
         self.address
     }
 
-    /// Signs a hash. Returns `None` if it cannot be signed, which has a probability of 1 in 2^127.
-    pub(crate) fn sign(&self, hash: &B256) -> Option<RecoverableSignature> {
-        let (signature, recovery) = self.secret.sign_prehash_recoverable(hash.as_slice()).ok()?;
-        Some(RecoverableSignature {
+    pub(crate) fn sign(&self, hash: &B256) -> RecoverableSignature {
+        let (signature, recovery) = self.secret.sign_prehash_recoverable(hash.as_slice());
+        RecoverableSignature {
             r_and_s: signature.to_bytes().into(),
             is_odd: recovery.is_y_odd(),
-        })
+        }
     }
 }
 
@@ -104,7 +103,7 @@ mod tests {
         let key = Key::from_number(7);
         for number in 0..20u8 {
             let hash = keccak256([number]);
-            let signature = key.sign(&hash).unwrap().to_bytes();
+            let signature = key.sign(&hash).to_bytes();
             assert_eq!(signer(&hash.0, &signature), Some(key.address().0.0));
         }
     }

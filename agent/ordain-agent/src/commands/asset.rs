@@ -134,7 +134,7 @@ impl Args {
                 let request = IssueRequest {
                     channel: channel.clone(),
                     known_only: to.as_ref().is_some_and(|to| to.known_only),
-                    account: to.map(|to| to.name).unwrap_or_default(),
+                    account: to.map_or_default(|to| to.name),
                     asset,
                     amount,
                 };

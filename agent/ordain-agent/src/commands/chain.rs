@@ -100,9 +100,7 @@ pub(super) async fn findings(agent: &AgentArgs, config: &Config) -> Vec<Finding>
         Ok(mut api) => api.get_status(GetStatusRequest {}).await.ok(),
         Err(_) => None,
     };
-    let running = status
-        .map(|status| status.into_inner().channels)
-        .unwrap_or_default();
+    let running = status.map_or_default(|status| status.into_inner().channels);
     let mut findings = Vec::new();
     for file in config
         .channels

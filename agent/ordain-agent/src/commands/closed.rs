@@ -68,7 +68,7 @@ fn row(closed: &ClosedChannel, contract: &ContractResult) -> [String; 9] {
     [
         short(&closed.id).to_owned(),
         partner.to_owned(),
-        date.map(|date| date.to_string()).unwrap_or_default(),
+        date.map_or_default(|date| date.to_string()),
         closed.kind.clone(),
         state(closed),
         contract.what.clone(),

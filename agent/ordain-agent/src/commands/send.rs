@@ -95,7 +95,7 @@ async fn pay_once(api: &mut Agent, key: &str, payment: SinglePayment, limit: Lim
     let found = payment_channels::find(api, &payment.channel, &payment.to, limit).await;
     let requested = payment.payment.clone().unwrap_or_default();
     let requested = Paid::new(requested.amount, &requested.asset, &payment.to);
-    let subject = Subject::Channel(found.map(|found| found.id).unwrap_or_default());
+    let subject = Subject::Channel(found.map_or_default(|found| found.id));
     let mut waiting = CommandWaiter::new(api, &payment.channel, subject, limit);
     let request = RunOnceRequest {
         key: key.to_owned(),

@@ -64,7 +64,7 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) async fn run(self, agent: &AgentArgs) -> Result<(), Failure> {
-        let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+        let today = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date();
         let to = self.to.unwrap_or(today);
         let (from, until) = range(self.from.unwrap_or(to.first_of_month()), to)?;
         let request = ReadStatementRequest {

@@ -81,7 +81,7 @@ impl Args {
             } => {
                 // The agent selects the payment channel, because the first command's may be closed by now.
                 let found = payment_channels::find(api, &channel, &with, limit).await;
-                let subject = Subject::Channel(found.map(|found| found.id).unwrap_or_default());
+                let subject = Subject::Channel(found.map_or_default(|found| found.id));
                 let (mut waiting, key) = (CommandWaiter::new(api, &channel, subject, limit), key.into_name());
                 let request = OpenSubChannelRequest {
                     channel,

@@ -278,9 +278,7 @@ impl Delivery {
         let stored = |number: u64| chain.blocks.get(usize::try_from(number).unwrap());
         let has_data = self.seek.content_type() == SeekContentType::Block || self.next == 0;
         if self.route.fault() == Some(Fault::Forging) && self.next > 0 {
-            let previous = stored(self.next - 1)
-                .map(|block| *block.hash())
-                .unwrap_or_default();
+            let previous = stored(self.next - 1).map_or_default(|block| *block.hash());
             let (replayed, _) = chain.envelopes[0].clone();
             let forged = block::next(BlockNumber(self.next), &previous, vec![replayed]);
             return block_response(&chain.seal(forged, 1), has_data);

@@ -67,7 +67,7 @@ impl Arbitrator for Service {
 
 fn name<T: PartialEq>(names: &[(T, &str)], value: &T) -> String {
     let found = names.iter().find(|(known, _)| known == value);
-    found.map(|(_, name)| (*name).to_owned()).unwrap_or_default()
+    found.map_or_default(|(_, name)| (*name).to_owned())
 }
 
 fn closed_channel(closed: ClosedChannel) -> v1::ClosedChannel {

@@ -183,7 +183,7 @@ fn pending(undecided: Vec<Pay>, info: &PaymentChannelInfo) -> Vec<Payment> {
     let listed = undecided.into_iter().map(|pay| {
         let asset = info.assets.get(pay.asset as usize);
         Payment {
-            asset: asset.map(|balance| balance.asset.clone()).unwrap_or_default(),
+            asset: asset.map_or_default(|balance| balance.asset.clone()),
             amount: pay.amount,
             reference: pay.reference,
             key: String::new(),

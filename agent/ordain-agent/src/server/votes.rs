@@ -193,7 +193,7 @@ fn escrow(member: &Member, asset: &str) -> Result<v1::Escrow, Status> {
         missing: list.missing,
     };
     Ok(v1::Escrow {
-        channel_tag: contract.channel.as_ref().map(tag).unwrap_or_default(),
+        channel_tag: contract.channel.as_ref().map_or_default(tag),
         chain_id: contract.chain_id,
         contract: Bytes::copy_from_slice(&contract.address),
         lists: lists.into_iter().map(list).collect(),

@@ -191,7 +191,7 @@ impl<'a> ChannelInput<'a> {
             .any(|contract| contract.kind() == ContractKind::Breach);
         let mut rows = Vec::new();
         for contract in contracts {
-            let known = contract.hash().map(|hash| self.known(&hash)).unwrap_or_default();
+            let known = contract.hash().map_or_default(|hash| self.known(&hash));
             let next = contract.next(&self.view, &known);
             let is_due = !matches!(next, Action::Wait(_) | Action::Upstream);
             match &contract.lock {

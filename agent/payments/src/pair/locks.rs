@@ -60,7 +60,7 @@ impl Pair {
             asset: asset.cloned().unwrap_or_default(),
             amount: lock.amount,
             expiry: lock.expiry,
-            route: onward.map(|onward| onward.route.clone()).unwrap_or_default(),
+            route: onward.map_or_default(|onward| onward.route.clone()),
         }
     }
 }

@@ -173,7 +173,7 @@ impl Swaps {
             return Ok(watched);
         }
         let guarded = Guarded {
-            account: account.map(Account::to_bytes).unwrap_or_default(),
+            account: account.map_or_default(Account::to_bytes),
             organisation,
             watched: Some(watched.clone()),
         };

@@ -178,9 +178,7 @@ impl Registerer {
     pub async fn wait_for(&self, calls: usize) -> Vec<Vec<SignedState>> {
         let mut registered = self.registered.subscribe();
         let registered = registered.wait_for(|registered| registered.len() >= calls).await;
-        registered
-            .map(|registered| registered.clone())
-            .unwrap_or_default()
+        registered.map_or_default(|registered| registered.clone())
     }
 }
 

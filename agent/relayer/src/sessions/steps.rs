@@ -121,7 +121,7 @@ impl SessionsManager {
         self.channel.stake(&header.asset, bond).await?; // sessions that the account pays for may have used up its free stake
         let sampler = self.sampler(&id, record.terms());
         let claim = SampledClaim {
-            secret: sampler.map(|sampler| sampler.secret()).unwrap_or_default(),
+            secret: sampler.map_or_default(|sampler| sampler.secret()),
             session: Bytes::copy_from_slice(&id),
             root: record.root.clone(),
         };

@@ -105,7 +105,7 @@ impl TestServer {
             value.map_or("none", |value| value.to_str().unwrap()).to_owned()
         });
         let login = request.headers().get(http::header::AUTHORIZATION);
-        let login = login.map(|login| login.as_bytes().to_vec()).unwrap_or_default();
+        let login = login.map_or_default(|login| login.as_bytes().to_vec());
         let Ok(body) = request.into_body().collect().await else {
             return Response::new(whole(Bytes::new()));
         };

@@ -263,7 +263,7 @@ mod tests {
             (Rules::default(), true),
         ] {
             let missing = Fold::new(channel, rules).missing(&setup);
-            let error_text = missing.map(|missing| missing.to_string()).unwrap_or_default();
+            let error_text = missing.map_or_default(|missing| missing.to_string());
             assert_eq!(
                 error_text.contains("`settlement/chess`"),
                 is_missing,

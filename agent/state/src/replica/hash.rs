@@ -80,10 +80,10 @@ impl StateSum {
             .chain_update(value);
         let mut input = [0; 33];
         input[..32].copy_from_slice(&seed.finalize());
-        for (counter, lanes) in (0..).zip(self.0.chunks_exact_mut(LANES_PER_HASH)) {
+        for (counter, lanes) in (0..).zip(self.0.as_chunks_mut::<LANES_PER_HASH>().0) {
             input[32] = counter;
-            for (lane, bytes) in lanes.iter_mut().zip(Sha256::digest(input).chunks_exact(2)) {
-                *lane = operation(*lane, u16::from_le_bytes([bytes[0], bytes[1]]));
+            for (lane, bytes) in lanes.iter_mut().zip(Sha256::digest(input).as_chunks().0) {
+                *lane = operation(*lane, u16::from_le_bytes(*bytes));
             }
         }
     }

@@ -70,7 +70,7 @@ impl ConsumedNumber {
             tx_id: Bytes::copy_from_slice(TxId::compute(&header.nonce, &header.creator).as_bytes()),
             module: message.module.clone(),
             data: message.data.clone(),
-            item_key: message.item.clone().map(|(_, key)| key).unwrap_or_default(),
+            item_key: message.item.clone().map_or_default(|(_, key)| key),
         }
     }
 

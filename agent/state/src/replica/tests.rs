@@ -165,7 +165,7 @@ async fn records_are_independent_of_batching_and_restarts() {
     }
     assert!(found.windows(2).all(|two| two[0] == two[1]));
     let state = found.remove(0).into_iter();
-    let state = state.filter(|(key, _)| [b's', b'd'].contains(&key[0]));
+    let state = state.filter(|(key, _)| b"sd".contains(&key[0]));
     assert!(state.eq(chain.state), "the state matches the fold");
 }
 

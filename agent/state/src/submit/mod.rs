@@ -389,7 +389,7 @@ impl Submitter {
     fn sign(&self, module: String, data: Bytes) -> Submission {
         let signed = self.0.replica.sign(self.0.client.signer(), &module, data.clone());
         let parts = |signed: SignedEnvelope| (signed.bytes, Bytes::copy_from_slice(signed.tx_id.as_bytes()));
-        let (envelope, tx_id) = signed.map(parts).unwrap_or_default();
+        let (envelope, tx_id) = signed.map_or_default(parts);
         Submission {
             module,
             data,

@@ -67,9 +67,7 @@ impl Principal {
             Ok(Classification::Anonymity) => anonymity(bytes),
             Ok(Classification::Combined) if depth < COMBINED_DEPTH_MAX => {
                 let member = |member: &MspPrincipal| Self::nested(member, read, depth + 1);
-                let members = decode::<CombinedPrincipal>(bytes)
-                    .map(|all| all.principals)
-                    .unwrap_or_default();
+                let members = decode::<CombinedPrincipal>(bytes).map_or_default(|all| all.principals);
                 (!members.is_empty()).then(|| Kind::All(members.iter().map(member).collect()))
             }
             _ => None,

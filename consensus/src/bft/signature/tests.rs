@@ -8,7 +8,7 @@ fn block_signature_must_match_sender_and_block() {
     let other = decide(&genesis(), "b", &[]).proposal;
     let refusal = |signature: &Signature, sender| {
         let result = check_block_signature(signature, ConsenterId(sender), &proposal, &config, &TestKeys(1));
-        result.err().map(|error| error.to_string()).unwrap_or_default()
+        result.err().map_or_default(|error| error.to_string())
     };
     let good = sign(&proposal, 2);
     assert_eq!(refusal(&good, 2), "");

@@ -39,7 +39,7 @@ impl BuildJob for BlockJob {
     fn run(self) -> Event {
         let number = self.previous.number.next();
         let block = block::next(number, &self.previous.hash, self.entries);
-        let hash = block.header.as_ref().map(header_hash).unwrap_or_default();
+        let hash = block.header.as_ref().map_or_default(header_hash);
         Event::Built(BuiltBlock {
             term: self.term,
             link: Link { number, hash },

@@ -1,6 +1,5 @@
 use bytes::Bytes;
 use proptest::prelude::*;
-use prost::Message as _;
 use protos::block;
 use protos::wire::raftpb::{
     self, ConfChange, ConfState, Entry, MessageType as Type, Snapshot, SnapshotMetadata,

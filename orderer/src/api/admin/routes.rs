@@ -327,10 +327,6 @@ async fn one_block<R: Registrar>(
 }
 
 /// Parses the channel name in a path, after the checks common to all channel routes.
-#[expect(
-    clippy::result_large_err,
-    reason = "the error is the HTTP response, built once and sent immediately"
-)]
 fn channel_name(name: &str, headers: &HeaderMap) -> Result<ChannelId, Response<Body>> {
     if !accepts_json(headers) {
         return Err(not_acceptable());

@@ -118,7 +118,7 @@ impl Writers {
         // The update fails when the value is unchanged, which is the usual case.
         let _ = self
             .good_needed
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, left);
     }
 
     /// Returns true after a bad signature, until enough valid signatures have been seen.

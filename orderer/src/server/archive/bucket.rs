@@ -190,7 +190,7 @@ impl Bucket {
         };
         let (text, cause) = (
             error.to_string(),
-            causes().last().map(ToString::to_string).unwrap_or_default(),
+            causes().last().map_or_default(ToString::to_string),
         );
         let cause = if text.contains(&cause) {
             String::new()

@@ -233,7 +233,7 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
             health: channel.health(),
             behind: behind(&channel.role()),
             stalled: Duration::ZERO,
-            since_block: view.map(|view| view.since_block()).unwrap_or_default(),
+            since_block: view.map_or_default(|view| view.since_block()),
             newest_hash: view.and_then(|view| view.newest_hash()),
             maintenance: view
                 .map(|view| configtx::maintenance::stops_clients(view.rules().bundle().orderer())),

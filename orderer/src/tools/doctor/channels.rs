@@ -175,9 +175,7 @@ async fn configs_from_node(config: &Config, status: &NodeStatus) -> (Vec<Bundle>
             // The node does not serve this channel, and has only its genesis block.
             continue;
         }
-        let problems = channel
-            .map(|channel| nodes::of_channel(&location, channel))
-            .unwrap_or_default();
+        let problems = channel.map_or_default(|channel| nodes::of_channel(&location, channel));
         match fetch_config(&admin, &entry.name).await {
             Ok(bundle) => configs.push(bundle),
             Err(reason) if problems.is_empty() => findings.push(without_config(&entry.name, &reason)),
@@ -379,8 +377,7 @@ pub(super) fn at_own_address<'a>(config: &Config, members: &'a [Member]) -> Opti
 /// Returns the TLS certificate that this node presents to other orderers; empty if it cannot be read.
 fn own_certificate(config: &Config) -> Vec<u8> {
     let file = config.general.cluster_server_certificate();
-    file.map(|file| input::file::read_text_or_binary(file).unwrap_or_default())
-        .unwrap_or_default()
+    file.map_or_default(|file| input::file::read_text_or_binary(file).unwrap_or_default())
 }
 
 fn own_key(file: Option<&Path>) -> Option<[u8; 32]> {

@@ -106,7 +106,7 @@ impl Cache {
             let mut verdict = Verifier::new(chain, None).run(vec![sealed]);
             match verdict.good.pop() {
                 Some(verified) => verified.block.decode().map(Arc::new).map_err(violation),
-                None => Err(verdict.fault.map(violation).unwrap_or_default()),
+                None => Err(verdict.fault.map_or_default(violation)),
             }
         })
     }

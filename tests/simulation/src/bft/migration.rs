@@ -41,7 +41,7 @@ pub(super) fn chain(
 
 fn next_block(previous: &Block, entry: Bytes, signer: MemberEntry) -> Block {
     let (number, header) = (block_number(previous).next(), previous.header.as_ref());
-    let mut next = block::next(number, &header.map(header_hash).unwrap_or_default(), vec![entry]);
+    let mut next = block::next(number, &header.map_or_default(header_hash), vec![entry]);
     let raft = BlockMetadata {
         raft_index: number.0,
         ..BlockMetadata::default()

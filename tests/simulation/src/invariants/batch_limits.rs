@@ -14,7 +14,7 @@ use super::Violation;
 /// Checks one block of normal envelopes against the limits that applied to it.
 pub fn check(block: &Block, limits: &BatchLimits) -> Result<(), Violation> {
     let number = block.header.as_ref().map_or(0, |header| header.number);
-    let entries = block.data.as_ref().map(|data| &data.data[..]).unwrap_or_default();
+    let entries = block.data.as_ref().map_or_default(|data| &data.data[..]);
     if entries.len() > limits.max_message_count() {
         let (found, most) = (entries.len(), limits.max_message_count());
         return Err(format!(

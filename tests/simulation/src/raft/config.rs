@@ -89,7 +89,7 @@ fn listed_sources(config: &Bundle) -> Vec<usize> {
 }
 
 fn hash(block: &Block) -> Hash {
-    block.header.as_ref().map(header_hash).unwrap_or_default()
+    block.header.as_ref().map_or_default(header_hash)
 }
 
 pub(super) fn is_raft(rules: &Rules) -> bool {

@@ -177,7 +177,8 @@ impl World<Raft> {
     /// others have stopped.
     fn change_consensus_type(&mut self) -> SimResult {
         let members = self.members();
-        let down = Some(self.rng.pick(&members)).filter(|_| members.len() > 2 && self.rng.chance(500));
+        let picked = self.rng.pick(&members);
+        let down = (members.len() > 2 && self.rng.chance(500)).then_some(picked);
         if let Some(node) = down {
             self.hold_down(node);
         }

@@ -193,10 +193,7 @@ async fn pay(api: &mut Api, id: &str, books: &Books) -> bool {
         let mut responses = api.pay(stream::iter([request])).await.ok()?.into_inner();
         responses.message().await.ok()?
     };
-    let results = responded
-        .await
-        .map(|response| response.results)
-        .unwrap_or_default();
+    let results = responded.await.map_or_default(|response| response.results);
     let is_made = |index: usize| results.get(index).is_some_and(|result| result.error.is_empty());
     for (index, payment) in payments.iter().enumerate() {
         books.note(payment, is_made(index));

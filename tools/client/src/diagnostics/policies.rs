@@ -54,7 +54,6 @@ mod tests {
     use std::path::Path;
 
     use configtx::policy_rule::parse_policy;
-    use prost::Message as _;
     use protos::wire::common::Block;
 
     use super::*;

@@ -61,7 +61,7 @@ fn check_new_defects(before: Option<&Definition>, after: &Definition, impact: &m
     if let Some(text) = after.fatal_revocation_list().filter(|_| !was_fatal) {
         impact.lock_out(&text);
     }
-    let existing = before.map(Definition::unusable_cas).unwrap_or_default();
+    let existing = before.map_or_default(Definition::unusable_cas);
     for text in after
         .unusable_cas()
         .iter()

@@ -107,7 +107,7 @@ fn new_holds(before: Option<&Definition>, after: &Definition) -> Option<String> 
 
 fn revoked_admin(before: Option<&Definition>, after: &Definition) -> Option<String> {
     let revoked = |one: &Definition| one.msp.revoked_admins(&one.msp);
-    let existing = before.map(revoked).unwrap_or_default();
+    let existing = before.map_or_default(revoked);
     let admin = revoked(after)
         .into_iter()
         .find(|admin| !existing.contains(admin))?;

@@ -255,7 +255,7 @@ async fn serve_chain(chain: &[SealedBlock]) -> SocketAddr {
 
 fn extend(chain: &mut Vec<SealedBlock>, entry: &'static str, count: usize) {
     for _ in 0..count {
-        let previous = chain.last().map(|block| *block.hash()).unwrap_or_default();
+        let previous = chain.last().map_or_default(|block| *block.hash());
         let number = BlockNumber(chain.len() as u64);
         let block = block::next(number, &previous, vec![entry.into()]);
         chain.push(SealedBlock::seal(&block).unwrap());

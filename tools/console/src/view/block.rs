@@ -197,7 +197,7 @@ fn signer(
     }
     let named = IdentifierHeader::decode(signature.identifier_header.clone()).unwrap_or_default();
     let consenter = config.and_then(|config| config.orderer().consenter(named.identifier));
-    let identity = consenter.map(bft::serialized_identity).unwrap_or_default();
+    let identity = consenter.map_or_default(bft::serialized_identity);
     BlockSignature {
         signer: validated(&identity, &signature.identifier_header),
         consenter: Some(named.identifier),

@@ -85,8 +85,7 @@ pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Optio
         by: entry
             .and_then(|entry| Opened::open(entry.clone()).ok())
             .zip(before)
-            .map(|(config, before)| last_signers(&config, before).iter().map(full_name).collect())
-            .unwrap_or_default(),
+            .map_or_default(|(config, before)| last_signers(&config, before).iter().map(full_name).collect()),
         changes: match before.zip(after) {
             None if sealed.number().0 == 0 => vec!["The channel was created.".to_owned()],
             None => vec![

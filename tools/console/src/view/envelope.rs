@@ -94,7 +94,7 @@ impl EnvelopeLine {
         let opened = Opened::open(entry.clone()).ok();
         let signer = opened.as_ref().zip(config);
         let signer = signer.and_then(|(opened, config)| envelope_signer(opened, config).ok());
-        let signer = signer.as_ref().map(Signer::new).unwrap_or_default();
+        let signer = signer.as_ref().map_or_default(Signer::new);
         let head = opened
             .as_ref()
             .map_or_else(|| EnvelopeHead::read(entry), EnvelopeHead::from_opened);

@@ -194,14 +194,14 @@ impl Signer {
     /// Names the signer only if it is valid in `config` and its signature verifies.
     fn validated(signed: &SignedData<'_>, config: Option<&Bundle>) -> Self {
         let identity = config.and_then(|config| config.signer(signed).ok());
-        identity.as_ref().map(Self::new).unwrap_or_default()
+        identity.as_ref().map_or_default(Self::new)
     }
 }
 
 /// Returns the valid signers of a serialized `common.ConfigUpdateEnvelope`.
 fn update_signers(update: Bytes, config: &Bundle) -> Vec<AnyIdentity> {
     let signers = Update::read(update).and_then(|update| update.signers(config.msps()));
-    let mut accepted = signers.map(|signers| signers.accepted).unwrap_or_default();
+    let mut accepted = signers.map_or_default(|signers| signers.accepted);
     accepted.retain(|signer| signer.validate().and(signer.check_pseudonym()).is_ok());
     accepted
 }

@@ -109,10 +109,6 @@ impl Failover<'_> {
     fn name(&self, node: usize) -> String {
         let status = self.poller.status();
         let status = status.borrow();
-        status
-            .0
-            .get(node)
-            .map(|node| node.name.clone())
-            .unwrap_or_default()
+        status.0.get(node).map_or_default(|node| node.name.clone())
     }
 }

@@ -81,7 +81,7 @@ pub(super) fn recovered(name: &str, process_id: Option<u32>) -> String {
 }
 
 fn process(id: Option<u32>) -> String {
-    id.map(|id| format!(", process {id}")).unwrap_or_default()
+    id.map_or_default(|id| format!(", process {id}"))
 }
 
 pub(super) fn node_event(event: &Event<'_>) -> String {
@@ -92,7 +92,7 @@ pub(super) fn node_event(event: &Event<'_>) -> String {
         ),
         Event::Recovered { name, process_id } => recovered(name, *process_id),
         Event::GivenUp { name, reason, log } => {
-            let log = log.map(|log| format!("\n{}", log_tail(log))).unwrap_or_default();
+            let log = log.map_or_default(|log| format!("\n{}", log_tail(log)));
             format!("down      {name} will not be restarted: {reason}. The other nodes continue.{log}")
         }
     }

@@ -54,7 +54,7 @@ impl Summary {
         Self {
             load,
             height,
-            table: status.map(table::rows).unwrap_or_default(),
+            table: status.map_or_default(table::rows),
             folder: layout.folder().to_owned(),
             connection: layout.connection_file(),
             endpoints: layout.nodes().iter().map(endpoint).collect(),

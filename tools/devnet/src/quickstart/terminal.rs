@@ -34,11 +34,11 @@ pub(super) struct Terminal {
 pub(super) fn print_error(error: &QuickstartError) {
     if output::is_json() {
         let failure = Failure::new(error).with_status(error.exit_code());
-        match error.advice() {
+        let failure = match error.advice() {
             Some(advice) => failure.hint(advice),
             None => failure,
-        }
-        .report("error");
+        };
+        let _ = failure.report("error");
         return;
     }
     output::note(report::failure(error).trim_end());

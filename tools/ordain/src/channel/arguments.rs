@@ -106,7 +106,7 @@ impl AdminArgs {
         let given = if let Some(address) = &self.admin {
             vec![address.clone()]
         } else {
-            let nodes = self.file()?.map(|file| file.orderers).unwrap_or_default();
+            let nodes = self.file()?.map_or_default(|file| file.orderers);
             nodes.into_iter().filter_map(|node| node.admin).collect()
         };
         let parse = |text: &String| text.parse().map_err(Failure::usage);

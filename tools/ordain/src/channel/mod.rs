@@ -256,7 +256,7 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
         .and_then(|consensus| consensus.trouble.as_ref());
     let missing = consensus.as_ref().and_then(missing_members);
     let missing = missing.as_ref().map(|missing| &missing.message);
-    let retention = info.retention.clone().map(prune::describe).unwrap_or_default();
+    let retention = info.retention.clone().map_or_default(prune::describe);
     let details = cluster.iter().chain(missing).chain(problem).chain(reason);
     details
         .chain(&retention)

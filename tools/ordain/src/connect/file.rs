@@ -120,7 +120,7 @@ mod tests {
     fn variable_takes_precedence_over_working_folder() {
         let find = |variable: Option<&str>, is_here| {
             let found = DefaultFile::find(variable.map(PathBuf::from), is_here);
-            found.map(|found| found.to_string()).unwrap_or_default()
+            found.map_or_default(|found| found.to_string())
         };
         assert!(find(Some("net/c.json"), true).starts_with("net/c.json (set by ORDAIN_CONNECTION"));
         assert!(find(Some(""), true).starts_with("./connection.json (found in this directory"));

@@ -114,7 +114,7 @@ async fn check_channels(
     let mut solo = Vec::new();
     let mut findings = Vec::new();
     let mut relied_on = nodes.certificates();
-    let signers = file.map(administrators::signers).unwrap_or_default();
+    let signers = file.map_or_default(administrators::signers);
     let mut channels = by_channel(&nodes.access, status);
     if let Some(file) = file.filter(|_| status.nodes.iter().any(|node| node.state == NodeState::External)) {
         channels.entry(file.channel.clone()).or_default();

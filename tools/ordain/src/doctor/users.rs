@@ -18,7 +18,7 @@ pub(super) fn expiry(
 ) -> Vec<Finding> {
     let root = file.genesis.as_ref().and_then(|genesis| genesis.parent());
     let mut findings = Vec::new();
-    for directory in root.map(organisation::all_in).unwrap_or_default() {
+    for directory in root.map_or_default(organisation::all_in) {
         let csr = if directory.require_generated_cas().is_ok() {
             ""
         } else {

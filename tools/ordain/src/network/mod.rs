@@ -299,7 +299,7 @@ fn refuse_unless_empty(folder: &Path) -> Result<(), Failure> {
 fn sibling_ports(folder: &Path) -> Ports {
     let folder = std::path::absolute(folder);
     let parent = folder.as_deref().ok().and_then(Path::parent);
-    parent.map(Ports::from_networks_in).unwrap_or_default()
+    parent.map_or_default(Ports::from_networks_in)
 }
 
 /// Rejects duplicate MSP ids, because a channel identifies organisations by MSP id.

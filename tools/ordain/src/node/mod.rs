@@ -81,7 +81,7 @@ async fn log_levels(nodes: NodesArgs, spec: Option<&str>, json: bool) -> Result<
             // Continue with the other nodes.
             Err(failure) => {
                 if let Some(before) = failed.replace(failure) {
-                    failure::report(before);
+                    let _ = failure::report(before);
                 }
             }
         }

@@ -117,8 +117,7 @@ fn has(addresses: &[String], wanted: &str) -> bool {
 pub(crate) fn addresses(config: &Bundle) -> Vec<String> {
     config
         .application()
-        .map(|_| Addresses::new(config).published)
-        .unwrap_or_default()
+        .map_or_default(|_| Addresses::new(config).published)
 }
 
 /// The access that peers lose through an update.

@@ -86,7 +86,7 @@ impl ConfigFile {
     }
 
     fn encode(&self, config: &VerifiedConfig, mut endpoints: Vec<Address>) -> io::Result<Vec<u8>> {
-        let mut former = self.read().map(|saved| saved.endpoints).unwrap_or_default();
+        let mut former = self.read().map_or_default(|saved| saved.endpoints);
         former.retain(|address| !includes(&endpoints, address));
         // Otherwise an organisation could displace the listed nodes, which would then count as proxies.
         former.sort_by_key(|address| !includes(&self.listed, address));

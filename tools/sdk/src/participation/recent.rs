@@ -61,7 +61,7 @@ impl AdminClient {
         config_block: Bytes,
         at: Option<TrustedBlock>,
     ) -> Result<ChannelInfo, AdminError> {
-        let query = at.map(|at| format!("?at={at}")).unwrap_or_default();
+        let query = at.map_or_default(|at| format!("?at={at}"));
         let request = self.request(Method::POST, &format!("{JOIN_RECENT_PATH}{query}"));
         self.json(request.multipart(form("config-block", "config.block", config_block)))
             .await

@@ -65,7 +65,7 @@ async fn heights(channel: &Arc<Channel>, needed: usize) -> Result<Vec<u64>, Node
 }
 
 fn too_few(last: Option<&NodeError>) -> NodeError {
-    let cause = last.map(|error| format!(": {error}")).unwrap_or_default();
+    let cause = last.map_or_default(|error| format!(": {error}"));
     NodeError::Temporary(format!("too few orderers reported their height{cause}"))
 }
 

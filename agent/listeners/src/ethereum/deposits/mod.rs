@@ -193,7 +193,12 @@ impl<C: Chain> Deposits<C> {
         // Events that are not found again are retracted.
         reader.reach(unconfirmed.last);
         let released: ReleasedRanges = read(&*store, RELEASED).await?.unwrap_or_default();
-        let ranges = released.bounds.chunks_exact(2).map(|range| (range[0], range[1]));
+        let ranges = released
+            .bounds
+            .as_chunks()
+            .0
+            .iter()
+            .map(|&[first, last]| (first, last));
         let seen = ContractState {
             released: RangeSet::from_ranges(ranges),
             is_current: false,

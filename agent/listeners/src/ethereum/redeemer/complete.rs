@@ -43,7 +43,7 @@ mod tests {
 
     fn signatures(by: &[u8], digest: Digest) -> Signatures {
         let sign = |number: &u8| {
-            let signed = Key::from_number(*number).sign(&B256::from(digest)).unwrap();
+            let signed = Key::from_number(*number).sign(&B256::from(digest));
             (number.to_string(), signed.to_bytes().into())
         };
         Signatures {

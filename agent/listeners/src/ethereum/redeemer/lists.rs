@@ -54,7 +54,7 @@ fn missing(service: &Service, escrow: &Escrow, keys: &[Key]) -> Result<Vec<(u64,
             let own = keys.iter().find(is_in)?;
             let voters = release::listed(state, number);
             let digest = contract.voters_digest(number, &voters);
-            Some((number, own.sign(&B256::from(digest))?.to_bytes()))
+            Some((number, own.sign(&B256::from(digest)).to_bytes()))
         };
         numbers.into_iter().filter_map(sign).collect()
     });

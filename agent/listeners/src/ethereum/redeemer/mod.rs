@@ -225,9 +225,7 @@ impl Redeemer {
 
     /// Submits a signature. Returns when it is in a block.
     async fn submit(&self, open: &UnpaidRedemption, own: &Key) -> Result<(), ListenError> {
-        let Some(signed) = own.sign(&open.digest.into()) else {
-            return Ok(());
-        };
+        let signed = own.sign(&open.digest.into());
         let (asset, number) = (&self.escrow.asset, open.number);
         let sign = SignRelease {
             asset: asset.clone(),

@@ -129,10 +129,7 @@ impl Payer {
                 to: providers.contract,
                 data,
             };
-            let Some(signed) = transaction.sign(&self.key) else {
-                outcomes.push(Outcome::Refused);
-                continue;
-            };
+            let signed = transaction.sign(&self.key);
             nonce += 1;
             let sent = PendingTransactions {
                 sender: self.key.address().to_vec(),
@@ -179,10 +176,7 @@ impl Payer {
 
     async fn save(&mut self, sent: Option<PendingTransactions>) -> Result<(), EventError> {
         if self.sent != sent {
-            let record = sent
-                .as_ref()
-                .map(PendingTransactions::encode_to_vec)
-                .unwrap_or_default();
+            let record = sent.as_ref().map_or_default(PendingTransactions::encode_to_vec);
             self.store.set(SENT, &record).await?;
             self.sent = sent;
         }

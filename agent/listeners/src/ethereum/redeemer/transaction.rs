@@ -22,7 +22,7 @@ pub(super) struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    pub(super) fn sign(&self, key: &Key) -> Option<Vec<u8>> {
+    pub(super) fn sign(&self, key: &Key) -> Vec<u8> {
         let none: Vec<u64> = Vec::new();
         let address = self.to.as_slice();
         let (amount, indexes) = (0u64, &none);
@@ -37,11 +37,11 @@ impl Transaction<'_> {
             &self.data,
             indexes,
         ];
-        let signed = key.sign(&hash(&fields))?;
+        let signed = key.sign(&hash(&fields));
         let (r, s) = signed.r_and_s.split_at(32);
         let (r, s) = (number(r), number(s));
         let signature: [&dyn Encodable; 3] = [&signed.is_odd, &r, &s];
-        Some(encode(&[&fields[..], &signature[..]].concat()))
+        encode(&[&fields[..], &signature[..]].concat())
     }
 }
 
@@ -96,10 +96,7 @@ mod tests {
              1ad91849a0959cc7c970dbe33df23d",
         ];
         for (transaction, expected) in [small, large].iter().zip(expected) {
-            assert_eq!(
-                hex::encode(transaction.sign(&Key::from_number(7)).unwrap()),
-                expected
-            );
+            assert_eq!(hex::encode(transaction.sign(&Key::from_number(7))), expected);
         }
     }
 

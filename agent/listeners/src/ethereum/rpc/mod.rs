@@ -123,7 +123,7 @@ impl Provider {
         if !["http", "https", "ws", "wss"].contains(&url.scheme()) {
             return None;
         }
-        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let port = url.port().map_or_default(|port| format!(":{port}"));
         Some(Self {
             name: format!("{}://{}{port}", url.scheme(), url.host_str()?),
             url,

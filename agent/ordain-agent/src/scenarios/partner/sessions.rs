@@ -73,7 +73,7 @@ impl Partner {
                 let root = [&[1; 32][..], &sum.to_be_bytes(), &CLAIMED_LEAVES.to_be_bytes()]
                     .concat()
                     .into();
-                let secret = sampler.as_ref().map(Sampler::secret).unwrap_or_default();
+                let secret = sampler.as_ref().map_or_default(Sampler::secret);
                 self.submit(Kind::Claim(self.signed(
                     relay::CLAIM,
                     &SampledClaim {

@@ -145,7 +145,7 @@ impl Relay {
 
     /// Returns the unsettled sessions that this member serves, followed by those that it pays for.
     pub(crate) fn sessions(&self) -> Result<Vec<Session>, ChannelError> {
-        let served = self.miner.as_ref().map(Miner::status).unwrap_or_default();
+        let served = self.miner.as_ref().map_or_default(Miner::status);
         let account = self.member.account();
         let beat = self.member.replica().position().borrow().beat;
         let (clock, claims) = self.member.replica().read(|state| {

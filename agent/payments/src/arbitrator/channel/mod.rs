@@ -272,8 +272,7 @@ impl ChannelArbitrator {
             beat: Some(beat),
             stakes: self
                 .family()
-                .map(|family| Stakes::from_family(&family))
-                .unwrap_or_default(),
+                .map_or_default(|family| Stakes::from_family(&family)),
             ..WaitFor::default()
         }
     }

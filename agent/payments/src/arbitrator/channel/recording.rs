@@ -70,7 +70,7 @@ impl ChannelArbitrator {
         Ok(Some(ClosedChannel {
             number: 0,
             id: self.id.clone(),
-            partner: partner.map(state::Account::to_bytes).unwrap_or_default(),
+            partner: partner.map_or_default(state::Account::to_bytes),
             partner_name: current_name.unwrap_or_else(|| self.partner_name.clone()),
             kind: kind.into(),
             is_requested,

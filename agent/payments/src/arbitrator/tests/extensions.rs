@@ -142,7 +142,7 @@ async fn log_stays_in_its_original_storage() {
     for is_started_elsewhere in [true, false] {
         let (world, other) = (World::new().await, crash::open(&Disk::default()));
         let elsewhere = Extensions::default().with_logs(OtherStore(other.clone()));
-        let first = Some(elsewhere.clone()).filter(|_| is_started_elsewhere);
+        let first = is_started_elsewhere.then(|| elsewhere.clone());
         let mut agent = closed(&world, &first.unwrap_or_default()).await;
         // The log is the only remaining record of this payment channel.
         agent.books = Books::default();

@@ -304,7 +304,7 @@ impl Family {
 
     fn id_of(&self, shown: &ShownSub) -> PaymentChannelId {
         let sub = shown.sub.as_ref();
-        sub.map(|sub| sub_id(&self.id, sub)).unwrap_or_default()
+        sub.map_or_default(|sub| sub_id(&self.id, sub))
     }
 
     /// Removes stopped sub-channels that the ledger state has settled.

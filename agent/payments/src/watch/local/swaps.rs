@@ -34,7 +34,7 @@ pub(crate) struct SwapStore {
 }
 
 pub(crate) fn swap_key((id, account): &GuardedId) -> Vec<u8> {
-    [PREFIX, id, &account.map(Account::to_bytes).unwrap_or_default()].concat()
+    [PREFIX, id, &account.map_or_default(Account::to_bytes)].concat()
 }
 
 /// Reads all records of swap channels, including the member's own.

@@ -96,7 +96,7 @@ impl FaultySettlement {
         };
         let is_newer = version(&dispute) > before.as_ref().map_or(0, version);
         let is_first = before.is_none();
-        let old = before.map(|before| before.subs).unwrap_or_default();
+        let old = before.map_or_default(|before| before.subs);
         let new_subs = dispute.subs.iter().filter(|sub| !old.contains(sub)).count();
         let are_all_new = is_newer == register.ledger.is_some() && new_subs == register.subs.len();
         match self.fault {

@@ -82,9 +82,12 @@ pub fn signer(digest: &Digest, signature: &[u8]) -> Option<Address> {
     let (parity, r_and_s) = signature.split_last()?;
     let is_odd = PARITIES.iter().position(|known| known == parity)? == 1;
     let r_and_s = Signature::from_slice(r_and_s).ok()?;
-    // Rejects a high s, the malleated form of a signature.
+    // A high s is the malleated form of a signature.
+    if r_and_s.normalize_s() != r_and_s {
+        return None;
+    }
     let key = VerifyingKey::recover_from_prehash(digest, &r_and_s, RecoveryId::new(is_odd, false));
-    let point = key.ok()?.to_encoded_point(false);
+    let point = key.ok()?.to_sec1_point(false);
     let hash = keccak(&[point.as_bytes().get(1..)?]);
     hash[12..].try_into().ok()
 }

@@ -44,7 +44,7 @@ pub fn secret(organisation: &str) -> SigningKey {
 
 /// Signs a digest in the format that wallets use.
 pub fn sign(key: &SigningKey, digest: &Digest) -> Bytes {
-    let (signature, recovery) = key.sign_prehash_recoverable(digest).unwrap();
+    let (signature, recovery) = key.sign_prehash_recoverable(digest);
     let parity = 27 + recovery.to_byte();
     [&signature.to_bytes()[..], &[parity]].concat().into()
 }

@@ -103,7 +103,7 @@ fn superseded_prepare_is_repeated_after_restart() {
     let mut world = waiting_for(7);
     let [first, second] = ["a", "b"].map(|name| first_proposal(&world, 0, &[name]));
     restart_with(&mut world, 1, vec![accepted(&first, 3)], 7);
-    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 1, 7, Some(&second).filter(|_| id == 4)));
+    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 1, 7, (id == 4).then_some(&second)));
     let signed_view_data = signed_view_data.to_vec();
     world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
     world.run();
@@ -156,8 +156,7 @@ fn leader_skips_an_invalid_prepared_proposal() {
 fn proposal_of_a_future_view_is_not_finished() {
     let mut world = waiting_for(3);
     let proposal = first_proposal(&world, u64::MAX, &["a"]);
-    let signed_view_data =
-        [4, 2, 3].map(|id| view_data(&world, id, 1, 3, Some(&proposal).filter(|_| id == 4)));
+    let signed_view_data = [4, 2, 3].map(|id| view_data(&world, id, 1, 3, (id == 4).then_some(&proposal)));
     let signed_view_data = signed_view_data.to_vec();
     world.forge(4, 1, Content::NewView(NewView { signed_view_data }));
     world.ticks(SECOND);

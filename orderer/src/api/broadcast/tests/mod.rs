@@ -222,7 +222,7 @@ impl Setting {
         for payload in sent.payloads {
             requests.send(framed(payload)).unwrap();
         }
-        let requests = Some(requests).filter(|_| !sent.is_half_closed);
+        let requests = (!sent.is_half_closed).then_some(requests);
         let request = Request::new(StreamBody::new(frames));
         Client {
             chain: Arc::clone(&self.chain),

@@ -176,12 +176,7 @@ impl Update {
     }
 
     fn orderers(&self, file: &ConnectionFile, config: Option<&Bundle>) -> Vec<OrdererAddresses> {
-        let consenters: Vec<_> = config
-            .map(entries)
-            .unwrap_or_default()
-            .iter()
-            .map(address)
-            .collect();
+        let consenters: Vec<_> = config.map_or_default(entries).iter().map(address).collect();
         let mut orderers = file.orderers.clone();
         orderers.retain(|node| !includes(&self.gone, &node.address));
         let has_admins = file.orderers.iter().any(|node| node.admin.is_some());

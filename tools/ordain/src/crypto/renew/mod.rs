@@ -252,7 +252,7 @@ fn renew(crypto: &Path, file: &Path) -> Result<Renewal, Failure> {
 
 fn is_far_away(end: &str) -> bool {
     let end = end.parse::<Timestamp>();
-    end.is_ok_and(|end| SystemTime::from(end) > SystemTime::now() + CA_WARNING_TIME)
+    end.is_ok_and(|end| end > Timestamp::now() + CA_WARNING_TIME)
 }
 
 fn explain(file: &Path, error: &RenewalError) -> Failure {

@@ -108,7 +108,7 @@ async fn request(method: &str, path: &str, body: Option<Value>) -> Result<Value,
         .request(method.parse()?, format!("{base}{path}"))
         .bearer_auth(account_file("token")?)
         .header("content-type", "application/json")
-        .body(body.as_ref().map(Value::to_string).unwrap_or_default());
+        .body(body.as_ref().map_or_default(Value::to_string));
     match answer(request, &base).await? {
         (status, body) if status.is_success() => Ok(serde_json::from_slice(&body)?),
         (status, _) if status == 404 => Ok(Value::Null),

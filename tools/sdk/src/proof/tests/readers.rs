@@ -85,10 +85,7 @@ async fn follow_names_only_validated_signers() {
                     (found, details) = transactions.next_with_details().await.unwrap().unwrap();
                 }
                 assert_eq!((found.block, &*found.msp_id), (block, msp_id));
-                assert_eq!(
-                    details.signer.map(|signer| signer.msp_id).unwrap_or_default(),
-                    msp_id
-                );
+                assert_eq!(details.signer.map_or_default(|signer| signer.msp_id), msp_id);
                 assert!(details.time.is_some());
             }
         }

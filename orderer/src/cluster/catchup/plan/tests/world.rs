@@ -72,7 +72,7 @@ pub(super) fn chain(seed: u64, count: usize) -> Vec<SealedBlock> {
             _ => next(&mut random) % 2000,
         };
         let data = Bytes::from(vec![7; usize::try_from(size).unwrap()]);
-        let previous = blocks.last().map(|block| *block.hash()).unwrap_or_default();
+        let previous = blocks.last().map_or_default(|block| *block.hash());
         let block = protos::block::next(BlockNumber(number), &previous, vec![data]);
         blocks.push(SealedBlock::seal(&block).unwrap());
     }

@@ -157,7 +157,7 @@ impl Nodes {
         }
         let summary = Box::pin(updates::propose(vec![draft], login, how)).await?;
         // Scripts read the fields of a single update.
-        let mut json = summary.reports.last().map(Report::json).unwrap_or_default();
+        let mut json = summary.reports.last().map_or_default(Report::json);
         json["written"] = how.output.as_ref().map(|path| path.to_string_lossy()).into();
         json["steps"] = summary.reports.iter().map(Report::json).collect();
         output::summary(&json)

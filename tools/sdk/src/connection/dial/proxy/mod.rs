@@ -54,7 +54,8 @@ impl Proxy {
         let Some(url) = read(["HTTPS_PROXY", "https_proxy"]) else {
             return Ok(None);
         };
-        let matcher = Matcher::builder().https(escape_credentials(url)).build();
+        let matcher = Matcher::builder().https(escape_credentials(url)).build_strict();
+        let matcher = matcher.map_err(|_| ProxyError::Invalid)?;
         let server = matcher.intercept(&Uri::from_static("https://any"));
         // A slash in a password would turn the user name into the host.
         let is_whole = |server: &Intercept| !url.contains('@') || server.basic_auth().is_some();
@@ -89,7 +90,7 @@ impl Proxy {
         let matcher = Matcher::builder().https(self.server.uri().to_string());
         matcher
             .no(self.exclusions(port))
-            .build()
+            .build_lossy()
             .intercept(&destination)?;
         let server = &self.server;
         Some(Route { server, destination })
