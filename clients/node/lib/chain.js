@@ -50,7 +50,7 @@ class Chain {
       genesis,
       (orderer, number) => orderer.block(seek(this.signer, number, number, true), SILENCE),
       (orderer, number, isOptional) => orderer.header(this.signer, number, isOptional),
-      genesis && genesisPath ? ['signed', 'latest'].map((name) => new ConfigFile(genesis, genesisPath, [], name)) : [],
+      genesis && genesisPath ? new ConfigFile(genesis, genesisPath, [], 'signed') : undefined,
     );
   }
 

@@ -13,8 +13,8 @@ const { Block, bftEntries, configSequence, encode, sha256 } = require('./message
  * @typedef {{ block: Block, endpoints: string[] }} SavedConfig
  */
 
-/** The format's name and version. */
-const FORMAT = 'ordain-saved-config 1';
+/** The format's name and version, by the file's extension. */
+const FORMATS = { latest: 'ordain-saved-config 1', signed: 'ordain-signed-config 1' };
 /** Limits the growth of the file while an organisation keeps changing its endpoints. */
 const ENDPOINTS_MAX = 1024;
 /** The longest DNS name, with a port. */
@@ -35,11 +35,16 @@ function isOlder(config, other) {
 class ConfigFile {
   #path;
   #listed;
+  #format;
 
-  /** @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file. */
+  /**
+   * @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file.
+   * @param {keyof typeof FORMATS} extension
+   */
   constructor(genesis, genesisPath, listed, extension = 'latest') {
     this.genesis = genesis;
     this.#listed = listed;
+    this.#format = FORMATS[extension];
     this.#path = `${genesisPath}.${extension}`;
   }
 
@@ -101,7 +106,7 @@ class ConfigFile {
 
   /** @param {Buffer} body */
   #firstLine(body) {
-    return `${FORMAT} ${this.genesis.hash().toString('hex')} ${sha256(body).toString('hex')}`;
+    return `${this.#format} ${this.genesis.hash().toString('hex')} ${sha256(body).toString('hex')}`;
   }
 }
 

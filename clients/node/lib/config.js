@@ -1,10 +1,10 @@
 'use strict';
-// The parts of a channel config that determine who may sign blocks.
+// The parts of a channel config that determine who may sign blocks and updates.
 
 const { Certificate } = require('./certificate.js');
-const { Message, bftEntries, channelGroup, encode } = require('./messages.js');
+const { Message, bftEntries, channelGroup, configSequence, encode, lastUpdate } = require('./messages.js');
 const { GROUPS, Identity, Msp, Organisations, child, messages, unlessMalformed } = require('./msp.js');
-const { Signers } = require('./policy.js');
+const { Signers, Update } = require('./policy.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 
@@ -38,6 +38,10 @@ class BareIdentity extends Identity {
 class ChannelConfig {
   /** @type {Map<number, Identity | undefined>} */
   #listed = new Map();
+  #block;
+  #stated;
+  /** @type {Identity[]} */
+  #acceptedSigners = [];
 
   /** @param {Block} block */
   constructor(block) {
@@ -46,10 +50,32 @@ class ChannelConfig {
     this.hash = block.hash();
     this.channel = block.channel();
     this.root = channelGroup(block);
-    this.organisations = new Organisations(this.root);
+    this.#block = block;
+    this.#stated = new Organisations(this.root);
+    /** After `verifyUpdate`, only the verified organisations. */
+    this.organisations = this.#stated;
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     this.consenters = new Map(bftEntries(block).map((entry) => [entry.uint32(1), entry]));
     this.signaturesMax = Math.max(SIGNATURES_MAX_FLOOR, 4 * this.consenters.size);
+  }
+
+  /**
+   * Throws a RangeError unless this config results from an update that `previous` may have authorised.
+   * @param {ChannelConfig} previous
+   */
+  verifyUpdate(previous, { isLenient = false } = {}) {
+    const name = `config block ${this.number}`;
+    const isNext = this.number > previous.number && configSequence(this.#block) === configSequence(previous.#block) + 1;
+    if (!isNext || this.channel !== previous.channel) throw new RangeError(`${name} is out of order`);
+    const update = new Update(lastUpdate(this.#block), previous.root, previous.organisations, isLenient);
+    if (!update.produces(this.channel, this.root)) throw new RangeError(`${name} lacks an authorised update`);
+    if (update.unverified.size || update.barred.size) this.organisations = update.organisationsIn(this.root);
+    return update;
+  }
+
+  /** Whether no unverified change affects this config. */
+  get isFullyVerified() {
+    return this.organisations === this.#stated;
   }
 
   /**
@@ -67,7 +93,7 @@ class ChannelConfig {
   }
 
   /**
-   * Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer.
+   * Whether the block has the signatures of a BFT quorum, or on other channels satisfies `BlockValidation`.
    * @param {Block} block
    */
   hasSigned(block) {
@@ -75,12 +101,17 @@ class ChannelConfig {
     if (signatures.length > this.signaturesMax) return false;
     if (this.consenters.size) return this.#hasQuorum(block);
     const signers = messages(block.metadata, 2).flatMap((signature) => {
-      const member = this.organisations.orderer(signature.message(1).bytes(1));
+      // Unverified organisations count, because streams must continue after updates that only the orderers can verify.
+      const member = this.#stated.orderer(signature.message(1).bytes(1));
       const signed = Buffer.concat([block.metadata.bytes(1), signature.bytes(1), block.headerBytes()]);
       return member?.hasSigned(signed, signature.bytes(2)) ? [member] : [];
     });
-    // The policy is not evaluated for a node, so that no organisation can make the package reject one.
-    return signers.some((signer) => signer.mayBeNode()) || (signers.length > 0 && this.maySignBlocks(signers, true));
+    // An organisation can make the policy expensive, and most blocks have the signer of the previous one.
+    const accepted = this.#acceptedSigners;
+    const isKnown = signers.length === accepted.length && signers.every((signer, at) => signer === accepted[at]);
+    if (!signers.length || (!isKnown && !this.maySignBlocks(signers, true))) return false;
+    this.#acceptedSigners = signers;
+    return true;
   }
 
   /**

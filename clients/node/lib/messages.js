@@ -352,9 +352,22 @@ function configSequence(configBlock) {
   return configOf(configBlock).number(1);
 }
 
+/**
+ * The `common.ConfigUpdateEnvelope` from which the config results.
+ * @param {Block} configBlock
+ */
+function lastUpdate(configBlock) {
+  return configEnvelope(configBlock).embedded(2).message(1).message(2);
+}
+
 /** @param {Block} configBlock */
 function configOf(configBlock) {
-  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2).embedded(1);
+  return configEnvelope(configBlock).embedded(1);
+}
+
+/** @param {Block} configBlock */
+function configEnvelope(configBlock) {
+  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2);
 }
 
 /** @param {Block} configBlock */
@@ -402,6 +415,7 @@ exports.channelAddresses = channelAddresses;
 exports.channelGroup = channelGroup;
 exports.configSequence = configSequence;
 exports.encode = encode;
+exports.lastUpdate = lastUpdate;
 exports.ordererOrgs = ordererOrgs;
 exports.raftEntries = raftEntries;
 exports.sha256 = sha256;

@@ -84,6 +84,11 @@ function unlessMalformed(read) {
   }
 }
 
+/** @param {Message} root The channel group. */
+function capabilitiesOf(root) {
+  return [...children(child(root, VALUES, 'Capabilities').message(2), 1).keys()];
+}
+
 /** @param {Buffer[]} pems */
 function certificates(pems) {
   return pems.flatMap((pem) => unlessMalformed(() => new Certificate(pem)) ?? []);
@@ -201,11 +206,12 @@ class Organisations {
   /**
    * The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
    * @param {Message} root The channel group. @param {Set<Message>} unverified @param {Set<string>} barred
+   * @param {string[]} capabilities Replace those of the config.
    */
-  constructor(root, unverified = new Set(), barred = new Set()) {
+  constructor(root, unverified = new Set(), barred = new Set(), capabilities = capabilitiesOf(root)) {
     this.unverified = unverified;
     this.barred = barred;
-    const capabilities = [...children(child(root, VALUES, 'Capabilities').message(2), 1).keys()];
+    this.capabilities = capabilities;
     const orderers = organisationGroups(child(root, GROUPS, 'Orderer'));
     const [definitions, conflicts] = [new Map(), new Set()];
     for (const group of organisationGroups(root).filter((one) => !unverified.has(one))) {

@@ -252,19 +252,19 @@ class Orderer {
   }
 
   /**
-   * Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another.
+   * Returns a header, or a whole config block. An optional request does not wait for a missing block.
+   *
+   * gRPC limits sizes by connection, so optional requests use another.
    * @param {import('./signer.js').Signer} signer @param {number} number @param {boolean} isOptional
    * @returns {Promise<Block>}
    */
   async header(signer, number, isOptional) {
-    if (isOptional && !this.#isClosed) {
-      this.#limited ??= new Orderer(this.address, this.#file, OPTIONAL_BYTES_MAX);
-      return this.#limited.header(signer, number, false);
-    }
+    const isLimited = isOptional && !this.#isClosed;
+    const orderer = isLimited ? (this.#limited ??= new Orderer(this.address, this.#file, OPTIONAL_BYTES_MAX)) : this;
     /** @type {Block | undefined} */
     let first;
     // Reading the final status avoids a cancellation, which orderers log.
-    for await (const block of this.deliver(seek(signer, number, number, true, true), SILENCE)) {
+    for await (const block of orderer.deliver(seek(signer, number, number, true, true, !isOptional), SILENCE)) {
       if (first) break;
       first = block;
     }
@@ -399,11 +399,12 @@ function isServiceError(error) {
  * @param {number | undefined} last
  * @param {boolean} isBestEffort
  */
-function seek(signer, first, last, isBestEffort, wantsHeaders = false) {
+function seek(signer, first, last, isBestEffort, wantsHeaders = false, waits = true) {
   /** @param {number | undefined} number */
   const position = (number) => encode(number === undefined ? { 1: '' } : { 3: encode({ 1: number }) });
   const isHeader = wantsHeaders || first === undefined;
-  const info = encode({ 1: position(first), 2: position(last), 4: Number(isBestEffort), 5: Number(isHeader) });
+  const flags = { 3: Number(!waits), 4: Number(isBestEffort), 5: Number(isHeader) };
+  const info = encode({ 1: position(first), 2: position(last), ...flags });
   return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, newNonce());
 }
 

@@ -8,6 +8,7 @@ const {
   ADMIN,
   EMPTY,
   GROUPS,
+  Organisations,
   POLICIES,
   VALUES,
   child,
@@ -143,6 +144,7 @@ class Signers {
  * An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
  * authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
  * needs one verified administrator, or verified signers that satisfy its policy, which may itself be unverified.
+ * The capabilities must not change in that way. `isLenient` lifts both conditions, so that no valid update fails.
  */
 class Update {
   #update;
@@ -151,15 +153,19 @@ class Update {
   #certain;
   #possible;
   #outside;
+  #isLenient;
   /** @type {Map<Message, boolean>} */
   #compared = new Map();
   /** Whether `produces` has found a new version. */
   changesConfig = false;
+  /** Whether `produces` has accepted a change that it cannot verify. */
+  hasUnverifiedChange = false;
   /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
   unverified = new Set();
 
-  /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
-  constructor(envelope, root, organisations) {
+  /** @param {Message} envelope @param {Message} root @param {Organisations} organisations */
+  constructor(envelope, root, organisations, isLenient = false) {
+    this.#isLenient = isLenient;
     this.#update = envelope.message(1);
     this.#root = root;
     this.#organisations = organisations;
@@ -181,7 +187,7 @@ class Update {
     this.#certain = new Signers([...verified.values()], organisations.unverified);
     this.#possible = new Signers([...claimed], new Set(), true);
     const hasAdmin = [...verified.values()].some((signer) => signer.hasRole(ADMIN));
-    this.#outside = hasAdmin ? this.#possible : new Signers([...verified.values()], new Set());
+    this.#outside = isLenient || hasAdmin ? this.#possible : new Signers([...verified.values()], new Set());
   }
 
   /**
@@ -198,8 +204,17 @@ class Update {
       hasVersions(GROUPS, this.#root, this.#update.embedded(2)) &&
       !isEmpty &&
       this.#produces(this.#certain, { kind: GROUPS, parent: EMPTY, old: this.#root, written, result: newRoot }) &&
-      (capabilities(this.#root).equals(capabilities(newRoot)) || !this.unverified.has(newRoot))
+      (this.#isLenient || capabilities(this.#root).equals(capabilities(newRoot)) || !this.unverified.has(newRoot))
     );
+  }
+
+  /**
+   * The verified organisations of the config that `produces` accepted, under the last verified capabilities.
+   * @param {Message} newRoot
+   */
+  organisationsIn(newRoot) {
+    const kept = this.unverified.has(newRoot) ? this.#organisations.capabilities : undefined;
+    return new Organisations(newRoot, this.unverified, this.barred, kept);
   }
 
   /**
@@ -240,6 +255,7 @@ class Update {
       if (!isAuthorised || written.number(1) !== old.number(1) + 1) return false;
       expected = written;
       this.changesConfig = true;
+      this.hasUnverifiedChange ||= signers !== this.#certain;
     }
     if (!expected || !isDeepStrictEqual(content(kind, expected), content(kind, result))) return false;
     return innerKinds(kind).every((inner) => {

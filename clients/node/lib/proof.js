@@ -5,8 +5,7 @@ const { Certificate, subject, unpadded } = require('./certificate.js');
 const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
 const { ClientError } = require('./errors.js');
 const { Block, Message, encode, sha256 } = require('./messages.js');
-const { GROUPS, ORDERER, Organisations, child, messages } = require('./msp.js');
-const { Update } = require('./policy.js');
+const { GROUPS, ORDERER, child, messages } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 const { statedTime } = require('./transaction.js');
 
@@ -161,8 +160,6 @@ function configBlock(record) {
 
 /** A config block of a proof. The constructor trusts it, and `successor` verifies the next one. */
 class VerifiedConfig {
-  #envelope;
-  #sequence;
   /** False for a Raft or solo config whose update changes nothing. */
   mayEndProof = true;
 
@@ -174,8 +171,6 @@ class VerifiedConfig {
     this.statementsNeeded = faultyMax(this.config.consenters.size) + 1;
     /** @type {Witnesses} The orderers that signed the block. */
     this.witnesses = { orderers: [], isBft: this.isBft };
-    this.#envelope = record.message(5).message(1).message(2);
-    this.#sequence = this.#envelope.embedded(1).number(1);
   }
 
   /**
@@ -184,17 +179,12 @@ class VerifiedConfig {
    */
   successor(record) {
     const next = new VerifiedConfig(record);
-    const { channel, root, organisations } = this.config;
     const name = `config block ${next.block.number}`;
     next.witnesses = this.blockWitnesses(next.block, next.block.number, record);
-    const isNext = next.block.number > this.block.number && next.#sequence === this.#sequence + 1;
-    check(isNext && next.config.channel === channel, `${name} is out of order`);
-    const update = new Update(next.#envelope.embedded(2).message(1).message(2), root, organisations);
-    check(update.produces(channel, next.config.root), `${name} lacks an authorised update`);
+    const update = next.config.verifyUpdate(this.config);
     // Otherwise one Raft organisation could invent the consenters of a BFT config.
     const isUnverified = update.unverified.has(child(next.config.root, GROUPS, 'Orderer'));
     check(this.isBft || !(next.isBft && isUnverified), `${name} is an unverified migration to BFT`);
-    next.config.organisations = new Organisations(next.config.root, update.unverified, update.barred);
     next.mayEndProof = update.changesConfig || this.isBft;
     return next;
   }

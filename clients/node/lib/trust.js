@@ -2,10 +2,10 @@
 // Block verification. One orderer's signature suffices on Raft, but no single member of a BFT channel is trusted.
 
 const { ChannelConfig, faultyMax } = require('./config.js');
-const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
+const { ClientError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { within } = require('./gather.js');
 const { History, SEARCH_TIME_MAX } = require('./history.js');
-const { bftConsenters } = require('./messages.js');
+const { Status, bftConsenters } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {Map<number, ChannelConfig>} Configs Verified configs by block number. */
@@ -51,16 +51,17 @@ class Trust {
    * @param {Block | undefined} genesis
    * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
    * @param {(node: Node, number: number, isOptional: boolean) => Promise<Block>} header Replaces it in a `History`.
-   * @param {import('./config-file.js').ConfigFile[]} files The verification continues from the first that has a
-   *   config, and saves its work in the first.
+   * @param {import('./config-file.js').ConfigFile} [file] The verification continues from its config, and saves its
+   *   work there.
    */
-  constructor(nodes, genesis, fetch, header = fetch, files = []) {
+  constructor(nodes, genesis, fetch, header = fetch, file = undefined) {
     this.#nodes = nodes;
     this.#genesis = genesis;
     this.#fetch = fetch;
     this.#header = header;
-    this.#file = files[0];
-    this.#saved = files.map((file) => file.read().block).find((block) => block.number > 0);
+    this.#file = file;
+    const saved = file?.read().block;
+    this.#saved = saved?.number ? saved : undefined;
     this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
   }
 
@@ -140,12 +141,10 @@ class Trust {
     try {
       checkContent(block);
       if (!current && block.lastConfig === block.number && (await this.#isSaved(block, source, proven))) return;
-      const number = current?.number ?? (await this.#signingConfig(block, source, proven));
-      const config =
-        number === undefined ? undefined : (proven.get(number) ?? (await this.#catchUp(number, source, proven)));
+      const config = await this.#configFor(block, source, proven, current);
       if (current) checkCurrent(block, current, config);
-      await this.#accept(block, config, source, proven);
-      if (block.isConfig() && block.number >= this.#newestClaim()) this.#save(block, proven);
+      const next = await this.#accept(block, config, source, proven);
+      if (next && block.number >= this.#newestClaim()) this.#save(block, next, proven);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       throw new UntrustedError(`block ${block.number} cannot be verified: ${error.message}`);
@@ -161,8 +160,32 @@ class Trust {
     return this.#proven.get(number) ?? this.#raftProven.get(number);
   }
 
-  /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source @param {Configs} proven */
+  /**
+   * The config under which `block` was signed; undefined for block 0.
+   * @param {Block} block @param {Node} source @param {Configs} proven @param {ChannelConfig | undefined} current
+   */
+  async #configFor(block, source, proven, current) {
+    if (current && proven === this.#raftProven) return current;
+    const number = current?.number ?? (await this.#signingConfig(block, source, proven));
+    if (number === undefined) return undefined;
+    // Otherwise a restore may have replaced the known config with another block of the same number.
+    const isSameChain = current || number === 0 || this.#isLinked(block);
+    return (isSameChain && proven.get(number)) || this.#catchUp(number, source, proven);
+  }
+
+  /**
+   * Verifies and records a block that follows `config`. Returns the config that it contains.
+   * @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source @param {Configs} proven
+   */
   async #accept(block, config, source, proven) {
+    await this.#prove(block, config, source);
+    const next = block.isConfig() ? await this.#nextConfig(block, config, source) : undefined;
+    this.#keep(block, next, proven);
+    return next;
+  }
+
+  /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source */
+  async #prove(block, config, source) {
     if (config?.consenters.size) {
       checkSignatures(block, config);
       await this.#proveInChain(block, source);
@@ -174,14 +197,56 @@ class Trust {
       await this.#confirm(block, source);
       if (config) checkSignatures(block, config);
     }
-    this.#keep(block, proven);
   }
 
-  /** @param {Block} block @param {Configs} proven */
-  #keep(block, proven) {
-    if (block.isConfig()) proven.set(block.number, new ChannelConfig(block));
+  /** @param {Block} block @param {ChannelConfig | undefined} previous @param {Node} source */
+  async #nextConfig(block, previous, source) {
+    const config = new ChannelConfig(block);
+    // Unlike a proof, a stream cannot start at a later trusted config, so no valid update may stop it.
+    const update = previous && config.verifyUpdate(previous, { isLenient: true });
+    if (update?.hasUnverifiedChange && (await this.#isDisputed(block, source))) {
+      throw new UntrustedError(`most orderers lack config block ${block.number}, whose update cannot be verified`);
+    }
+    return config;
+  }
+
+  /**
+   * Only the other nodes can show whether an unverified change is invented. Those that are down abstain.
+   * @param {Block} block @param {Node} source
+   * @returns {Promise<boolean>}
+   */
+  async #isDisputed(block, source) {
+    const others = this.#nodes.filter((node) => node !== source);
+    const majority = Math.floor(this.#nodes.length / 2) + 1;
+    let [disputes, pending] = [0, others.length];
+    if (pending < majority) return false;
+    return new Promise((resolve, reject) => {
+      const count = (/** @type {boolean} */ isDispute) => {
+        [disputes, pending] = [disputes + Number(isDispute), pending - 1];
+        if (disputes >= majority || disputes + pending < majority) resolve(disputes >= majority);
+      };
+      for (const node of others) this.#disputes(node, block).then(count, reject);
+    });
+  }
+
+  /**
+   * Whether the node has the channel, but not this block.
+   * @param {Node} node @param {Block} block
+   */
+  async #disputes(node, block) {
+    try {
+      return !(await this.#header(node, block.number, true)).hash().equals(block.hash());
+    } catch (error) {
+      if (!(error instanceof ClientError)) throw error;
+      return error instanceof RefusedError && error.status === Status.NOT_FOUND && this.#reported.has(node);
+    }
+  }
+
+  /** @param {Block} block @param {ChannelConfig | undefined} config @param {Configs} proven */
+  #keep(block, config, proven) {
+    if (config) proven.set(block.number, config);
     if (proven !== this.#proven) return;
-    if (block.isConfig()) this.#configHashes.add(block.hash().toString('hex'));
+    if (config) this.#configHashes.add(block.hash().toString('hex'));
     if (this.#recentHashes.push(block.hash().toString('hex')) > RECENT_MAX) this.#recentHashes.shift();
   }
 
@@ -230,7 +295,7 @@ class Trust {
   }
 
   /**
-   * Verifies the configs up to block `number`, and returns the last one.
+   * Verifies the configs up to block `number` of `source`, unless that block is known. Returns the last one.
    * @param {number} number @param {Node} source @param {Configs} proven
    * @returns {Promise<ChannelConfig>}
    */
@@ -239,6 +304,8 @@ class Trust {
     if (target.number !== number || !target.isConfig()) {
       throw new UntrustedError(`block ${number} is referenced as a config block but is not one`);
     }
+    const known = knownConfig(target, proven);
+    if (known) return known;
     if (number > 0) {
       // Keeps a faulty member from inventing one config after another.
       await this.#confirm(target, source).catch((error) => {
@@ -250,9 +317,9 @@ class Trust {
       await this.#accept(target, undefined, source, proven);
     } else if (!(await this.#isSaved(target, source, proven))) {
       await this.#inTurn(async () => {
-        if (proven.has(number)) return;
-        await this.#accept(target, await this.#configBefore(number, source, proven), source, proven);
-        this.#save(target, proven);
+        if (knownConfig(target, proven)) return;
+        const next = await this.#accept(target, await this.#configBefore(number, source, proven), source, proven);
+        this.#save(target, next, proven);
       });
     }
     return /** @type {ChannelConfig} */ (proven.get(number));
@@ -286,17 +353,15 @@ class Trust {
     const fetch = this.#header.bind(undefined, source);
     for await (const block of new History(config.number + 1, number - 1, fetch, () => this.#searched())) {
       checkContent(block);
-      const [next, isDue] = [new ChannelConfig(block), (count += 1) % CONFIRMED_EVERY === 0];
-      const { size } = next.consenters;
+      const [{ size }, isDue] = [bftConsenters(block), (count += 1) % CONFIRMED_EVERY === 0];
       // The number of consenters decides how many nodes must confirm the next blocks. A link needs no request.
-      if (isDue || size !== config.consenters.size || (size && this.#isLinked(block))) {
-        await this.#accept(block, config, source, proven);
-      } else {
-        checkSignatures(block, config);
-      }
-      if (isDue) this.#save(block, proven);
+      const isKept = isDue || size !== config.consenters.size || (size && this.#isLinked(block));
+      if (isKept) await this.#prove(block, config, source);
+      else checkSignatures(block, config);
+      config = await this.#nextConfig(block, config, source);
+      if (isKept) this.#keep(block, config, proven);
+      if (isDue) this.#save(block, config, proven);
       if (block.number > this.#furthest) [this.#furthest, this.progressAt] = [block.number, performance.now()];
-      config = next;
     }
     return config;
   }
@@ -338,18 +403,22 @@ class Trust {
       if (error instanceof UnavailableError) return false;
       throw error;
     }
-    this.#keep(saved, proven);
+    this.#keep(saved, new ChannelConfig(saved), proven);
     return block.isConfig();
   }
 
-  /** @param {Block} config @param {Configs} proven */
-  #save(config, proven) {
+  /**
+   * The file cannot record unverified groups.
+   * @param {Block} block @param {ChannelConfig | undefined} config @param {Configs} proven
+   */
+  #save(block, config, proven) {
+    if (!this.#file || !block.number || !config?.isFullyVerified) return;
     const [saved, claimed] = [this.#saved?.number ?? 0, this.#newestClaim()];
-    const isOutdated = saved < config.number || (saved > claimed && claimed > 0);
-    if (!this.#file || !isOutdated || !config.number || !this.#hasCurrentType(config, proven)) return;
-    this.#saved = config;
+    const isOutdated = saved < block.number || (saved > claimed && claimed > 0);
+    if (!isOutdated || !this.#hasCurrentType(block, proven)) return;
+    this.#saved = block;
     try {
-      this.#file.write(config, [], true);
+      this.#file.write(block, [], true);
     } catch {
       // A failure only causes more work for the next client.
     }
@@ -427,6 +496,12 @@ class Trust {
   }
 }
 
+/** @param {Block} block @param {Configs} proven */
+function knownConfig(block, proven) {
+  const config = proven.get(block.number);
+  return config?.hash.equals(block.hash()) ? config : undefined;
+}
+
 /** @param {Block} block @param {ChannelConfig} current @param {ChannelConfig | undefined} proven */
 function checkCurrent(block, current, proven) {
   const expected = block.isConfig() ? block.number : current.number;
@@ -451,7 +526,7 @@ function checkContent(block) {
 function checkSignatures(block, config) {
   const isBft = config.consenters.size > 0;
   if (!config.hasSigned(block)) {
-    const missing = isBft ? 'the signatures of a quorum' : 'a valid signature of an orderer organisation';
+    const missing = isBft ? 'the signatures of a quorum' : 'signatures that satisfy BlockValidation';
     throw new UntrustedError(`block ${block.number} lacks ${missing}`);
   }
   if (isBft && block.channel() !== config.channel) {

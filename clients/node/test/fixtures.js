@@ -7,7 +7,7 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { Client, RefusedError, UnavailableError } = require('../lib/index.js');
 const { Block, HeaderType, Message, encode, sha256 } = require('../lib/messages.js');
-const { ChannelConfig } = require('../lib/config.js');
+const { Certificate } = require('../lib/certificate.js');
 const { readConnectionFile } = require('../lib/connection-file.js');
 const { Deadline } = require('../lib/deadline.js');
 const { Orderer } = require('../lib/orderer.js');
@@ -39,16 +39,20 @@ function configBlock(data, channelHeader = encode({ 1: 1 }), padding = Buffer.al
 
 const ORDERERS = join(__dirname, '../../../tests/vectors/ecdsa/crypto/ordererOrganizations/ord.vec.test');
 
-function signed(block, msp) {
-  const { creator, key } = readIdentity('OrdererMSP', join(ORDERERS, msp));
-  const [value, header] = [encode({ 1: encode({ 1: block.lastConfig }) }), encode({ 1: creator })];
-  const [config, message] = [new ChannelConfig(raft[0]), Buffer.concat([value, header, block.headerBytes()])];
+function signature({ creator, key }, message) {
+  const certificate = new Certificate(new Message(creator).bytes(2));
   // Only signatures with a low S are valid.
   for (;;) {
-    const signature = sign('sha256', message, key);
-    if (!config.organisations.member(creator).hasSigned(message, signature)) continue;
-    return altered(block, { metadata: new Message(encode({ 1: value, 2: encode({ 1: header, 2: signature }) })) });
+    const candidate = sign('sha256', message, key);
+    if (certificate.hasSigned(message, candidate, 'sha256')) return candidate;
   }
+}
+
+function signed(block, msp) {
+  const identity = readIdentity('OrdererMSP', join(ORDERERS, msp));
+  const [value, header] = [encode({ 1: encode({ 1: block.lastConfig }) }), encode({ 1: identity.creator })];
+  const entry = encode({ 1: header, 2: signature(identity, Buffer.concat([value, header, block.headerBytes()])) });
+  return altered(block, { metadata: new Message(encode({ 1: value, 2: entry })) });
 }
 
 const msp = join(
@@ -126,6 +130,7 @@ function serving(chains, alone) {
 
 module.exports = {
   NODE,
+  ORDERERS,
   extended,
   serving,
   bft,
@@ -133,6 +138,7 @@ module.exports = {
   trust,
   altered,
   configBlock,
+  signature,
   signed,
   msp,
   FORBIDDEN,

@@ -5,11 +5,12 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Cursor, PositionLostError } = require('../lib/index.js');
 const { NODE, altered, extended, raft, serving } = require('./fixtures.js');
+const { BATCH_SIZE, NODES_ONLY, updated } = require('./updates.js');
 
 const ADMIN = 'users/Admin@ord.vec.test/msp';
-const [DATA, OPEN] = [raft[1].entries[0], raft[0].entries[0]];
+const [DATA] = raft[1].entries;
 /** A config under which ADMIN can no longer sign blocks. */
-const CLOSED = Buffer.from(OPEN.toString('latin1').replaceAll('BlockValidation', 'BlockValidatioN'), 'latin1');
+const CLOSED = updated(raft[0], NODES_ONLY);
 
 async function positions(client, start = 0) {
   const found = [];
@@ -71,7 +72,8 @@ test('a block that names an older config is rejected', async () => {
 });
 
 test('a config block is verified under the config of the stream', () => {
-  const client = serving([extended(UPDATED, [OPEN], 4, ADMIN)], altered(UPDATED[3], { lastConfig: 0 }));
+  const entry = updated(UPDATED[2], BATCH_SIZE);
+  const client = serving([extended(UPDATED, [entry], 4, ADMIN)], altered(UPDATED[3], { lastConfig: 0 }));
   return assert.rejects(positions(client), /UntrustedError: block 4 /);
 });
 

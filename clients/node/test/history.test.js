@@ -2,7 +2,7 @@
 // Long config histories.
 
 const assert = require('node:assert/strict');
-const { mkdtempSync, renameSync, rmSync } = require('node:fs');
+const { copyFileSync, mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
@@ -10,15 +10,21 @@ const { RefusedError } = require('../lib/index.js');
 const { ChannelConfig } = require('../lib/config.js');
 const { ConfigFile } = require('../lib/config-file.js');
 const { History } = require('../lib/history.js');
+const { sha256 } = require('../lib/messages.js');
 const { Trust } = require('../lib/trust.js');
 const { raft, trust, altered, signed } = require('./fixtures.js');
+const { BATCH_SIZE, CLOSE, NODES_ONLY, updated } = require('./updates.js');
 
 /** A Raft chain in which every odd block is a config block. */
 function longHistory(height, salt = '') {
-  return Array.from({ length: height }, (_, number) => {
-    const changes = { number, lastConfig: number - 1 + (number % 2), previousHash: Buffer.from(salt) };
-    return number ? signed(altered(raft[1 - (number % 2)], changes), 'orderers/o1.ord.vec.test/msp') : raft[0];
-  });
+  const blocks = [raft[0]];
+  for (let number = 1; number < height; number += 1) {
+    const entries = number % 2 ? [updated(blocks[blocks.at(-1).lastConfig], BATCH_SIZE)] : raft[1].entries;
+    const header = { number, previousHash: Buffer.from(salt), dataHash: sha256(...entries) };
+    const block = altered(raft[1], { ...header, entries, lastConfig: number - 1 + (number % 2) });
+    blocks.push(signed(block, 'orderers/o1.ord.vec.test/msp'));
+  }
+  return blocks;
 }
 
 test('a long history needs few round trips', async () => {
@@ -49,14 +55,14 @@ test('a long history needs few round trips', async () => {
 test('the next client continues from the saved config of its chain', async (context) => {
   const folder = mkdtempSync(join(tmpdir(), 'history-'));
   context.after(() => rmSync(folder, { recursive: true }));
-  const files = ['signed', 'latest'].map((name) => new ConfigFile(raft[0], join(folder, 'genesis.block'), [], name));
+  const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), [], 'signed');
   const requests = async (blocks) => {
     let count = 0;
     const fetch = async (_, number) => {
       count += 1;
       return blocks[number];
     };
-    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, files), blocks.at(-1)];
+    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, file), blocks.at(-1)];
     await believing.observe(0, newest);
     await believing.check(newest, 0);
     await assert.rejects(believing.check(altered(newest, { previousHash: Buffer.from('forged') }), 0), /lacks/);
@@ -65,7 +71,10 @@ test('the next client continues from the saved config of its chain', async (cont
   const blocks = longHistory(105);
   assert.ok((await requests(blocks.slice(0, 101))) > 40);
   assert.ok((await requests(blocks)) < 10);
-  renameSync(join(folder, 'genesis.block.signed'), join(folder, 'genesis.block.latest'));
+  // The saved config may contain unverified changes, so it is no checkpoint under either name.
+  new ConfigFile(raft[0], join(folder, 'genesis.block'), []).write(blocks.at(-2), [], true);
+  copyFileSync(join(folder, 'genesis.block.latest'), join(folder, 'genesis.block.signed'));
+  assert.ok((await requests(blocks)) > 40);
   assert.ok((await requests(blocks)) < 10);
   for (const other of [blocks.slice(0, 91), longHistory(105, 'recovered')]) {
     assert.ok((await requests(other)) > 40);
@@ -79,10 +88,15 @@ test('an invalid config in a long history is rejected', () => {
   return assert.rejects(trust(blocks, blocks, raft[0]).check(blocks.at(-1), 0), /block 9 lacks/);
 });
 
-test('the policy decides whether others than nodes sign blocks', () => {
-  const block = signed(raft[1], 'users/Admin@ord.vec.test/msp');
-  assert.ok(new ChannelConfig(raft[0]).hasSigned(block));
-  const entry = raft[0].entries[0].toString('latin1').replaceAll('BlockValidation', 'BlockValidatioN');
-  const closed = new ChannelConfig(altered(raft[0], { entries: [Buffer.from(entry, 'latin1')] }));
-  assert.deepEqual([closed.hasSigned(block), closed.hasSigned(raft[1])], [false, true]);
+test('the policy decides who signs blocks', () => {
+  const byAdmin = signed(raft[1], 'users/Admin@ord.vec.test/msp');
+  for (const [change, ...expected] of [
+    [BATCH_SIZE, true, true],
+    [NODES_ONLY, true, false],
+    [CLOSE, false, false],
+  ]) {
+    const config = new ChannelConfig(altered(raft[0], { entries: [updated(raft[0], change)] }));
+    const verdicts = [raft[1], byAdmin, raft[1], byAdmin].map((block) => config.hasSigned(block));
+    assert.deepEqual(verdicts, [...expected, ...expected]);
+  }
 });

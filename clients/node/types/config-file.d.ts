@@ -6,6 +6,15 @@ export type SavedConfig = {
     endpoints: string[];
 };
 /**
+ * A config block, with its endpoints and those saved before it. They distinguish a removed node from a proxy.
+ * @typedef {{ block: Block, endpoints: string[] }} SavedConfig
+ */
+/** The format's name and version, by the file's extension. */
+declare const FORMATS: {
+    latest: string;
+    signed: string;
+};
+/**
  * BFT configs are newer than all others: one member can sign Raft configs up to any sequence, to hide a migration.
  * @param {Block} config @param {Block} other
  */
@@ -14,8 +23,11 @@ declare function isOlder(config: Block, other: Block): boolean;
 declare class ConfigFile {
     #private;
     genesis: Block;
-    /** @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file. */
-    constructor(genesis: Block, genesisPath: string, listed: string[], extension?: string);
+    /**
+     * @param {Block} genesis @param {string} genesisPath @param {string[]} listed The addresses in the file.
+     * @param {keyof typeof FORMATS} extension
+     */
+    constructor(genesis: Block, genesisPath: string, listed: string[], extension?: keyof typeof FORMATS);
     /**
      * Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version.
      * @returns {SavedConfig}

@@ -1,8 +1,9 @@
 export { BareIdentity };
 export { ChannelConfig };
 export { faultyMax };
-import { Message, bftEntries, channelGroup, encode } from './messages.js';
+import { Message, bftEntries, channelGroup, configSequence, encode, lastUpdate } from './messages.js';
 import { GROUPS, Identity, Msp, Organisations, child, messages, unlessMalformed } from './msp.js';
+import { Signers, Update } from './policy.js';
 export type Block = import('./messages.js').Block;
 /**
  * How many members of a BFT channel may be faulty.
@@ -23,6 +24,7 @@ declare class ChannelConfig {
     hash: NonSharedBuffer;
     channel: string;
     root: Message;
+    /** After `verifyUpdate`, only the verified organisations. */
     organisations: Organisations;
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     consenters: Map<number, Message>;
@@ -30,13 +32,22 @@ declare class ChannelConfig {
     /** @param {Block} block */
     constructor(block: Block);
     /**
+     * Throws a RangeError unless this config results from an update that `previous` may have authorised.
+     * @param {ChannelConfig} previous
+     */
+    verifyUpdate(previous: ChannelConfig, { isLenient }?: {
+        isLenient?: boolean | undefined;
+    }): Update;
+    /** Whether no unverified change affects this config. */
+    get isFullyVerified(): boolean;
+    /**
      * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
      * @param {number} id
      * @returns {Identity | undefined}
      */
     consenter(id: number): Identity | undefined;
     /**
-     * Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer.
+     * Whether the block has the signatures of a BFT quorum, or on other channels satisfies `BlockValidation`.
      * @param {Block} block
      */
     hasSigned(block: Block): boolean;

@@ -9,6 +9,7 @@ export { channelAddresses };
 export { channelGroup };
 export { configSequence };
 export { encode };
+export { lastUpdate };
 export { ordererOrgs };
 export { raftEntries };
 export { sha256 };
@@ -157,6 +158,11 @@ declare function channelGroup(configBlock: Block): Message;
  * @param {Block} configBlock
  */
 declare function configSequence(configBlock: Block): number;
+/**
+ * The `common.ConfigUpdateEnvelope` from which the config results.
+ * @param {Block} configBlock
+ */
+declare function lastUpdate(configBlock: Block): Message;
 /**
  * Returns the batch timeout of a config block, in milliseconds.
  * @param {Block} configBlock

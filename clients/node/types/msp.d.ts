@@ -96,11 +96,13 @@ declare class Organisations {
     #private;
     unverified: Set<Message>;
     barred: Set<string>;
+    capabilities: string[];
     /**
      * The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
      * @param {Message} root The channel group. @param {Set<Message>} unverified @param {Set<string>} barred
+     * @param {string[]} capabilities Replace those of the config.
      */
-    constructor(root: Message, unverified?: Set<Message>, barred?: Set<string>);
+    constructor(root: Message, unverified?: Set<Message>, barred?: Set<string>, capabilities?: string[]);
     /**
      * Reads an X.509 identity of the channel, which may be invalid.
      * @param {Buffer} serialized

@@ -63,7 +63,9 @@ declare class Orderer {
      */
     block(request: Buffer, timeMax: number): Promise<Block>;
     /**
-     * Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another.
+     * Returns a header, or a whole config block. An optional request does not wait for a missing block.
+     *
+     * gRPC limits sizes by connection, so optional requests use another.
      * @param {import('./signer.js').Signer} signer @param {number} number @param {boolean} isOptional
      * @returns {Promise<Block>}
      */
@@ -84,4 +86,4 @@ declare class Orderer {
  * @param {number | undefined} last
  * @param {boolean} isBestEffort
  */
-declare function seek(signer: import('./signer.js').Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean, wantsHeaders?: boolean): Buffer<ArrayBuffer>;
+declare function seek(signer: import('./signer.js').Signer, first: number | undefined, last: number | undefined, isBestEffort: boolean, wantsHeaders?: boolean, waits?: boolean): Buffer<ArrayBuffer>;

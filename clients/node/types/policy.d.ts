@@ -1,6 +1,7 @@
 export { Signers };
 export { Update };
 import { Message } from './messages.js';
+import { ADMIN, EMPTY, GROUPS, Organisations, POLICIES, VALUES, child, children, isOrganisation, messages, mspIdOf, organisationGroups, unlessMalformed } from './msp.js';
 export type Signer = import('./msp.js').Identity | string;
 /** Evaluates policies for distinct signers. */
 declare class Signers {
@@ -31,6 +32,7 @@ export type Element = {
  * An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
  * authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
  * needs one verified administrator, or verified signers that satisfy its policy, which may itself be unverified.
+ * The capabilities must not change in that way. `isLenient` lifts both conditions, so that no valid update fails.
  */
 declare class Update {
     #private;
@@ -38,13 +40,20 @@ declare class Update {
     barred: Set<string>;
     /** Whether `produces` has found a new version. */
     changesConfig: boolean;
+    /** Whether `produces` has accepted a change that it cannot verify. */
+    hasUnverifiedChange: boolean;
     /** @type {Set<Message>} The unverified groups that `produces` has found in the new config. */
     unverified: Set<Message>;
-    /** @param {Message} envelope @param {Message} root @param {import('./msp.js').Organisations} organisations */
-    constructor(envelope: Message, root: Message, organisations: import('./msp.js').Organisations);
+    /** @param {Message} envelope @param {Message} root @param {Organisations} organisations */
+    constructor(envelope: Message, root: Message, organisations: Organisations, isLenient?: boolean);
     /**
      * Whether the update is authorised for the channel, and results in `newRoot`.
      * @param {string} channel @param {Message} newRoot
      */
     produces(channel: string, newRoot: Message): boolean;
+    /**
+     * The verified organisations of the config that `produces` accepted, under the last verified capabilities.
+     * @param {Message} newRoot
+     */
+    organisationsIn(newRoot: Message): Organisations;
 }

@@ -15,10 +15,10 @@ declare class Trust<Node> {
      * @param {Block | undefined} genesis
      * @param {(node: Node, number: number) => Promise<Block>} fetch Resolves to the block with a number from a node.
      * @param {(node: Node, number: number, isOptional: boolean) => Promise<Block>} header Replaces it in a `History`.
-     * @param {import('./config-file.js').ConfigFile[]} files The verification continues from the first that has a
-     *   config, and saves its work in the first.
+     * @param {import('./config-file.js').ConfigFile} [file] The verification continues from its config, and saves its
+     *   work there.
      */
-    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>, header?: (node: Node, number: number, isOptional: boolean) => Promise<Block>, files?: import('./config-file.js').ConfigFile[]);
+    constructor(nodes: Node[], genesis: Block | undefined, fetch: (node: Node, number: number) => Promise<Block>, header?: (node: Node, number: number, isOptional: boolean) => Promise<Block>, file?: import('./config-file.js').ConfigFile);
     /** Whether the genesis block or any node has shown a BFT config. Once true, it stays true. */
     get isBft(): boolean;
     /** How many nodes must agree: f + 1, or all listed nodes if there are fewer. One under Raft. */

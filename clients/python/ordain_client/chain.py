@@ -38,8 +38,8 @@ class Chain:
         self.discovery = Discovery(file, self._newer_config)
         self.orderers = self.discovery.orderers
         genesis, path = file.genesis, file.genesis_path
-        files = [ConfigFile(genesis, path, [], name) for name in ("signed", "latest")] if genesis and path else []
-        self.trust = Trust(self.orderers, genesis, self._fetch, self.header, files)
+        checkpoint = ConfigFile(genesis, path, [], "signed") if genesis and path else None
+        self.trust = Trust(self.orderers, genesis, self._fetch, self.header, checkpoint)
         self.block = lru_cache(RECENT_MAX)(self._block)
         self._avoided_until: dict[Orderer, float] = {}
         self._undelivered: dict[Orderer, int] = {}

@@ -1,4 +1,4 @@
-"""The parts of a channel config that determine who may sign blocks."""
+"""The parts of a channel config that determine who may sign blocks and updates."""
 
 from __future__ import annotations
 
@@ -8,14 +8,16 @@ from functools import cached_property
 from cryptography.hazmat.primitives import hashes
 
 from .certificate import Certificate
-from .messages import Block, Message, bft_entries, channel_group, encode
+from .messages import Block, Message, bft_entries, channel_group, config_sequence, encode, last_update
 from .msp import GROUPS, Identity, Msp, Organisations, child
-from .policy import Signers
+from .policy import Signers, Update
 
 SIGNATURES_MAX_FLOOR = 64
 """A block or statement may have this many signatures, or four per consenter."""
 MADE_FOR = b"for view"
 """Prefix of a nonce that identifies the view of its signature."""
+INVALID = (LookupError, RecursionError, ValueError)
+"""The exceptions that an invalid config, block or proof causes."""
 
 
 def faulty_max(members: int) -> int:
@@ -42,10 +44,30 @@ class ChannelConfig:
         self.number, self.hash = block.number, block.hash()
         self.channel = block.channel()
         self.root = channel_group(block)
-        self.organisations = Organisations(self.root)
+        self.organisations = self._stated = Organisations(self.root)
+        """After `verify_update`, only the verified organisations."""
+        self._block = block
+        self._accepted_signers: list[Identity] = []
         self.consenters = {entry.uint32(1): entry for entry in bft_entries(block)}
         """Each `common.Consenter` by id; empty unless the channel is of type BFT."""
         self.signatures_max = max(SIGNATURES_MAX_FLOOR, 4 * len(self.consenters))
+
+    def verify_update(self, previous: ChannelConfig, *, is_lenient: bool = False) -> Update:
+        """Raises ValueError unless this config results from an update that `previous` may have authorised."""
+        is_next = self.number > previous.number and config_sequence(self._block) == config_sequence(previous._block) + 1
+        if not is_next or self.channel != previous.channel:
+            raise ValueError(f"config block {self.number} is out of order")
+        update = Update(last_update(self._block), previous.root, previous.organisations, is_lenient=is_lenient)
+        if not update.produces(self.channel, self.root):
+            raise ValueError(f"config block {self.number} lacks an authorised update")
+        if update.unverified or update.barred:
+            self.organisations = update.organisations_in(self.root)
+        return update
+
+    @property
+    def is_fully_verified(self) -> bool:
+        """Whether no unverified change affects this config."""
+        return self.organisations is self._stated
 
     def consenter(self, consenter_id: int) -> Identity | None:
         """A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP."""
@@ -60,17 +82,18 @@ class ChannelConfig:
         return listed
 
     def has_signed(self, block: Block) -> bool:
-        """Whether the block has the signatures of a BFT quorum, or on other channels the signature of one orderer."""
+        """Whether the block has the signatures of a BFT quorum, or on other channels satisfies `BlockValidation`."""
         signatures = block.metadata.all(2)
         if len(signatures) > self.signatures_max:
             return False
         if self.consenters:
             return self._has_quorum(block)
         signers = [signer for one in signatures if (signer := self._signer(block, Message(one)))]
-        # The policy is not evaluated for a node, so that no organisation can make the package reject one.
-        return any(signer.may_be_node() for signer in signers) or (
-            bool(signers) and self.may_sign_blocks(signers, may_reuse=True)
-        )
+        # An organisation can make the policy expensive, and most blocks have the signer of the previous one.
+        if not signers or (signers != self._accepted_signers and not self.may_sign_blocks(signers, may_reuse=True)):
+            return False
+        self._accepted_signers = signers
+        return True
 
     def may_sign_blocks(self, signers: list[Identity], *, may_reuse: bool = False) -> bool:
         """Whether the signers satisfy the `BlockValidation` policy."""
@@ -78,8 +101,11 @@ class ChannelConfig:
         return Signers(signers, frozenset(), may_reuse=may_reuse).satisfy(orderer, b"BlockValidation")
 
     def _signer(self, block: Block, signature: Message) -> Identity | None:
-        """Returns the member of an orderer organisation that made the signature."""
-        member = self.organisations.orderer(signature.message(1).bytes(1))
+        """Returns the member of an orderer organisation that made the signature.
+
+        Unverified organisations count, because streams must continue after updates that only the orderers can verify.
+        """
+        member = self._stated.orderer(signature.message(1).bytes(1))
         signed = block.metadata.bytes(1) + signature.bytes(1) + block.header_bytes()
         return member if member and member.has_signed(signed, signature.bytes(2)) else None
 

@@ -13,8 +13,8 @@ from .cursor import copy_owner
 from .endpoints import includes, valid_addresses
 from .messages import Block, bft_entries, config_sequence, encode
 
-FORMAT = "ordain-saved-config 1"
-"""The format's name and version."""
+FORMATS = {"latest": "ordain-saved-config 1", "signed": "ordain-signed-config 1"}
+"""The format's name and version, by the file's extension."""
 ENDPOINTS_MAX = 1024
 """Limits the growth of the file while an organisation keeps changing its endpoints."""
 ADDRESS_BYTES_MAX = 260
@@ -38,7 +38,7 @@ class ConfigFile:
 
     def __init__(self, genesis: Block, genesis_path: Path, listed: list[str], extension: str = "latest") -> None:
         self.genesis = genesis
-        self._listed = listed
+        self._listed, self._format = listed, FORMATS[extension]
         self._path = Path(f"{genesis_path}.{extension}")
 
     def read(self) -> SavedConfig:
@@ -81,4 +81,4 @@ class ConfigFile:
         return self._first_line(body) + b"\n" + body
 
     def _first_line(self, body: bytes) -> bytes:
-        return f"{FORMAT} {self.genesis.hash().hex()} {sha256(body).hexdigest()}".encode()
+        return f"{self._format} {self.genesis.hash().hex()} {sha256(body).hexdigest()}".encode()

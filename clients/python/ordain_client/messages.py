@@ -252,8 +252,17 @@ def config_sequence(config_block: Block) -> int:
     return _config(config_block).number(1)
 
 
+def last_update(config_block: Block) -> Message:
+    """The `common.ConfigUpdateEnvelope` from which the config results."""
+    return _config_envelope(config_block).embedded(2).message(1).message(2)
+
+
 def _config(config_block: Block) -> Message:
-    return Message(config_block.entries[0]).message(1).message(2).embedded(1)
+    return _config_envelope(config_block).embedded(1)
+
+
+def _config_envelope(config_block: Block) -> Message:
+    return Message(config_block.entries[0]).message(1).message(2)
 
 
 def _orderer_group(config_block: Block) -> Message:

@@ -63,6 +63,11 @@ def _certificates(pems: list[bytes]) -> Iterator[Certificate]:
             yield Certificate(pem)
 
 
+def capabilities_of(root: Message) -> Set[bytes]:
+    """The names of the capabilities of a channel group."""
+    return children(child(root, VALUES, b"Capabilities").message(2), 1).keys()
+
+
 def has_level(capabilities: Set[bytes], level: tuple[int, ...]) -> bool:
     """Whether a capability, such as `V1_4_3`, has at least this level. Each level includes the earlier ones."""
     versions = (name[1:].split(b"_") for name in capabilities if re.fullmatch(rb"V\d{1,9}(_\d{1,9})+", name))
@@ -154,14 +159,21 @@ class Organisations:
     """The organisations of the config with the channel group `root`.
 
     The `unverified` groups and the `barred` MSP IDs have no members. Nor has an ID with two different definitions.
+    `capabilities` replace those of the config.
     """
 
-    def __init__(self, root: Message, unverified: Set[Message] = frozenset(), barred: Set[bytes] = frozenset()) -> None:
+    def __init__(
+        self,
+        root: Message,
+        unverified: Set[Message] = frozenset(),
+        barred: Set[bytes] = frozenset(),
+        capabilities: Set[bytes] | None = None,
+    ) -> None:
         self.unverified, self.barred = unverified, barred
+        self.capabilities = capabilities_of(root) if capabilities is None else capabilities
         self._msps: dict[bytes, Msp] = {}
         self._orderers: set[Msp] = set()
         self._read_cached = lru_cache(IDENTITIES_MAX)(self._read)
-        capabilities = children(child(root, VALUES, b"Capabilities").message(2), 1).keys()
         orderers = set(organisation_groups(child(root, GROUPS, b"Orderer")))
         definitions: dict[bytes, bytes] = {}
         conflicts: set[bytes] = set()
@@ -170,7 +182,7 @@ class Organisations:
             if definitions.setdefault(name, value.bytes(2)) != value.bytes(2):
                 conflicts.add(name)
             if value.uint32(1) == 0:
-                msp = self._msps.setdefault(name, Msp(value.message(2), capabilities))
+                msp = self._msps.setdefault(name, Msp(value.message(2), self.capabilities))
                 if group in orderers:
                     self._orderers.add(msp)
         for name in (*barred, *conflicts):

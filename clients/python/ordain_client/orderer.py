@@ -142,12 +142,16 @@ class Orderer:
             raise UntrustedError(f"{self.address} sent no block: {error}") from error
 
     def header(self, signer: Signer, number: int, is_optional: bool) -> Block:
-        """Returns a header, or a whole config block. gRPC limits sizes by connection, so optional ones use another."""
+        """Returns a header, or a whole config block. An optional request does not wait for a missing block.
+
+        gRPC limits sizes by connection, so optional requests use another.
+        """
         orderer = self
         with CONNECTIONS:
             if is_optional and not self._is_closed:
                 orderer = self._limited = self._limited or Orderer(self.address, self._file, OPTIONAL_BYTES_MAX)
-        blocks = orderer.deliver(seek(signer, number, number, best_effort=True, headers=True), SILENCE)
+        request = seek(signer, number, number, best_effort=True, headers=True, waits=not is_optional)
+        blocks = orderer.deliver(request, SILENCE)
         # Reading the final status avoids a cancellation, which orderers log.
         return only_block(iter(list(islice(blocks, 2))))
 
@@ -254,10 +258,12 @@ class Orderer:
         return f"no response from {self.address}: {error.details()}{self.failover_error}; {advice}"
 
 
-def seek(signer: Signer, first: int | None, last: int | None, *, best_effort: bool, headers: bool = False) -> bytes:
+def seek(
+    signer: Signer, first: int | None, last: int | None, *, best_effort: bool, headers: bool = False, waits: bool = True
+) -> bytes:
     """Builds a request for blocks. None stands for the header of the newest block."""
     start, stop = (encode({1: b""} if number is None else {3: encode({1: number})}) for number in (first, last))
-    info = encode({1: start, 2: stop, 4: int(best_effort), 5: int(headers or first is None)})
+    info = encode({1: start, 2: stop, 3: int(not waits), 4: int(best_effort), 5: int(headers or first is None)})
     return signer.envelope(HeaderType.DELIVER_SEEK_INFO, info, secrets.token_bytes(24))
 
 

@@ -128,12 +128,18 @@ class Update:
     An organisation can make signers that only the orderers find valid. A change that the claimed signers could have
     authorised is therefore accepted, and makes its group unverified. Outside the organisations' groups, such a change
     needs one verified administrator, or verified signers that satisfy its policy, which may itself be unverified.
+    The capabilities must not change in that way. `is_lenient` lifts both conditions, so that no valid update fails.
     """
 
-    def __init__(self, envelope: Message, root: Message, organisations: Organisations) -> None:
+    def __init__(
+        self, envelope: Message, root: Message, organisations: Organisations, *, is_lenient: bool = False
+    ) -> None:
+        self._is_lenient = is_lenient
         self._update, self._root, self._organisations = envelope.message(1), root, organisations
         self.changes_config = False
         """Whether `produces` has found a new version."""
+        self.has_unverified_change = False
+        """Whether `produces` has accepted a change that it cannot verify."""
         self.unverified: set[Message] = set()
         """The unverified groups that `produces` has found in the new config."""
         self.barred = set(organisations.barred)
@@ -151,7 +157,7 @@ class Update:
         self._certain = Signers(list(verified.values()), organisations.unverified)
         self._possible = Signers(list(claimed), frozenset(), may_reuse=True)
         has_admin = any(signer.has_role(ADMIN) for signer in verified.values())
-        self._outside = self._possible if has_admin else Signers(list(verified.values()), frozenset())
+        self._outside = self._possible if is_lenient or has_admin else Signers(list(verified.values()), frozenset())
 
     def produces(self, channel: str, new_root: Message) -> bool:
         """Whether the update is authorised for the channel, and results in `new_root`."""
@@ -163,7 +169,12 @@ class Update:
             return False
         # The capabilities decide which identities are valid in the organisations that remain verified.
         before, after = (child(one, VALUES, b"Capabilities").bytes(2) for one in (root, new_root))
-        return before == after or new_root not in self.unverified
+        return self._is_lenient or before == after or new_root not in self.unverified
+
+    def organisations_in(self, new_root: Message) -> Organisations:
+        """The verified organisations of the config that `produces` accepted, under the last verified capabilities."""
+        kept = self._organisations.capabilities if new_root in self.unverified else None
+        return Organisations(new_root, self.unverified, self.barred, kept)
 
     def _produces(
         self, signers: Signers, kind: int, parent: Message, old: Message | None, written: Message | None, new: Message
@@ -198,6 +209,7 @@ class Update:
             if written.number(1) != old.number(1) + 1 or not signers.satisfy(base, path.removeprefix(b"/Channel/")):
                 return False
             expected, self.changes_config = written, True
+            self.has_unverified_change |= signers is not self._certain
         if not expected or _content(kind, expected) != _content(kind, new):
             return False
         for inner in _inner_kinds(kind):

@@ -9,11 +9,10 @@ from datetime import datetime
 from hashlib import sha256
 
 from .certificate import Certificate, subject, unpadded
-from .config import BareIdentity, ChannelConfig, faulty_max
+from .config import INVALID, BareIdentity, ChannelConfig, faulty_max
 from .errors import ClientError
 from .messages import Block, Message, encode
-from .msp import GROUPS, ORDERER, Identity, Organisations, child
-from .policy import Update
+from .msp import GROUPS, ORDERER, Identity, child
 from .signer import transaction_id
 from .transaction import stated_time
 
@@ -25,8 +24,6 @@ MALFORMED = "the file is corrupt, or is not a proof of format version 1 or 2"
 NO_ORDERER_ROLE = (
     "the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it"
 )
-INVALID = (LookupError, RecursionError, ValueError)
-"""The exceptions that an invalid proof causes."""
 
 # The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 SIGNATURE = {1: bytes, 2: bytes}
@@ -175,22 +172,16 @@ class VerifiedConfig:
         """The orderers that signed the block."""
         self.may_end_proof = True
         """False for a Raft or solo config whose update changes nothing."""
-        self._envelope = record.message(5).message(1).message(2)
-        self._sequence = self._envelope.embedded(1).number(1)
 
     def successor(self, record: Message) -> VerifiedConfig:
         """Verifies the config that follows this one."""
-        new, channel = VerifiedConfig(record), self.config.channel
+        new = VerifiedConfig(record)
         name = f"config block {new.block.number}"
         new.witnesses = self.block_witnesses(new.block, new.block.number, record)
-        is_next = new.block.number > self.block.number and new._sequence == self._sequence + 1
-        _require(is_next and new.config.channel == channel, f"{name} is out of order")
-        update = Update(new._envelope.embedded(2).message(1).message(2), self.config.root, self.config.organisations)
-        _require(update.produces(channel, new.config.root), f"{name} lacks an authorised update")
+        update = new.config.verify_update(self.config)
         # Otherwise one Raft organisation could invent the consenters of a BFT config.
         is_unverified = child(new.config.root, GROUPS, b"Orderer") in update.unverified
         _require(self.is_bft or not (new.is_bft and is_unverified), f"{name} is an unverified migration to BFT")
-        new.config.organisations = Organisations(new.config.root, update.unverified, update.barred)
         new.may_end_proof = update.changes_config or self.is_bft
         return new
 

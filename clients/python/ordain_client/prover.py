@@ -13,7 +13,7 @@ from functools import partial
 
 from .certificate import unpadded
 from .chain import STREAM, Chain, is_not_found
-from .config import ChannelConfig
+from .config import INVALID, ChannelConfig
 from .deadline import Deadline
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather_blocking
@@ -21,7 +21,7 @@ from .history import SEARCH_TIME_MAX, History
 from .messages import Block, HeaderType, Message, Status, encode
 from .msp import Identity
 from .orderer import SILENCE, Orderer, only_block, seek
-from .proof import HASH_BYTES, INVALID, PROOF_BYTES_MAX, Proven, VerifiedConfig, verify, write
+from .proof import HASH_BYTES, PROOF_BYTES_MAX, Proven, VerifiedConfig, verify, write
 from .transaction import Receipt
 
 NODE_ERRORS = (RefusedError, UnavailableError, UntrustedError)

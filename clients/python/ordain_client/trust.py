@@ -8,16 +8,17 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import as_completed
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Generic, TypeVar
 
-from .config import ChannelConfig, faulty_max
+from .config import INVALID, ChannelConfig, faulty_max
 from .config_file import ConfigFile
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .history import SEARCH_TIME_MAX, History
-from .messages import Block, bft_consenters
-from .threads import PerProcess, start_thread
+from .messages import Block, Status, bft_consenters
+from .threads import PerProcess, spawn, start_thread
 
 RECENT_MAX = 256
 """How many hashes of verified blocks are kept. A block that links to none of them must be confirmed."""
@@ -40,18 +41,18 @@ class Trust(Generic[Node]):
         genesis: Block | None,
         fetch: Callable[[Node, int], Block],
         header: Callable[[Node, int, bool], Block] | None = None,
-        files: Sequence[ConfigFile] = (),
+        file: ConfigFile | None = None,
     ) -> None:
         """`fetch` returns a node's block with a number, and `header` replaces it in a `History`.
 
-        The verification continues from the first of `files` that has a config, and saves its work in the first.
+        The verification continues from the config in `file`, and saves its work there.
         """
         self._nodes = nodes
         self._genesis = genesis
         self._fetch = fetch
         self._header = header or (lambda node, number, _: fetch(node, number))
-        self._file = files[0] if files else None
-        self._saved = next((block for file in files if (block := file.read().block).number), None)
+        self._file = file
+        self._saved = block if file and (block := file.read().block).number else None
         self.progress_at = -math.inf
         """When the verification of the config history last advanced. Repeating a part of it does not count."""
         self._furthest, self._search_until = 0, math.inf
@@ -123,15 +124,13 @@ class Trust(Generic[Node]):
             may_be_saved = not current and block.last_config == block.number and block.has_its_data()
             if may_be_saved and self._is_saved(block, source, proven):
                 return
-            number = current.number if current else self._signing_config(block, source, proven)
-            if number is not None and number not in proven:
-                self._catch_up(number, source, proven)
+            config = self._config_for(block, source, proven, current)
             if current:
-                _check_current(block, current, proven)
-            self._accept(block, None if number is None else proven[number], source, proven)
-            if block.is_config() and block.number >= self._newest_claim():
-                self._save(block, proven)
-        except ValueError as error:
+                _check_current(block, current, config)
+            new = self._accept(block, config, source, proven)
+            if new and block.number >= self._newest_claim():
+                self._save(block, new, proven)
+        except INVALID as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
 
     def config_of(self, block: Block) -> ChannelConfig | None:
@@ -139,19 +138,35 @@ class Trust(Generic[Node]):
         number = block.number if block.is_config() else block.last_config
         return self._proven.get(number) or self._raft_proven.get(number)
 
-    def _catch_up(self, number: int, source: Node, proven: Configs) -> None:
-        """Verifies the configs up to block `number`."""
+    def _config_for(
+        self, block: Block, source: Node, proven: Configs, current: ChannelConfig | None
+    ) -> ChannelConfig | None:
+        """The config under which `block` was signed; None for block 0."""
+        if current and proven is self._raft_proven:
+            return current
+        number = current.number if current else self._signing_config(block, source, proven)
+        if number is None:
+            return None
+        # Otherwise a restore may have replaced the known config with another block of the same number.
+        is_same_chain = current or number == 0 or self._is_linked(block)
+        return proven[number] if is_same_chain and number in proven else self._catch_up(number, source, proven)
+
+    def _catch_up(self, number: int, source: Node, proven: Configs) -> ChannelConfig:
+        """Verifies the configs up to block `number` of `source`, unless that block is known. Returns the last one."""
         target = self._fetch(source, number)
         if target.number != number or not target.is_config():
             raise UntrustedError(f"block {number} is referenced as a config block but is not one")
+        if known := _known(target, proven):
+            return known
         self._reject_if_outvoted(target, source)
         if number == 0:
             self._accept(target, None, source, proven)
         elif not self._is_saved(target, source, proven):
             with self._turn():
-                if number not in proven:
-                    self._accept(target, self._config_before(number, source, proven), source, proven)
-                    self._save(target, proven)
+                if not _known(target, proven):
+                    new = self._accept(target, self._config_before(number, source, proven), source, proven)
+                    self._save(target, new, proven)
+        return proven[number]
 
     @contextmanager
     def _turn(self) -> Iterator[None]:
@@ -171,18 +186,21 @@ class Trust(Generic[Node]):
         config = self._start(number, source, proven)
         history = History(config.number + 1, number - 1, partial(self._header, source), self._searched)
         for count, block in enumerate(history, 1):
-            new, is_due = ChannelConfig(block), count % CONFIRMED_EVERY == 0
+            consenters, is_due = len(bft_consenters(block)), count % CONFIRMED_EVERY == 0
             # The number of consenters decides how many nodes must confirm the next blocks. A link needs no request.
-            if is_due or len(new.consenters) != len(config.consenters) or (new.consenters and self._is_linked(block)):
-                self._accept(block, config, source, proven)
+            is_kept = is_due or consenters != len(config.consenters) or (consenters and self._is_linked(block))
+            if is_kept:
+                self._prove(block, config, source)
             else:
                 _check_content(block)
                 _check_signatures(block, config)
+            config = self._next_config(block, config, source)
+            if is_kept:
+                self._keep(block, config, proven)
             if is_due:
-                self._save(block, proven)
+                self._save(block, config, proven)
             if block.number > self._furthest:
                 self._furthest, self.progress_at = block.number, time.monotonic()
-            config = new
         return config
 
     def _start(self, number: int, source: Node, proven: Configs) -> ChannelConfig:
@@ -196,9 +214,7 @@ class Trust(Generic[Node]):
         # A restore or a forced recovery may have replaced a config.
         if known and self._fetch(source, known).hash() == proven[known].hash:
             return proven[known]
-        if 0 not in proven:
-            self._catch_up(0, source, proven)
-        return proven[0]
+        return proven.get(0) or self._catch_up(0, source, proven)
 
     def _searched(self) -> None:
         now = time.monotonic()
@@ -218,17 +234,19 @@ class Trust(Generic[Node]):
             self._confirm(saved, source)
         except UnavailableError:
             return False
-        self._keep(saved, proven)
+        self._keep(saved, ChannelConfig(saved), proven)
         return block.is_config()
 
-    def _save(self, config: Block, proven: Configs) -> None:
-        """A failure only causes more work for the next client."""
+    def _save(self, block: Block, config: ChannelConfig | None, proven: Configs) -> None:
+        """The file cannot record unverified groups. A failure only causes more work for the next client."""
+        if not self._file or not block.number or not config or not config.is_fully_verified:
+            return
         saved = self._saved
-        is_outdated = not saved or saved.number < config.number or saved.number > self._newest_claim() > 0
-        if self._file and is_outdated and config.number and self._has_current_type(config, proven):
-            self._saved = config
+        is_outdated = not saved or saved.number < block.number or saved.number > self._newest_claim() > 0
+        if is_outdated and self._has_current_type(block, proven):
+            self._saved = block
             with suppress(OSError):
-                self._file.write(config, [], may_roll_back=True)
+                self._file.write(block, [], may_roll_back=True)
 
     def _has_current_type(self, config: Block, proven: Configs) -> bool:
         return bool(bft_consenters(config)) == (proven is self._proven)
@@ -244,18 +262,49 @@ class Trust(Generic[Node]):
             with suppress(UnavailableError):
                 self._confirm(config, source)
 
-    def _accept(self, block: Block, config: ChannelConfig | None, source: Node, proven: Configs) -> None:
+    def _accept(
+        self, block: Block, config: ChannelConfig | None, source: Node, proven: Configs
+    ) -> ChannelConfig | None:
+        """Verifies and records a block that follows `config`. Returns the config that it contains."""
         self._prove(block, config, source)
-        self._keep(block, proven)
+        new = self._next_config(block, config, source) if block.is_config() else None
+        self._keep(block, new, proven)
+        return new
 
-    def _keep(self, block: Block, proven: Configs) -> None:
-        if block.is_config():
-            proven[block.number] = ChannelConfig(block)
+    def _next_config(self, block: Block, previous: ChannelConfig | None, source: Node) -> ChannelConfig:
+        config = ChannelConfig(block)
+        # Unlike a proof, a stream cannot start at a later trusted config, so no valid update may stop it.
+        if previous and config.verify_update(previous, is_lenient=True).has_unverified_change:
+            self._reject_if_disputed(block, source)
+        return config
+
+    def _reject_if_disputed(self, block: Block, source: Node) -> None:
+        """Only the other nodes can show whether an unverified change is invented. Those that are down abstain."""
+        nodes = list(self._nodes)
+        votes = [spawn(partial(self._disputes, node, block)) for node in nodes if node != source]
+        majority, disputes = len(nodes) // 2 + 1, 0
+        for count, vote in enumerate(as_completed(votes), 1):
+            disputes += vote.result()
+            if disputes >= majority:
+                raise UntrustedError(f"most orderers lack config block {block.number}, whose update cannot be verified")
+            if disputes + len(votes) - count < majority:
+                return
+
+    def _disputes(self, node: Node, block: Block) -> bool:
+        """Whether the node has the channel, but not this block."""
+        try:
+            return self._header(node, block.number, True).hash() != block.hash()
+        except ClientError as error:
+            return isinstance(error, RefusedError) and error.status == Status.NOT_FOUND and node in self._reported
+
+    def _keep(self, block: Block, config: ChannelConfig | None, proven: Configs) -> None:
+        if config:
+            proven[block.number] = config
         if proven is not self._proven:
             return
         with self._lock():
             self._recent_hashes.append(block.hash())
-            if block.is_config():
+            if config:
                 self._config_hashes.add(block.hash())
 
     def _signing_config(self, block: Block, source: Node, proven: Configs) -> int | None:
@@ -357,9 +406,14 @@ class Trust(Generic[Node]):
             hashes.put(found)
 
 
-def _check_current(block: Block, current: ChannelConfig, proven: Configs) -> None:
+def _known(block: Block, proven: Configs) -> ChannelConfig | None:
+    config = proven.get(block.number)
+    return config if config and config.hash == block.hash() else None
+
+
+def _check_current(block: Block, current: ChannelConfig, proven: ChannelConfig | None) -> None:
     expected = block.number if block.is_config() else current.number
-    if block.last_config != expected or proven[current.number].hash != current.hash:
+    if block.last_config != expected or not proven or proven.hash != current.hash:
         raise _outdated(block, current.number)
 
 
@@ -374,7 +428,7 @@ def _check_content(block: Block) -> None:
 
 def _check_signatures(block: Block, config: ChannelConfig) -> None:
     if not config.has_signed(block):
-        missing = "the signatures of a quorum" if config.consenters else "a valid signature of an orderer organisation"
+        missing = "the signatures of a quorum" if config.consenters else "signatures that satisfy BlockValidation"
         raise UntrustedError(f"block {block.number} lacks {missing}")
     if config.consenters and block.channel() != config.channel:
         raise UntrustedError(f"block {block.number} belongs to another channel")

@@ -13,10 +13,10 @@ from ordain_client.messages import Block, Message
 from ordain_client.orderer import Orderer
 
 from .fixtures import ORDERERS, RAFT, client_with, signed
+from .updates import BATCH_SIZE, NODES_ONLY, updated
 
 NODE, ADMIN = "orderers/o1.ord.vec.test/msp", "users/Admin@ord.vec.test/msp"
-DATA, OPEN = RAFT[1].entries[:1], RAFT[0].entries
-CLOSED = [OPEN[0].replace(b"BlockValidation", b"BlockValidatioN")]
+DATA, CLOSED = RAFT[1].entries[:1], updated(RAFT[0], NODES_ONLY)
 """A config under which ADMIN can no longer sign blocks."""
 MISSING = replace(RAFT[1])
 """A block that its node refuses to deliver."""
@@ -38,7 +38,7 @@ def serving(*chains: list[Block], alone: Block | None = None) -> Iterator[Client
         if not blocks:
             raise UnavailableError("down")
         first, last = (len(blocks) - 1 if at.all(1) else at.message(3).number(1) for at in map(seek.message, (1, 2)))
-        if any(block is MISSING for block in blocks[first : last + 1]):
+        if first >= len(blocks) or any(block is MISSING for block in blocks[first : last + 1]):
             raise RefusedError("not found", status=404)
         return iter([alone] if alone and first == last == alone.number else blocks[first : last + 1])
 
@@ -103,7 +103,8 @@ class CurrentConfigTest(unittest.TestCase):
                     self.assertRaisesRegex(UntrustedError, "block 4 ", positions, client, start)
 
     def test_config_block_is_verified_under_the_config_of_the_stream(self) -> None:
-        with serving(extended(self.BLOCKS, OPEN, 4, ADMIN), alone=replace(self.BLOCKS[3], last_config=0)) as client:
+        entries = updated(self.BLOCKS[2], BATCH_SIZE)
+        with serving(extended(self.BLOCKS, entries, 4, ADMIN), alone=replace(self.BLOCKS[3], last_config=0)) as client:
             self.assertRaisesRegex(UntrustedError, "block 4 ", positions, client)
 
     def test_first_block_cannot_hide_that_it_is_a_config(self) -> None:

@@ -2,6 +2,7 @@
 
 import unittest
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,13 +17,16 @@ from ordain_client.messages import Block
 from ordain_client.trust import Trust
 
 from .fixtures import ORDERERS, RAFT, signed, trust
+from .updates import BATCH_SIZE, CLOSE, NODES_ONLY, updated
 
 
 def long_history(height: int, salt: bytes = b"") -> list[Block]:
     """A Raft chain in which every odd block is a config block."""
     blocks = [RAFT[0]]
     for number in range(1, height):
-        block = replace(RAFT[1 - number % 2], number=number, last_config=number - 1 + number % 2, previous_hash=salt)
+        entries = updated(blocks[blocks[-1].last_config], BATCH_SIZE) if number % 2 else RAFT[1].entries
+        data_hash = sha256(b"".join(entries)).digest()
+        block = Block(number, salt, data_hash, entries, number - 1 + number % 2, RAFT[1].metadata)
         blocks.append(signed(block, ORDERERS / "orderers/o1.ord.vec.test/msp"))
     return blocks
 
@@ -56,18 +60,21 @@ class HistoryTest(unittest.TestCase):
                 fetched.append(number)
                 return blocks[number]
 
-            believing = Trust(range(1), RAFT[0], fetch, files=files)
+            believing = Trust(range(1), RAFT[0], fetch, file=file)
             believing.learn({0: blocks[-1]}, 1)
             believing.check(blocks[-1], 0)
             self.assertRaises(UntrustedError, believing.check, replace(blocks[-1], previous_hash=b"forged"), 0)
             return len(fetched)
 
         with TemporaryDirectory() as folder:
-            files = [ConfigFile(RAFT[0], Path(folder, "genesis.block"), [], name) for name in ("signed", "latest")]
+            file = ConfigFile(RAFT[0], Path(folder, "genesis.block"), [], "signed")
             blocks = long_history(105)
             self.assertGreater(requests(blocks[:101]), 40)
             self.assertLess(requests(blocks), 10)
-            Path(folder, "genesis.block.signed").rename(Path(folder, "genesis.block.latest"))
+            # The saved config may contain unverified changes, so it is no checkpoint under either name.
+            ConfigFile(RAFT[0], Path(folder, "genesis.block"), []).write(blocks[-2], [], may_roll_back=True)
+            Path(folder, "genesis.block.signed").write_bytes(Path(folder, "genesis.block.latest").read_bytes())
+            self.assertGreater(requests(blocks), 40)
             self.assertLess(requests(blocks), 10)
             for other in (blocks[:91], long_history(105, b"recovered")):
                 self.assertGreater(requests(other), 40)
@@ -78,9 +85,8 @@ class HistoryTest(unittest.TestCase):
         blocks[9] = replace(blocks[9], previous_hash=b"forged")
         self.assertRaisesRegex(UntrustedError, "block 9 lacks", trust(blocks, blocks, RAFT[0]).check, blocks[-1], 0)
 
-    def test_policy_decides_whether_others_than_nodes_sign_blocks(self) -> None:
-        block = signed(RAFT[1], ORDERERS / "users/Admin@ord.vec.test/msp")
-        self.assertTrue(ChannelConfig(RAFT[0]).has_signed(block))
-        entry = RAFT[0].entries[0].replace(b"BlockValidation", b"BlockValidatioN")
-        closed = ChannelConfig(replace(RAFT[0], entries=[entry]))
-        self.assertEqual((closed.has_signed(block), closed.has_signed(RAFT[1])), (False, True))
+    def test_policy_decides_who_signs_blocks(self) -> None:
+        by_admin = signed(RAFT[1], ORDERERS / "users/Admin@ord.vec.test/msp")
+        for change, expected in ((BATCH_SIZE, [True, True]), (NODES_ONLY, [True, False]), (CLOSE, [False, False])):
+            config = ChannelConfig(replace(RAFT[0], entries=updated(RAFT[0], change)))
+            self.assertEqual([config.has_signed(block) for block in (RAFT[1], by_admin) * 2], expected * 2)
