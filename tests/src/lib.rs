@@ -37,3 +37,7 @@
 pub mod fixture;
 pub mod history;
 pub mod oracle;
+
+// Only the suites use this crate, but a dev-dependency cannot be optional.
+#[cfg(feature = "agent")]
+use ordain_agent as _;
