@@ -157,7 +157,11 @@ pub(crate) async fn outage_among_other_orderers_discloses_no_block() {
         &prove(&cluster, 1, &cluster.all(), &[&id]),
         "needs the signatures of 1",
     );
-    assert_has(&prove(&cluster, 0, &[0, 1, 2], &[&id]), "whole block");
+    assert_has(&prove(&cluster, 1, &[0, 1, 2], &[&id]), "--whole-block");
+    assert_has(
+        &prove(&cluster, 0, &[0, 1, 2], &[&id, "--whole-block"]),
+        "whole block",
+    );
 }
 
 pub(crate) async fn proofs_of_other_orderers_contain_the_whole_block() {
@@ -169,10 +173,13 @@ pub(crate) async fn proofs_of_other_orderers_contain_the_whole_block() {
         let cluster = start_as(spec, others).await;
         let early = commit(&cluster, "early").await;
         cluster.set_batch_count(3, 2).await;
-        assert_eq!(proven(&cluster, &[&early])["discloses_block"], is_whole);
+        assert_eq!(
+            proven(&cluster, &[&early, "--whole-block"])["discloses_block"],
+            is_whole
+        );
         let late = commit(&cluster, "late").await;
         for (id, data) in [(early, "early"), (late, "late")] {
-            let proven = proven(&cluster, &[&id]);
+            let proven = proven(&cluster, &[&id, "--whole-block"]);
             assert_eq!(proven["payload"], data);
             assert_eq!(proven["discloses_block"], is_whole);
         }

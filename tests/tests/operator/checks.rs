@@ -216,9 +216,12 @@ impl Network {
             let choices: Vec<_> = (0..self.channels[channel].positions.len()).collect();
             let chosen = self.any_of(&choices);
             let (block, index) = self.channels[channel].positions[chosen];
+            let flag = self.fabric.as_ref().map_or("", |_| " --whole-block");
             self.run(
                 0,
-                &format!("ordain proof --channel {name} --block {block} --index {index} --output {proof}"),
+                &format!(
+                    "ordain proof --channel {name} --block {block} --index {index} --output {proof}{flag}"
+                ),
             );
             self.run(0, &verify);
         }

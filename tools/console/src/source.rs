@@ -194,19 +194,24 @@ impl Source {
             )
         })?;
         let _permit = self.fetches.acquire().await;
-        client.proof(number, index).await.map_err(|error| {
-            let message = format!("cannot create the proof: {error}");
-            match error {
-                sdk::Error::Refused { .. } => {
-                    Refusal::invalid(message, "check the position and the console's identity")
+        // The page asks before it saves such a proof.
+        client
+            .allow_whole_block_proofs()
+            .proof(number, index)
+            .await
+            .map_err(|error| {
+                let message = format!("cannot create the proof: {error}");
+                match error {
+                    sdk::Error::Refused { .. } => {
+                        Refusal::invalid(message, "check the position and the console's identity")
+                    }
+                    _ => Refusal::new(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        message,
+                        "check the orderers with `ordain doctor`",
+                    ),
                 }
-                _ => Refusal::new(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    message,
-                    "check the orderers with `ordain doctor`",
-                ),
-            }
-        })
+            })
     }
 
     /// Returns the header and metadata of a block. The data is included only for config blocks.

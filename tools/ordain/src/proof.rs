@@ -14,7 +14,7 @@ use super::{Failure, find, output, verify};
 /// Write a proof of a transaction that anyone can verify offline.
 ///
 /// The proof discloses the transaction and the channel's configs. If the orderers do not sign statements (Fabric),
-/// it also discloses the other transactions of the block, and the command warns.
+/// it also discloses the other transactions of the block, and the command needs --whole-block.
 ///
 /// The transaction is looked up as in `ordain find`. If its signer used the id several times, the first transaction is
 /// proven; select another one with --block and --index. With a receipt, these flags also avoid the search.
@@ -39,6 +39,9 @@ pub(super) struct Args {
     /// block, and the proof omits all earlier configs.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     from_config: u64,
+    /// Accept a proof that discloses the other transactions of the block. Fabric's orderers can provide no other.
+    #[arg(long)]
+    whole_block: bool,
     /// Output file [default: CHANNEL-BLOCK-INDEX.proof].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -57,7 +60,10 @@ impl Args {
             (None, Some(id)) => locate(&file, self.cache, id).await?,
             (None, None) => return Err(Failure::usage("TXID is missing")),
         };
-        let client = lenient_client(&file)?;
+        let mut client = lenient_client(&file)?;
+        if self.whole_block {
+            client = client.allow_whole_block_proofs();
+        }
         let proof = Wait::default()
             .until(
                 "the proof",
@@ -113,6 +119,7 @@ fn explain(error: sdk::Error) -> Failure {
         sdk::Error::Refused { status, .. } if status == "REQUEST_ENTITY_TOO_LARGE" => {
             "pass --from-config with the number of a recent config block that the verifier trusts"
         }
+        sdk::Error::WholeBlock { .. } => "pass --whole-block to accept that",
         _ => return error.into(),
     };
     Failure::from(error).hint(hint)

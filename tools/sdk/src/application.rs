@@ -32,6 +32,7 @@ use crate::{ConnectionFile, Error, Options, Orderer, Receipt, SharedHistory, Sta
 pub struct Client {
     signer: EnvelopeSigner,
     stale_reads: StaleReads,
+    allows_whole_block_proofs: bool,
     submissions: Arc<Mutex<Arc<Submissions>>>,
 }
 
@@ -72,6 +73,7 @@ impl Client {
             signer: channel.signer.clone(),
             submissions: Arc::new(Mutex::new(Arc::new(Submissions::new(channel)))),
             stale_reads: StaleReads::Allowed,
+            allows_whole_block_proofs: false,
         })
     }
 
@@ -154,6 +156,14 @@ impl Client {
     #[must_use]
     pub fn without_stale_reads(mut self) -> Self {
         self.stale_reads = StaleReads::Never;
+        self
+    }
+
+    /// Accepts [proofs](Self::proof) that disclose the other transactions of their block. Fabric's orderers can provide
+    /// no others.
+    #[must_use]
+    pub fn allow_whole_block_proofs(mut self) -> Self {
+        self.allows_whole_block_proofs = true;
         self
     }
 
@@ -322,8 +332,8 @@ impl Client {
         Blocks::open(self.channel().await, first, self.stale_reads).await
     }
 
-    /// Fetches a proof of the transaction at a position, which anyone can [verify](crate::proof::verify) offline. Check
-    /// [`discloses_block`](crate::proof::Proven::discloses_block) before you share it.
+    /// Fetches a proof of the transaction at a position, which anyone can [verify](crate::proof::verify) offline. Fails with
+    /// [`Error::WholeBlock`] if it would disclose other transactions.
     ///
     /// Tries each orderer once. On a BFT channel, more than f members must respond.
     pub async fn proof(&self, block: u64, index: usize) -> Result<crate::proof::Proof, Error> {
@@ -342,7 +352,11 @@ impl Client {
             0 => None,
             _ => Some(Box::pin(crate::proof::config_block(self, config)).await?),
         };
-        Ok(Box::pin(self.channel().await.proof(start.as_ref(), block, index)).await?)
+        let proof = Box::pin(self.channel().await.proof(start.as_ref(), block, index)).await?;
+        if proof.proven.discloses_block && !self.allows_whole_block_proofs {
+            return Err(Error::WholeBlock { block });
+        }
+        Ok(proof)
     }
 
     /// Like [`blocks`](Self::blocks) on a BFT channel, where no single orderer can forge the result; returns `None` for

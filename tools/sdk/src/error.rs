@@ -78,6 +78,16 @@ pub enum Error {
         /// The difference, with the block number.
         reason: String,
     },
+    /// A proof would contain all transactions of its block, which only
+    /// [`allow_whole_block_proofs`](crate::Client::allow_whole_block_proofs) permits.
+    #[error(
+        "too few orderers can sign statements, so the proof would contain the whole block {block} and disclose its \
+         other transactions"
+    )]
+    WholeBlock {
+        /// The block's number.
+        block: u64,
+    },
     /// The cursor cannot be read or written, or belongs to another chain.
     #[error("cursor {}: {reason}", path.display())]
     Cursor {

@@ -12,7 +12,7 @@ interface Saved {
 
 /** Fetches the file itself, because a link could show neither an error nor what the proof discloses. */
 export function ProofDownload({ url }: { url: string }) {
-  const [{ value, problem, busy }, setState] = useState<Loaded<Saved> & { busy?: boolean }>({});
+  const [{ value, problem, busy }, setState] = useState<Loaded<Saved | undefined> & { busy?: boolean }>({});
   const download = async () => {
     setState({ busy: true });
     try {
@@ -40,7 +40,11 @@ export function ProofDownload({ url }: { url: string }) {
   );
 }
 
-async function save(response: Response): Promise<Saved> {
+async function save(response: Response): Promise<Saved | undefined> {
+  const disclosesBlock = response.headers.get('ordain-discloses-block') === 'true';
+  if (disclosesBlock && !confirm('This proof discloses all transactions of the block. Save it anyway?')) {
+    return undefined;
+  }
   const link = document.createElement('a');
   link.download = /"(.+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'envelope.proof';
   link.href = URL.createObjectURL(await response.blob());
@@ -48,6 +52,6 @@ async function save(response: Response): Promise<Saved> {
   setTimeout(() => URL.revokeObjectURL(link.href), RELEASE_MS);
   return {
     command: `ordain verify ${link.download} --genesis ${response.headers.get('ordain-genesis-hash')}`,
-    disclosesBlock: response.headers.get('ordain-discloses-block') === 'true',
+    disclosesBlock,
   };
 }

@@ -184,7 +184,7 @@ test('an envelope is reachable by keyboard alone', () =>
     assert.match((await download).url(), /\/api\/blocks\/4708\/envelopes\/0\/bytes$/);
   }));
 
-test('a proof reports its failure, and warns if it discloses the block', () =>
+test('a proof reports its failure, and asks before it discloses the block', () =>
   withPage({}, async ({ page, picture, assertAccessible }, mock) => {
     await page.goto(`${mock.url}blocks/4710/envelopes/0`);
     const button = page.getByRole('button', { name: 'Download proof' });
@@ -197,9 +197,14 @@ test('a proof reports its failure, and warns if it discloses the block', () =>
       'ordain-discloses-block': 'true',
     };
     await page.route('**/proof', route => route.fulfill({ headers, body: 'proof' }));
+    let downloads = 0;
+    page.on('download', () => downloads++);
+    await Promise.all([page.waitForEvent('dialog').then(dialog => dialog.dismiss()), button.click()]);
+    page.once('dialog', dialog => dialog.accept());
     const download = page.waitForEvent('download');
     await button.click();
     assert.equal((await download).suggestedFilename(), 'coldchain-4710-0.proof');
+    assert.equal(downloads, 1);
     await page.getByText('discloses all transactions of the block').waitFor();
     await assertAccessible();
     await picture('proof');

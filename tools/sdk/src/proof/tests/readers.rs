@@ -22,7 +22,7 @@ async fn orderer(blocks: &[SealedBlock]) -> SocketAddr {
 }
 
 async fn client(blocks: &[SealedBlock], genesis: Option<&Path>) -> Client {
-    client_of(&[orderer(blocks).await], genesis)
+    client_of(&[orderer(blocks).await], genesis).allow_whole_block_proofs()
 }
 
 fn client_of(addresses: &[SocketAddr], genesis: Option<&Path>) -> Client {
@@ -111,7 +111,12 @@ async fn proof_from_a_later_config_covers_earlier_and_later_blocks() {
 async fn unreachable_orderer_does_not_disclose_the_block() {
     let chain = with(raft(1), hello());
     let (first, second) = (orderer(&chain.blocks).await, orderer(&chain.blocks).await);
-    let proof = client_of(&[first, second], None).proof(1, 0).await.unwrap();
+    let client = client_of(&[first, second], None);
+    assert!(matches!(
+        client.proof(1, 0).await,
+        Err(Error::WholeBlock { block: 1 })
+    ));
+    let proof = client.allow_whole_block_proofs().proof(1, 0).await.unwrap();
     assert!(proof.proven.discloses_block);
     // Reserves a port that refuses connections.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
