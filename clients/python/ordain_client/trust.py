@@ -281,8 +281,10 @@ class Trust(Generic[Node]):
     def _reject_if_disputed(self, block: Block, source: Node) -> None:
         """Only the other nodes can show whether an unverified change is invented. Those that are down abstain."""
         nodes = list(self._nodes)
-        votes = [spawn(partial(self._disputes, node, block)) for node in nodes if node != source]
-        majority, disputes = len(nodes) // 2 + 1, 0
+        others, majority, disputes = [node for node in nodes if node != source], len(nodes) // 2 + 1, 0
+        if len(others) < majority:
+            return
+        votes = [spawn(partial(self._disputes, node, block)) for node in others]
         for count, vote in enumerate(as_completed(votes), 1):
             disputes += vote.result()
             if disputes >= majority:
