@@ -260,14 +260,14 @@ fn admin(assembly: &mut Assembly<'_>) -> Admin {
     let tls = assembly.tls("Admin.TLS");
     if tls.as_ref().is_some_and(|tls| !tls.client_auth_required) {
         let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: otherwise, anyone \
-             who can reach the admin listener can add and remove channels";
+             who can reach the admin listener can read blocks, and add, prune and remove channels";
         assembly.problem("Admin.TLS.ClientAuthRequired", what);
     }
     let listen = assembly.listen("Admin.ListenAddress");
     if tls.is_none() && !listen.is_loopback() && assembly.values.flag("ChannelParticipation.Enabled") {
         assembly.warn(format!(
             "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who can reach that \
-             address can add and remove channels"
+             address can read blocks, and add, prune and remove channels"
         ));
     }
     Admin { listen, tls }
