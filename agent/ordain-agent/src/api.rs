@@ -16,6 +16,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 /// Response header of `ReadStatement`: the block from which the agent's booking history is complete.
 pub const BOOKINGS_FROM: &str = "ordain-bookings-from";
+/// Response header of `ReadStatement`: present if the period may contain earlier blocks than [`BOOKINGS_FROM`].
+pub const BOOKINGS_MISSING: &str = "ordain-bookings-missing";
 
 /// Trailer of a failed call that moves funds: `failed` if no party can still make the funds move, `unknown` if
 /// repeating the call will not reveal the outcome, and otherwise `undecided` or absent.

@@ -70,7 +70,14 @@ impl Args {
             // error.
             let _ = fs::remove_dir_all(&folder);
         }
-        made?;
+        let missing = made?;
+        if !missing.is_empty() {
+            let missing = missing.join("; ");
+            return Err(
+                Failure::new(format!("the key and the records are saved, but {missing}"))
+                    .hint("keep this backup, run ordain-agent doctor, and back up again"),
+            );
+        }
         output::result(
             format_args!("copied to {}", folder.display()),
             &json!({"folder": folder.to_string_lossy()}),
@@ -86,7 +93,9 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
     Err(Failure::new(message).hint("choose another path, or move the existing file or directory"))
 }
 
-async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(), Failure> {
+/// Returns a description of each snapshot that is missing.
+async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<Vec<String>, Failure> {
+    let mut missing = Vec::new();
     create(backup)?;
     copy(&config.account_key, &backup.join(KEY))?;
     for channel in &config.channels {
@@ -105,13 +114,10 @@ async fn copy_all(agent: &AgentArgs, config: &Config, backup: &Path) -> Result<(
         }
         // The records control the funds, so they are kept even if the state is corrupt.
         if let Err(error) = save_state(agent, config, channel, &folder.join(SNAPSHOT)).await {
-            let folder = folder.display();
-            output::warn(&[format!(
-                "{folder} has no snapshot, so a restore needs all blocks or another member's snapshot: {error}"
-            )]);
+            missing.push(format!("{} has no snapshot: {error}", folder.display()));
         }
     }
-    Ok(())
+    Ok(missing)
 }
 
 async fn save_state(
@@ -121,12 +127,10 @@ async fn save_state(
     file: &Path,
 ) -> Result<(), Failure> {
     let key = key_file::read(&config.account_key).map_err(Failure::new)?;
-    let height = ChannelFiles::new(config, channel)?
+    ChannelFiles::new(config, channel)?
         .export(agent, &key, Scope::WithHistory, file)
         .await?;
-    height
-        .map(drop)
-        .ok_or_else(|| Failure::new("the agent has no state yet"))
+    Ok(())
 }
 
 async fn restore_state(config: &Config, channel: &ChannelConfig, file: &Path) -> Result<(), Failure> {

@@ -13,8 +13,8 @@ use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
 use super::{AgentArgs, arguments, orders};
-use crate::api::BOOKINGS_FROM;
 use crate::api::v1::{Booking, OpenOrder, ReadStatementRequest};
+use crate::api::{BOOKINGS_FROM, BOOKINGS_MISSING};
 
 const EPOCH: Date = civil::date(1970, 1, 1);
 const DAY_SECONDS: i64 = 24 * 60 * 60;
@@ -82,15 +82,7 @@ impl Args {
             Vec::new()
         };
         let response = api.read_statement(request).await?;
-        let complete_from = response.metadata().get(BOOKINGS_FROM);
-        if let Some(block) = complete_from
-            .and_then(|block| block.to_str().ok())
-            .filter(|block| *block != "0")
-        {
-            output::warn(&[format!(
-                "bookings before block {block} are missing: the agent started from a snapshot, or Channel.KeepBookings has pruned them"
-            )]);
-        }
+        let completeness = check_complete(response.metadata());
         let mut messages = response.into_inner();
         let mut report = Report::start(self.excel, self.output)?;
         while let Some(message) = messages.message().await? {
@@ -100,8 +92,22 @@ impl Args {
             &open,
             open_line,
             |order| json!({"open_order": orders::to_json(order)}),
-        )
+        )?;
+        completeness
     }
+}
+
+fn check_complete(headers: &tonic::metadata::MetadataMap) -> Result<(), Failure> {
+    if !headers.contains_key(BOOKINGS_MISSING) {
+        return Ok(());
+    }
+    let block = headers.get(BOOKINGS_FROM).and_then(|block| block.to_str().ok());
+    Err(Failure::new(format!(
+        "the statement may be incomplete: bookings before block {} are missing, because the agent started from a \
+         snapshot or Channel.KeepBookings has pruned them",
+        block.unwrap_or_default()
+    ))
+    .hint("choose a later --from, or use an agent that has all bookings"))
 }
 
 /// Writes CSV, or with `--json` one object per line, to a file or to standard output.

@@ -187,13 +187,16 @@ impl Agent for Service {
         let account = account(&request.account, member.account())?;
         let (from, until) = (request.from, request.until);
         let complete_from = member.replica().bookings_from().map_err(failed)?;
+        let is_incomplete = member.may_lack_bookings(from).map_err(failed)?;
         // Reading a long statement is slow, so keep it off the async workers.
         let reading = tokio::task::spawn_blocking(move || member.statement(account, from, until));
         let bookings = reading.await.map_err(failed)?.map_err(failed)?;
         let mut response = self.stream(streams::statement(bookings, until));
-        response
-            .metadata_mut()
-            .insert(crate::api::BOOKINGS_FROM, complete_from.into());
+        let headers = response.metadata_mut();
+        headers.insert(crate::api::BOOKINGS_FROM, complete_from.into());
+        if is_incomplete {
+            headers.insert(crate::api::BOOKINGS_MISSING, 1.into());
+        }
         Ok(response)
     }
 

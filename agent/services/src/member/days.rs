@@ -59,6 +59,12 @@ impl Days {
             previous.unwrap_or(latest)
         }
     }
+
+    /// Returns the latest date that a block below `height` can have.
+    pub(super) fn latest_before(&self, height: u64) -> i64 {
+        let after = self.marks.iter().find(|mark| mark.height >= height);
+        after.map_or(self.now, |mark| mark.time) + SKEW_SECONDS
+    }
 }
 
 fn now() -> i64 {

@@ -29,6 +29,12 @@ pub struct Booking {
 }
 
 impl Member {
+    /// Whether the replica may lack bookings that are dated `from` or later.
+    pub fn may_lack_bookings(&self, from: i64) -> Result<bool, MemberError> {
+        let complete = self.0.replica.bookings_from()?;
+        Ok(complete > 0 && from <= Days::read(&self.0.store)?.latest_before(complete))
+    }
+
     /// Returns the bookings on an account between two dates, given in seconds since 1970.
     pub fn statement(&self, account: Account, from: i64, until: i64) -> Result<Vec<Booking>, MemberError> {
         let mut bookings = Vec::new();

@@ -109,6 +109,12 @@ fn new_agent_starts_from_another_members_verified_snapshot() {
     ]);
     let seen = runtime.block_on(async { balances(&members, &mut api(&north).await).await });
     assert_eq!(seen.expect("balances"), [11, MONEY - 5, 0]);
-    let statement = printed(&north, &["statement"]);
-    assert!(statement.contains("are missing"), "{statement}");
+    let statement = north.run(&["statement"]);
+    let [rows, error] = [&statement.stdout, &statement.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(
+        !statement.status.success() && error.contains("are missing"),
+        "{error}"
+    );
+    assert!(rows.contains(&account(&members, "bank")), "{rows}");
+    north.succeed(&["statement", "--from", "2999-01-01", "--to", "2999-01-31"]);
 }
