@@ -164,6 +164,8 @@ impl PaymentError {
             | Self::Undecided
             | Self::Unresolved(_)
             | Self::NotGuarded(_)
+            // The other agent may have used the key.
+            | Self::OtherAgent { .. }
             | Self::Store(_)
             | Self::Stopping => Outcome::Undecided(self.to_string()),
             Self::Lost => Outcome::Lost,
@@ -174,7 +176,6 @@ impl PaymentError {
             | Self::Request(_)
             | Self::Unchecked
             | Self::OldCopy
-            | Self::OtherAgent { .. }
             | Self::Window(_)
             | Self::TooFewGuards
             | Self::PartnerLacksGuards { .. }

@@ -85,7 +85,7 @@ struct Shared {
     config: watch::Receiver<Arc<Bundle>>,
     instances: Instances,
     /// The accounts of the guards that have been reached, by address.
-    guards: Mutex<BTreeMap<String, Account>>,
+    guards: Mutex<BTreeMap<String, (Account, Option<String>)>>,
 }
 
 impl Links {
@@ -294,18 +294,32 @@ impl Links {
 
     /// Connects to a remote guard.
     pub async fn dial_guard(&self, address: &sdk::Address) -> io::Result<Guarded> {
-        let (connection, _) = self.handshake(self.open(address).await?, true).await?;
+        let (connection, organisation) = self.handshake(self.open(address).await?, true).await?;
         self.0
             .guards
             .lock()
-            .insert(address.to_string(), connection.account);
+            .insert(address.to_string(), (connection.account, organisation));
         Ok(Box::new(connection.into_stream()))
     }
 
     /// Returns `None` if the guard at `address` has not been reached yet.
     pub(crate) fn guard_account(&self, address: &str) -> Option<Account> {
+        Some(self.guard(address)?.0)
+    }
+
+    /// Whether the guard at `address` belongs to the organisation of a connected partner, which is not this member's.
+    pub(crate) fn is_partners_guard(&self, address: &str, partner: Account) -> bool {
+        let organisation = self.organisation(partner);
+        !organisation.is_empty()
+            && organisation != self.0.organisation
+            && self
+                .guard(address)
+                .is_some_and(|(_, its)| its == Some(organisation))
+    }
+
+    fn guard(&self, address: &str) -> Option<(Account, Option<String>)> {
         let address: sdk::Address = address.parse().ok()?;
-        self.0.guards.lock().get(&address.to_string()).copied()
+        self.0.guards.lock().get(&address.to_string()).cloned()
     }
 
     /// Authenticates the peer's account. Also returns the organisation that issued the peer's certificate.

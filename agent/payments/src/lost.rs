@@ -73,8 +73,11 @@ impl Payments {
         self.ready().await;
         // Read before the evidence, which is stored before a payment channel counts as checked.
         let unchecked = self.0.handles.lock().values().find_map(|handle| {
-            let is_unchecked =
-                handle.is_restored.load(Ordering::Relaxed) && handle.family.borrow().is_unchecked;
+            let is_unchecked = if handle.is_restored.load(Ordering::Relaxed) {
+                handle.family.borrow().is_unchecked
+            } else {
+                handle.guarded.is_old_copy()
+            };
             Some(handle.partner)
                 .filter(|other| is_unchecked && partner.is_none_or(|partner| partner == *other))
         });

@@ -91,6 +91,7 @@ impl Payments {
     pub async fn open_once(&self, opening: Opening, key: Key) -> Result<Id, PaymentError> {
         let payments = self.clone();
         self.detached(async move {
+            key.begin().await?;
             let id = payments
                 .resume_opening(opening, payments.nonce(key.name()))
                 .await?;
@@ -274,15 +275,15 @@ impl Payments {
 
     /// Handles a partner that declines a payment channel or has no record of it. If the partner later opens the channel
     /// anyway, this agent closes the channel. No funds are lost, because payments take effect only once the channel is
-    /// open. A payment channel with a deposit from this member is kept until its opening deadline: the partner has both
-    /// signatures, and could exceed the limits if the record were removed.
+    /// open. An accepted offer is kept until its opening deadline, because the partner has both signatures. Without the
+    /// record, it could exceed the limits, or make this agent's records look restored.
     pub(super) fn declined(&self, from: Account, id: &Id, reason: String) {
         if self.0.offers.lock().contains_key(id) {
             return self.on_response(from, id, Err(reason));
         }
         if let Ok(handle) = self.handle(id)
             && handle.partner == from
-            && !has_accepted_deposit(&handle.family.borrow())
+            && handle.family.borrow().part == Part::Leader
             && matches!(self.in_state(id), Ok(None))
         {
             // If the queue is full, the partner repeats the decline on the next connection.
@@ -496,12 +497,6 @@ pub(super) fn decline(reason: String) -> pair_message::Kind {
 /// only after the opening.
 fn is_own_offer(family: &Family) -> bool {
     family.part == Part::Leader && !family.has_signed_state()
-}
-
-/// Returns whether this member has agreed to a deposit in a payment channel that another member offered.
-fn has_accepted_deposit(family: &Family) -> bool {
-    let mut deposits = family.params.first.iter().flat_map(|first| &first.follower);
-    family.part == Part::Follower && deposits.any(|amount| *amount > 0)
 }
 
 /// Returns the submitter's key for the message that opens a payment channel.

@@ -169,3 +169,10 @@ fn reassigned_name_pays_only_its_new_owner() {
     run_with(&coverage, false, 1, &events);
     assert!(!coverage.missing().contains("Agent/RunOnce"), "no name was paid");
 }
+
+/// The first seed repeats a sub-channel's opening after a rollback. The second cancels an order that is about to get its
+/// turn.
+#[test]
+fn seeds_of_known_faults() {
+    super::run_all([1030, 1048].into_iter(), &Coverage::default());
+}

@@ -127,19 +127,16 @@ async fn pay(
     via: &[String],
 ) -> Result<Response<PayInvoiceResponse>, Status> {
     let payments = channel.member.payments();
-    // A member that knows the receipt could claim a second payment, so the payee's refusal is no protection.
-    // The lost payment may have taken any route.
-    if !payments.may_pay(&invoice.hash) {
-        payments.check_lost(None).await.map_err(payment_error)?;
-    }
     let receipt = payments.send_over(via, invoice).await;
-    if receipt.is_err() && !payments.may_pay(&invoice.hash) {
+    let is_refunded = matches!(receipt, Err(PaymentError::GivenBack(_)));
+    // The records may have turned out to be an old copy in the meantime.
+    if is_refunded || receipt.is_err() && !payments.may_pay(&invoice.hash) {
         payments.check_lost(None).await.map_err(payment_error)?;
     }
     // The call may have waited for a concurrent payment of another invoice.
     let paid = recorded_payment(payments, invoice)?;
     let receipt = receipt.map_err(|error| {
-        let may_succeed = payments.may_pay(&invoice.hash) && !matches!(error, PaymentError::GivenBack(_));
+        let may_succeed = payments.may_pay(&invoice.hash) && !is_refunded;
         if may_succeed {
             undecided(format!(
                 "an attempt to pay this invoice may still succeed, so repeat the call later: {error}"

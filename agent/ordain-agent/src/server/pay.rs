@@ -78,10 +78,10 @@ fn prepare(selected: &Selected, payment: &Payment, key: &Key) -> Result<Pay, Sta
 /// payments, because waiting for one key while holding others could deadlock.
 pub(super) async fn message(channels: &Channels, request: PayRequest) -> Result<PayResponse, Status> {
     if request.payments.len() > PAYMENTS_MAX {
-        let text = format!(
-            "a message may contain at most {PAYMENTS_MAX} payments; no payment in this message was made"
-        );
-        return Ok(refused(request.payments.len(), &text));
+        // Earlier messages may have used the keys, so no payment may be reported as failed.
+        return Err(Status::invalid_argument(format!(
+            "a message may contain at most {PAYMENTS_MAX} payments; send the same keys in smaller messages"
+        )));
     }
     let channel = channels.get(&request.channel)?;
     let (mut positions, mut unused, mut others) = (Vec::new(), Vec::new(), Vec::new());
@@ -158,15 +158,6 @@ fn pay_result(paid: Result<(), Status>) -> Result<PayResult, Status> {
     Ok(PayResult { error })
 }
 
-fn refused(count: usize, why: &str) -> PayResponse {
-    let result = PayResult {
-        error: why.to_owned(),
-    };
-    PayResponse {
-        results: vec![result; count],
-    }
-}
-
 /// Converts an API payment, replacing the asset name with the index that payment channel states use.
 fn pay(payment: &Payment, assets: &[String]) -> Result<Pay, Status> {
     let index = match payment.asset.as_str() {
@@ -212,12 +203,5 @@ mod tests {
             let error = pay(&payment(name), assets).unwrap_err();
             assert!(error.message().contains("no payment in this message"), "{error}");
         }
-    }
-
-    #[test]
-    fn every_payment_in_rejected_message_gets_the_error() {
-        let response = refused(2, "no such payment channel");
-        let errors = response.results.iter().map(|result| result.error.as_str());
-        assert_eq!(errors.collect::<Vec<_>>(), ["no such payment channel"; 2]);
     }
 }

@@ -119,15 +119,21 @@ pub(super) async fn open_sub(
     let check = || names::check_selection(payments, &request.id);
     let open = async |key| {
         let selected = select(channel, &request.id, "");
-        if let Err(error) = payments
-            .check_lost(partner(channel, &request.id, &selected))
-            .await
-        {
+        let partner = partner(channel, &request.id, &selected);
+        if let Err(error) = payments.check_lost(partner).await {
             return Ok(error.outcome());
         }
         let (id, deposits) = (selected?.id, [request.own, request.theirs]);
-        let opened = payments.open_sub_once(&id, &request.asset, deposits, key).await;
-        Ok(opened.map_or_else(|error| error.outcome(), |_| Outcome::Done(None)))
+        let Err(error) = payments.open_sub_once(&id, &request.asset, deposits, key).await else {
+            return Ok(Outcome::Done(None));
+        };
+        // The records may have turned out to be an old copy in the meantime.
+        Ok(payments
+            .check_lost(partner)
+            .await
+            .err()
+            .unwrap_or(error)
+            .outcome())
     };
     keys::run(
         member,

@@ -67,6 +67,9 @@ impl Service {
             .flat_map(|payments| payments.partner_names())
             .collect();
         let found = lookup::find(listed, with, &reserved);
+        if found.is_err() {
+            swaps.check_caught_up().map_err(status)?;
+        }
         let partner = found.as_ref().ok().and_then(|found| found.partner.parse().ok());
         swaps
             .check_lost(partner.or(names::partner(&channels, with)?))

@@ -90,6 +90,9 @@ pub(crate) fn lacks_guards(members: &[&Payments], partner: Option<Account>) -> b
     for member in members {
         let parties = [Some(member.0.key.account()), partner];
         for guard in &member.0.guards.remote {
+            if partner.is_some_and(|partner| member.0.links.is_partners_guard(guard.name(), partner)) {
+                continue;
+            }
             let mut status = GuardStatus::default();
             status.identify(member.guard_account(guard), parties);
             all.push(status);

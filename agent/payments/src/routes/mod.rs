@@ -135,6 +135,8 @@ impl Payments {
             return Ok(()); // an earlier lock has just ended
         }
         let (first, behind) = route.split_first().ok_or(PaymentError::RouteTooLong)?;
+        // A member that knows the receipt could claim a second payment, and the lost one may have taken any route.
+        self.check_lost(None).await?;
         self.current().await?; // a stale beat would make the lock expire too early and be refused
         self.record_attempt(invoice).await?;
         let members = u32::try_from(behind.len()).unwrap_or(u32::MAX);

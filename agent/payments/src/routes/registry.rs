@@ -152,6 +152,7 @@ impl Locks {
         let mut registry = self.registry.lock();
         let entry = registry.hashes.entry(*hash).or_default();
         let is_new = entry.payers.is_empty() && entry.channel_locks.is_empty();
+        entry.payers.retain(|payer| !payer.is_closed());
         entry.payers.push(payer);
         if is_new {
             entry.is_requested = true;

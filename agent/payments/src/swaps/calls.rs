@@ -75,7 +75,8 @@ impl Swaps {
         let entry = self.follow(id)?;
         let wanted = self.request(id, move |entry| {
             let offer = swaps.to_offer(entry, &exchange)?;
-            if entry.partners_offer() != Some(offer) {
+            // Another call may have accepted the offer, which is executed only once.
+            if entry.partners_offer() != Some(offer) || entry.channel.record.offer == Some(offer) {
                 return Err(SwapError::NotOffered);
             }
             let partner = entry.channel.partner();

@@ -151,6 +151,12 @@ impl Channel {
         if views.iter().flatten().any(|view| view.dispute().is_some()) {
             self.record.is_closing = true;
         }
+        let signed = self.last_signed().version;
+        let is_unknown = |view: &View| self.agreement.state_or_first(view.registered()).version > signed;
+        if views.iter().flatten().any(is_unknown) {
+            // This member signed the registered state but has no record of it, so its records are an old copy.
+            (self.record.is_restored, self.record.is_closing) = (true, true);
+        }
         let Some(partner_update) = partner_update else {
             return;
         };

@@ -84,6 +84,7 @@ impl SwapError {
             | Self::NotOpen(_)
             | Self::Impossible
             | Self::NotOffered
+            | Self::Unanswered
             | Self::Withdrawn => Outcome::failed(self),
             _ => Outcome::Undecided(self.to_string()),
         }

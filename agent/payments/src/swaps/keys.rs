@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::view::View;
-use super::{Entry, Exchange, SwapError, SwapOpening, Swaps, has_record};
-use crate::Payments;
+use super::{Entry, Exchange, SwapError, SwapLedger, SwapOpening, Swaps, has_record};
 use crate::arbitrator::CloseHistory;
 use crate::opening::note_id;
+use crate::{PaymentError, Payments};
 use state::account::Account;
 use state::fold::{Writes, key};
 use state::modules::settlement::states::{Id, other};
@@ -53,6 +53,7 @@ impl Swaps {
     pub async fn open_once(&self, opening: SwapOpening, key: Key) -> Result<(), SwapError> {
         let swaps = self.clone();
         self.detached(async move {
+            key.begin().await?;
             note_id(&key, swaps.open_as(&opening, key.name()).await?);
             Ok(key.finish(&Outcome::Done(None)).await?)
         })
@@ -117,7 +118,18 @@ impl Swaps {
         Ok(())
     }
 
-    /// Stores evidence if a restored swap channel turns out to have exchanges that its records lacked.
+    /// Fails while the ledgers may still show swap channels that the records lack.
+    pub fn check_caught_up(&self) -> Result<(), SwapError> {
+        let is_done = |ledger: &SwapLedger| {
+            self.unknown_on(ledger).is_empty() && ledger.is_ready() && ledger.is_current()
+        };
+        if self.0.ledgers.iter().all(is_done) {
+            return Ok(());
+        }
+        Err(PaymentError::Unresolved(PaymentError::NotCurrent.to_string()).into())
+    }
+
+    /// Stores evidence if a restored swap channel may have exchanges that its records lacked.
     pub(super) async fn note_lost(&self, before: &Entry, entry: &Entry) -> Result<(), StoreError> {
         let channel = &entry.channel;
         if !channel.record.is_restored {
@@ -128,7 +140,10 @@ impl Swaps {
         let mut states = registered
             .chain([channel.record.newest.as_ref()])
             .map(|signed| channel.agreement.state_or_first(signed));
-        let is_lost = states.any(|state| has_exchange(&known, &state));
+        // The partner can withhold a state until the payout, so its first answer never rules out an exchange.
+        let is_first = channel.record.is_closing
+            && !(before.channel.record.is_restored && before.channel.record.is_closing);
+        let is_lost = is_first || states.any(|state| has_exchange(&known, &state));
         let Some(ledger) = self.0.ledgers.first().filter(|_| is_lost) else {
             return Ok(());
         };

@@ -46,6 +46,10 @@ pub struct SwapOpening {
 }
 
 impl SwapLedger {
+    pub(super) fn is_ready(&self) -> bool {
+        self.payments.ready().now_or_never().is_some()
+    }
+
     /// Returns the setup that applies to the next block.
     fn setup(&self) -> Result<Setup, SwapError> {
         let replica = &self.payments.0.replica;
@@ -79,11 +83,10 @@ impl Swaps {
 
     /// Like [`open`](Self::open). The ID is derived from `key`, so that a repetition finds the first swap channel.
     pub(super) async fn open_as(&self, opening: &SwapOpening, key: &str) -> Result<Id, SwapError> {
-        let is_ready = |ledger: &SwapLedger| ledger.payments.ready().now_or_never().is_some();
         let behind = || PaymentError::Unresolved(PaymentError::NotCurrent.to_string());
         let agreement = match self.agreement(opening, key) {
             // The setups may be older than an earlier opening.
-            Err(_) if !self.0.ledgers.iter().all(is_ready) => return Err(behind().into()),
+            Err(_) if !self.0.ledgers.iter().all(SwapLedger::is_ready) => return Err(behind().into()),
             agreement => agreement?,
         };
         if let Ok(entry) = self.follow(agreement.id()) {
@@ -358,7 +361,7 @@ impl Swaps {
         }
     }
 
-    fn unknown_on(&self, ledger: &SwapLedger) -> Vec<Bytes> {
+    pub(super) fn unknown_on(&self, ledger: &SwapLedger) -> Vec<Bytes> {
         if !ledger.is_current() {
             return Vec::new();
         }

@@ -72,16 +72,27 @@ impl Payout {
 }
 
 impl ChannelTask {
+    /// Treats the records as restored if the ordering channel has a state that they do not show this member signing.
+    pub(super) fn compare_with_payout(&mut self, effects: &mut Effects) {
+        if self.pair.record().is_restored || !(self.pair.is_over() || self.is_removal_requested) {
+            return;
+        }
+        // A leader signs a proposal and the void state that replaces it, but no later version.
+        let unanswered = if self.pair.half().is_some() { 2 } else { 0 };
+        let signed = self.pair.complete().version.saturating_add(unanswered);
+        // A read error also delays the removal, which then compares again.
+        if self.payout(&self.id).is_ok_and(|payout| payout.version > signed) {
+            effects.steps.add(self.pair.mark_old_copy());
+            effects.is_old_copy = true;
+            note_lost_payment(self.handle.partner, &mut effects.writes);
+        }
+    }
+
     pub(super) async fn report_collected(&mut self, effects: &mut Effects) -> Result<(), StoreError> {
         if !self.pair.is_over() && effects.removal.is_none() {
             return Ok(());
         }
         let payout = self.payout(&self.id)?;
-        // A leader signs a proposal and the void state that replaces it, but no later version.
-        let unanswered = if self.pair.half().is_some() { 2 } else { 0 };
-        if payout.version > self.pair.complete().version.saturating_add(unanswered) {
-            self.payments.skip_numbers().await?;
-        }
         let cursor = cursor_key(&self.id);
         self.report_paid_early(&payout, effects).await?;
         let mut next: u64 = self.payments.0.store.read(&cursor)?.unwrap_or(0);

@@ -445,6 +445,7 @@ impl ChannelTask {
 
     /// Stores the new states on disk and with a guard.
     async fn persist(&mut self, effects: &mut Effects) -> Result<(), PaymentError> {
+        self.compare_with_payout(effects);
         if effects.is_old_copy {
             // The local watcher must get the adopted states even while a full disk delays the first write.
             let payments = self.payments.clone();

@@ -129,11 +129,13 @@ impl<'a> Ticket<'a> {
     /// Waits for the turn, unless its holder takes this order along. After an error, the order is never sent.
     pub(super) async fn turn(&mut self) -> Result<Turn<'a>, MemberError> {
         let member = self.member;
+        // A cancelled order leaves the queue before its handover is dropped.
+        let is_queued = |number| member.0.queue.lock().entries.contains_key(number);
         let error = tokio::select! {
             biased;
             handover = &mut self.handover => return handover.map(Turn::HandedOver).map_err(|_| cancelled()),
             turn = member.turn() => match turn {
-                Ok(turn) if self.handover.is_empty() => return Ok(Turn::Own(turn)),
+                Ok(turn) if self.handover.is_empty() && is_queued(&self.number) => return Ok(Turn::Own(turn)),
                 turn => turn.err(),
             },
         };

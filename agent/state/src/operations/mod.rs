@@ -109,7 +109,7 @@ pub enum KeyError {
 
 /// The result of claiming a key.
 pub enum Claim {
-    /// The key is unused, and the caller must run the operation.
+    /// The key is unused or only [begun](Key::begin), and the caller must run the operation.
     New(Key),
     /// An earlier call has used the key.
     Repeated(Outcome),
@@ -288,6 +288,9 @@ impl Keys {
         }
         if let Some(record) = self.read(name)? {
             check(&record.arguments)?;
+            if record.is_resumable && !arguments.is_empty() {
+                return Ok(Ok(Claim::New(self.reserve(&mut running, name, record.arguments))));
+            }
             if let Some(order) = record.replayable {
                 let key = self.reserve(&mut running, name, record.arguments);
                 *key.0.paid.lock() = record.paid;
@@ -379,6 +382,20 @@ impl Key {
     /// Counts the key among those of streamed payments. Call this before the operation is queued.
     pub fn set_streamed(&self) {
         self.0.is_streamed.store(true, Ordering::Relaxed);
+    }
+
+    /// Ties the key to its arguments, for an operation that a repeated call continues. It can then no longer be cancelled.
+    pub async fn begin(&self) -> Result<(), StoreError> {
+        let keys = &self.0.keys;
+        if keys.read(self.name())?.is_some() {
+            return Ok(());
+        }
+        let mut record = Record::new(self.0.running.arguments.clone(), &in_flight());
+        record.is_resumable = true;
+        let mut writes = Writes::new();
+        keys.retire(self, &mut writes);
+        self.write(&record, &mut writes);
+        keys.0.store.write(writes).await
     }
 
     /// Marks the key as used. `writes` must also store the operation, which `slot` identifies after a restart.

@@ -33,6 +33,9 @@ pub(super) struct Record {
     /// Absent once the operation has failed. Other stored records can lack it too.
     #[prost(message, optional, tag = "10")]
     pub(super) paid: Option<Paid>,
+    /// Set while an undecided operation is continued by a repeated call.
+    #[prost(bool, tag = "11")]
+    pub(super) is_resumable: bool,
 }
 
 /// An operation's amount and recipient. A repeated call reports this even if the recipient's name has changed owners.
@@ -66,6 +69,7 @@ impl Record {
             block: receipt.map_or(0, |receipt| receipt.block),
             replayable: None,
             paid: None,
+            is_resumable: false,
         }
     }
 

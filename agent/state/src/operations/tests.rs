@@ -55,6 +55,28 @@ async fn other_arguments_are_refused_during_and_after_the_operation() {
 }
 
 #[tokio::test]
+async fn begun_key_is_continued_only_with_its_arguments() {
+    let store = open(&Disk::default());
+    new(&Keys::open(store.clone()).unwrap(), "may")
+        .await
+        .begin()
+        .await
+        .unwrap();
+    let keys = Keys::open(store).unwrap();
+    assert!(matches!(
+        keys.claim("may", b"600").await,
+        Err(KeyError::OtherArguments(_))
+    ));
+    assert!(!keys.cancel_unused("may").await.unwrap());
+    new(&keys, "may")
+        .await
+        .finish(&Outcome::Done(None))
+        .await
+        .unwrap();
+    assert_eq!(repeated(&keys, "may").await, Outcome::Done(None));
+}
+
+#[tokio::test]
 async fn only_a_stored_key_stays_used_after_a_restart() {
     let store = open(&Disk::default());
     let keys = Keys::open(store.clone()).unwrap();

@@ -444,7 +444,7 @@ impl Submitter {
                 }
                 Ok(submitter.send(&key, submission, &progress).await)
             };
-            let mut ended = or_take_back(sending, &progress, &mut wanted_back).await;
+            let mut ended = Box::pin(or_take_back(sending, &progress, &mut wanted_back)).await;
             if let Origin::New(operations) | Origin::Resumed(operations) = &origin {
                 ended = submitter.delete(&key, &orders, ended, operations).await;
             }

@@ -94,6 +94,13 @@ impl Submitter {
             let outcome = retry_read(|| self.outcome(&submission)).await;
             return End::InBlock(outcome.unwrap_or(first));
         };
+        // Lost records may have cancelled the order, so only the blocks can decide it.
+        if progress.is_resumed && retry_read(|| self.is_restored()).await {
+            self.0.replica.gate().synced().await;
+            if !self.is_consumed(number).await {
+                return undetermined(key);
+            }
+        }
         let unconsumed = tokio::select! {
             biased;
             () = self.until_consumed(number) => None,

@@ -39,12 +39,16 @@ async fn pay_five(agent: &Agent, id: &str) -> String {
     let paying = async {
         let responses = api.pay(stream::iter([request])).await;
         let response = responses.expect("answers").into_inner().message().await;
-        response
-            .expect("the request should get a response")
-            .expect("the request should get a response")
-            .results[0]
-            .error
-            .clone()
+        match response {
+            Ok(response) => response.expect("the request should get a response").results[0]
+                .error
+                .clone(),
+            Err(status) => format!(
+                "{:?}: {}",
+                status.metadata().get("ordain-outcome"),
+                status.message()
+            ),
+        }
     };
     timeout(TIMEOUT, paying)
         .await
@@ -111,7 +115,11 @@ fn concurrent_copy_is_reported_and_cannot_pay() {
                 .contains("another agent with this account's key is connected to")
         };
         until("the copy detects the running original", is_reported).await;
-        assert!(pay_five(&second, &id).await.contains("another agent"));
+        let refusal = pay_five(&second, &id).await;
+        assert!(
+            refusal.contains("another agent") && refusal.contains("undecided"),
+            "{refusal}"
+        );
         assert_eq!(
             pay_five(&agents[1], &id).await,
             "",

@@ -147,6 +147,16 @@ fn stream_pays_each_key_once_and_refuses_payments_without_one() {
         }
     };
     runtime.block_on(pay_twice());
+    let oversized = PayRequest {
+        payments: vec![request.payments[0].clone(); 10_001],
+        ..request.clone()
+    };
+    runtime.block_on(async {
+        let responses = api(&north).await.pay(stream::iter([oversized])).await;
+        let refusal = responses.expect("responses").into_inner().message().await;
+        let refusal = refusal.expect_err("a paid key should get no result");
+        assert!(refusal.metadata().get("ordain-outcome").is_none(), "{refusal}");
+    });
     north.succeed(&words("payment finish south"));
     runtime.block_on(pay_twice());
     assert_paid(&runtime, &members, &north, 21);
@@ -218,4 +228,33 @@ fn restored_agent_does_not_trust_its_partner_to_show_all_payments() {
     north.succeed(&words("payment send south 5 --key new"));
     north.succeed(&words("payment finish south"));
     assert_paid(&runtime, &members, &north, 35);
+}
+
+#[test]
+fn order_that_was_cancelled_after_the_backup_is_not_sent() {
+    let runtime = Runtime::new().expect("the runtime should start");
+    let (mut members, [_bank, mut north, _south]) = start(&runtime);
+    let transfer = format!(
+        "asset transfer eur 20 --to {} --new-account",
+        account(&members, "south")
+    );
+    north.succeed(&words(&format!("{transfer} --key april")));
+    // A new agent has no stream to which it could write an order.
+    north.kill();
+    members.nodes().for_each(Node::kill);
+    north.launch();
+    runtime.block_on(until("it serves", async || {
+        transport(north.api()).await.is_some()
+    }));
+    let transfer = format!("{transfer} --key may");
+    let pending = north.spawn_until_waiting(&words(&transfer));
+    let folder = tempfile::tempdir().expect("a folder");
+    let backup = back_up(&north, folder.path());
+    let (_, stderr) = pending.interrupt();
+    assert!(stderr.contains("cancelled"), "{stderr}");
+
+    members.nodes().for_each(Node::start);
+    restore(&mut north, &backup);
+    north.succeed(&words("restore --reconciled"));
+    assert_paid(&runtime, &members, &north, 20);
 }

@@ -110,9 +110,9 @@ async fn only_an_open_channel_grows_beyond_the_quota() {
     }
 }
 
-/// Alice withdraws her offer before or after Bob's guard has heard of it.
+/// Alice's offer expires before or after Bob's guard has heard of it.
 #[tokio::test]
-async fn withdrawn_offer_leaves_no_record_at_the_guard() {
+async fn expired_offer_leaves_no_record_at_the_guard() {
     for waits_for_guard in [false, true] {
         let (chain, mut pair) = signed();
         pair.params.first = each(10, 0);
@@ -123,7 +123,7 @@ async fn withdrawn_offer_leaves_no_record_at_the_guard() {
         bob.payments.current().await.unwrap();
         bob.payments.add(follower(&pair));
         until(|| !waits_for_guard || guard.count() == 1).await;
-        bob.receive(&alice(), withdrawal(&pair)).await;
+        bob.expire_offers().await;
         until(|| bob.payments.ids().is_empty()).await;
         client.record(CancellationToken::new(), pair.id()).await.unwrap(); // the guard has handled all earlier requests
         until(|| guard.count() == 0).await;

@@ -185,6 +185,10 @@ impl Bob {
         self.peer_events.send(sent).await.unwrap();
     }
 
+    async fn expire_offers(&self) {
+        self.payments.forget_unopened(u64::MAX).await;
+    }
+
     /// Makes the state unreadable.
     async fn lose_state(&self) {
         self.file.fill();
@@ -307,20 +311,18 @@ async fn payment_is_received_only_after_channel_opens() {
     bob.tasks.end().await;
 }
 
-/// The ordering channel rejected the opening, or Alice no longer has a record of it.
+/// Alice has both signatures. If she opened a payment channel without a record while Bob restarts, his records would
+/// look restored, and he could pay no invoice.
 #[tokio::test]
-async fn withdrawn_offer_is_removed() {
+async fn withdrawn_offer_is_kept_until_its_deadline() {
     let (chain, mut pair) = signed();
     pair.params.first = each(10, 0);
     let (_orderer, address) = orderer(&chain).await;
     let bob = Bob::start(address, chain.sealed(), &[(&pair, follower(&pair))]).await;
-    let decline = withdrawal(&pair);
-    bob.receive(&carol(), decline.clone()).await;
-    assert!(
-        bob.is_running(&pair.id()).await,
-        "only the opener can withdraw the offer"
-    );
-    bob.receive(&alice(), decline).await;
+    bob.receive(&alice(), withdrawal(&pair)).await;
+    offers::validated(&bob).await;
+    assert!(bob.is_running(&pair.id()).await);
+    bob.expire_offers().await;
     until(|| bob.payments.list().is_empty()).await;
     bob.tasks.end().await;
 }

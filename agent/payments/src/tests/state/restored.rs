@@ -81,6 +81,45 @@ async fn restored_member_recovers_latest_state_from_guard() {
     bob.tasks.end().await;
 }
 
+/// Bob runs from a snapshot, and neither Alice nor a guard still knows the payment channel.
+#[tokio::test]
+async fn newer_state_on_the_ordering_channel_is_evidence_of_lost_payments() {
+    for is_paid_out in [false, true] {
+        let (mut chain, pair) = opened();
+        let newer = pair.state(9, 15, 5);
+        assert_eq!(
+            pair.register(&mut chain, Some(Part::Leader), Some(&newer), Vec::new()),
+            Code::Ok
+        );
+        if is_paid_out {
+            chain.wait_until(W + 1);
+            assert_eq!(pair.conclude(&mut chain), Code::Ok);
+        }
+        let (_orderer, address) = orderer(&chain).await;
+        let snapshot = Record {
+            complete: Some(state(&pair, 4, 10)),
+            ..follower(&pair)
+        };
+        let bob = Bob::start(address, chain.sealed(), &[(&pair, snapshot)]).await;
+        bob.payments.ready().await;
+        until(|| bob.payments.ids().is_empty() == is_paid_out).await;
+        let checked = bob.payments.check_lost(Some(alice().account())).await;
+        assert!(matches!(checked, Err(PaymentError::Lost)), "{checked:?}");
+        bob.tasks.end().await;
+    }
+}
+
+#[tokio::test]
+async fn no_invoice_is_locked_before_the_newest_states_arrive() {
+    let (chain, pair) = opened();
+    let (_orderer, address) = orderer(&chain).await;
+    let bob = Bob::start(address, chain.sealed(), &[(&pair, backup(&pair))]).await;
+    let invoice = crate::Invoice::new(&alice(), &pair.tag, EURO, 5, hash(&SECRET));
+    let result = bob.payments.send_over(&[], &invoice).await;
+    assert!(matches!(result, Err(PaymentError::Unresolved(_))), "{result:?}");
+    bob.tasks.end().await;
+}
+
 /// Alice and all guards are permanently gone.
 #[tokio::test]
 async fn close_with_backup_state_requires_explicit_request() {

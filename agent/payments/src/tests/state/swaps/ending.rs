@@ -67,6 +67,15 @@ async fn assert_history(agent: &Agent, kinds: [CloseKind; 2], version: u64) {
 }
 
 #[tokio::test]
+async fn newer_registered_state_is_evidence_of_lost_exchanges() {
+    let agent = start(Market::opened(bob()), 2).await;
+    agent.swaps.check_lost(None).unwrap();
+    agent.order(0, agent.market.close_with(agent.market.state(5)));
+    until(|| agent.swaps.check_lost(None).is_err()).await;
+    agent.stop().await;
+}
+
+#[tokio::test]
 async fn force_close_on_one_ledger_closes_both() {
     let agent = start(Market::opened(bob()), 2).await;
     let events = [subscribe(&agent, 0).await, subscribe(&agent, 1).await];
