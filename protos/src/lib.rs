@@ -20,6 +20,9 @@
 //!
 //! Out of scope: sockets, files, clocks, signatures and policies.
 
+// Listed only to pin the version that prost uses.
+use prost_derive as _;
+
 pub mod address;
 pub mod block;
 pub mod block_file;

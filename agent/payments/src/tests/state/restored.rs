@@ -102,7 +102,12 @@ async fn newer_state_on_the_ordering_channel_is_evidence_of_lost_payments() {
         };
         let bob = Bob::start(address, chain.sealed(), &[(&pair, snapshot)]).await;
         bob.payments.ready().await;
-        until(|| bob.payments.ids().is_empty() == is_paid_out).await;
+        until(|| {
+            bob.payments
+                .family(&pair.id())
+                .map_or(true, |family| !is_paid_out && family.borrow().is_over)
+        })
+        .await;
         let checked = bob.payments.check_lost(Some(alice().account())).await;
         assert!(matches!(checked, Err(PaymentError::Lost)), "{checked:?}");
         bob.tasks.end().await;
