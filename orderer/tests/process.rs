@@ -33,11 +33,18 @@ fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
         .distinguished_name
         .push(DnType::CommonName, "tls authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("an authority")
+    CertifiedIssuer::self_signed(
+        params,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+    )
+    .expect("an authority")
 }
 
 fn issue(ca: &CertifiedIssuer<'static, KeyPair>) -> Pair {
-    issue_for(ca, &KeyPair::generate().expect("a key"))
+    issue_for(
+        ca,
+        &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+    )
 }
 
 fn issue_for(ca: &CertifiedIssuer<'static, KeyPair>, key: &KeyPair) -> Pair {
@@ -327,7 +334,7 @@ fn report_lists_threads_listeners_and_tasks() {
 async fn client_rejecting_an_expired_certificate_is_logged() {
     let ca = new_ca();
     let mut node = Node::new(&ca);
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("names");
     (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
     let certificate = params.signed_by(&key, &ca).expect("a certificate");

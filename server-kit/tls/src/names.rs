@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn certificate_may_list_ipv4_in_either_form() {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         for ip in ["10.0.0.1", "::ffff:10.0.0.1"] {
             let mut params = rcgen::CertificateParams::default();
             params.subject_alt_names = vec![rcgen::SanType::IpAddress(ip.parse().unwrap())];

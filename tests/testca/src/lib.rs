@@ -146,7 +146,7 @@ impl Authority {
 
 /// Creates a pair with a self-signed CA certificate, as `openssl req -x509` does.
 pub fn self_signed(name: &str) -> Pair {
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut params = named(name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     Pair {

@@ -25,7 +25,7 @@ impl Ca {
     fn root(name: &str) -> Self {
         let mut params = named(name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let der = params.self_signed(&key).unwrap().into();
         Self { params, key, der }
     }
@@ -42,7 +42,10 @@ impl Ca {
     }
 
     fn issue(&self) -> Der {
-        self.sign(&named("peer"), &KeyPair::generate().unwrap())
+        self.sign(
+            &named("peer"),
+            &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
     }
 
     /// Certifies the name and the public key of `other`, which needs no secret of `other`.

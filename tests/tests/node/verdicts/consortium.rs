@@ -37,7 +37,7 @@ impl Organisation {
             params
                 .distinguished_name
                 .push(DnType::OrganizationalUnitName, role);
-            let key = KeyPair::generate().unwrap();
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let certificate = params.signed_by(&key, &ca).unwrap();
             SigningIdentity::new(msp_id, &certificate.pem(), &key.serialize_pem()).unwrap()
         };
