@@ -105,7 +105,7 @@ async fn newer_state_on_the_ordering_channel_is_evidence_of_lost_payments() {
         until(|| {
             bob.payments
                 .family(&pair.id())
-                .map_or(true, |family| !is_paid_out && family.borrow().is_over)
+                .is_none_or(|family| !is_paid_out && family.borrow().is_over)
         })
         .await;
         let checked = bob.payments.check_lost(Some(alice().account())).await;

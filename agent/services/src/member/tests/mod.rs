@@ -150,9 +150,9 @@ async fn open_between([alice, bob]: &[Agent; 2]) -> Bytes {
     }
 }
 
-/// Alice can fund only one of the two payment channels.
+/// Alice can fund only one of the two payment channels. Bob keeps the other offer, because Alice has both signatures.
 #[tokio::test]
-async fn rejected_payment_channel_is_removed_on_both_sides() {
+async fn rejected_payment_channel_is_removed_by_its_opener() {
     let (_orderer, address) = funded_orderer().await;
     let agents = agents(address).await;
     let [alice, bob] = &agents;
@@ -184,11 +184,8 @@ async fn rejected_payment_channel_is_removed_on_both_sides() {
         1,
         "{outcomes:?}"
     );
-    for agent in &agents {
-        while agent.payments.ids().len() != 1 {
-            sleep(POLL_INTERVAL).await;
-        }
-    }
+    state::testing::until(|| alice.payments.ids().len() == 1).await;
+    assert_eq!(bob.payments.ids().len(), 2);
     for agent in [alice, bob] {
         agent.tasks.end().await;
     }
