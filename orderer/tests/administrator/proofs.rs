@@ -35,7 +35,8 @@ pub(crate) async fn prove(consortium: &Consortium, blocks: &[SealedBlock], numbe
     };
     let client = Client::new(&file, Options::default())
         .unwrap()
-        .listed_orderers_only();
+        .listed_orderers_only()
+        .allow_whole_block_proofs();
     let proof = client
         .proof(number, 0)
         .await
