@@ -10,7 +10,8 @@ const { Block, bftEntries, configSequence, encode, sha256 } = require('./message
 
 /**
  * A config block, with its endpoints and those saved before it. They distinguish a removed node from a proxy.
- * @typedef {{ block: Block, endpoints: string[] }} SavedConfig
+ * `isUnverified` marks a checkpoint in the saved config's format, whose updates nobody has verified.
+ * @typedef {{ block: Block, endpoints: string[], isUnverified?: boolean }} SavedConfig
  */
 
 /** The format's name and version, by the file's extension. */
@@ -56,10 +57,11 @@ class ConfigFile {
     try {
       // Reading a pipe would block.
       const [firstLine, body] = splitLine(fs.statSync(this.#path).isFile() ? fs.readFileSync(this.#path) : Buffer.of());
-      if (firstLine === this.#firstLine(body)) {
+      const isOwn = firstLine === this.#firstLine(this.#format, body);
+      if (isOwn || firstLine === this.#firstLine(FORMATS.latest, body)) {
         const [endpoints, content] = splitLine(body);
         const block = new Block(content);
-        if (block.isConfig()) return { block, endpoints: validAddresses(endpoints.split(' ')) };
+        if (block.isConfig()) return { block, endpoints: validAddresses(endpoints.split(' ')), isUnverified: !isOwn };
       }
     } catch {
       // The next write replaces the file.
@@ -101,12 +103,12 @@ class ConfigFile {
     const header = encode({ 1: config.number, 2: config.previousHash, 3: config.dataHash });
     const block = encode({ 1: header, 2: encode({ 1: config.entries[0] ?? '' }) });
     const body = Buffer.concat([Buffer.from(`${all.join(' ')}\n`), block]);
-    return Buffer.concat([Buffer.from(`${this.#firstLine(body)}\n`), body]);
+    return Buffer.concat([Buffer.from(`${this.#firstLine(this.#format, body)}\n`), body]);
   }
 
-  /** @param {Buffer} body */
-  #firstLine(body) {
-    return `${this.#format} ${this.genesis.hash().toString('hex')} ${sha256(body).toString('hex')}`;
+  /** @param {string} format @param {Buffer} body */
+  #firstLine(format, body) {
+    return `${format} ${this.genesis.hash().toString('hex')} ${sha256(body).toString('hex')}`;
   }
 }
 

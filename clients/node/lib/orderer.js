@@ -98,7 +98,7 @@ class Orderer {
     const { tls } = this.#file;
     if (!tls) return new grpc.Client(this.address, grpc.credentials.createInsecure(), options);
     const name = tls.serverName ?? this.address.replace(/^\[|\]?:\d+$/g, '');
-    // Node.js warns about an IP address as the server name and does not send it. It is still verified.
+    // Node.js rejects an IP address as the server name. The address is still verified.
     options['grpc.ssl_target_name_override'] = isIP(name) ? 'localhost' : name;
     const credentials = grpc.credentials.createSsl(tls.ca, tls.key, tls.certificate, {
       checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),

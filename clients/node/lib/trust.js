@@ -30,6 +30,7 @@ class Trust {
   #header;
   #file;
   #saved;
+  #unverified;
   #furthest = 0;
   #searchUntil = Infinity;
   /** @type {Promise<unknown> | undefined} The verification of the history that is in progress. */
@@ -60,8 +61,9 @@ class Trust {
     this.#fetch = fetch;
     this.#header = header;
     this.#file = file;
-    const saved = file?.read().block;
-    this.#saved = saved?.number ? saved : undefined;
+    const saved = file?.read();
+    this.#saved = saved?.block.number ? saved.block : undefined;
+    this.#unverified = saved?.isUnverified ? saved.block : undefined;
     this.#mostConsenters = genesis ? bftConsenters(genesis).size : 0;
   }
 
@@ -393,7 +395,8 @@ class Trust {
   async #isSaved(block, source, proven) {
     const saved = this.#saved;
     if (!block.number || saved?.number !== block.number) return false;
-    if (!saved.hash().equals(block.hash()) || !this.#hasCurrentType(saved, proven)) {
+    const isUsable = saved.hash().equals(block.hash()) && this.#hasCurrentType(saved, proven);
+    if (!isUsable || (saved === this.#unverified && (await this.#isDisputed(saved, source)))) {
       this.#saved = undefined;
       return false;
     }

@@ -56,13 +56,14 @@ test('the next client continues from the saved config of its chain', async (cont
   const folder = mkdtempSync(join(tmpdir(), 'history-'));
   context.after(() => rmSync(folder, { recursive: true }));
   const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), [], 'signed');
-  const requests = async (blocks) => {
+  const requests = async (blocks, ...others) => {
+    const chains = [blocks, ...others];
     let count = 0;
-    const fetch = async (_, number) => {
+    const fetch = async (node, number) => {
       count += 1;
-      return blocks[number];
+      return chains[node][number];
     };
-    const [believing, newest] = [new Trust([0], raft[0], fetch, fetch, file), blocks.at(-1)];
+    const [believing, newest] = [new Trust([...chains.keys()], raft[0], fetch, fetch, file), blocks.at(-1)];
     await believing.observe(0, newest);
     await believing.check(newest, 0);
     await assert.rejects(believing.check(altered(newest, { previousHash: Buffer.from('forged') }), 0), /lacks/);
@@ -71,10 +72,12 @@ test('the next client continues from the saved config of its chain', async (cont
   const blocks = longHistory(105);
   assert.ok((await requests(blocks.slice(0, 101))) > 40);
   assert.ok((await requests(blocks)) < 10);
-  // The saved config may contain unverified changes, so it is no checkpoint under either name.
+  // A checkpoint with unverified updates does not count if most nodes have another block.
   new ConfigFile(raft[0], join(folder, 'genesis.block'), []).write(blocks.at(-2), [], true);
   copyFileSync(join(folder, 'genesis.block.latest'), join(folder, 'genesis.block.signed'));
-  assert.ok((await requests(blocks)) > 40);
+  assert.ok((await requests(blocks, blocks, blocks)) < 10);
+  const honest = longHistory(105, 'honest');
+  assert.ok((await requests(blocks, honest, honest)) > 40);
   assert.ok((await requests(blocks)) < 10);
   for (const other of [blocks.slice(0, 91), longHistory(105, 'recovered')]) {
     assert.ok((await requests(other)) > 40);

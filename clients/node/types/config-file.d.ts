@@ -4,10 +4,12 @@ import { Block, bftEntries, configSequence, encode, sha256 } from './messages.js
 export type SavedConfig = {
     block: Block;
     endpoints: string[];
+    isUnverified?: boolean;
 };
 /**
  * A config block, with its endpoints and those saved before it. They distinguish a removed node from a proxy.
- * @typedef {{ block: Block, endpoints: string[] }} SavedConfig
+ * `isUnverified` marks a checkpoint in the saved config's format, whose updates nobody has verified.
+ * @typedef {{ block: Block, endpoints: string[], isUnverified?: boolean }} SavedConfig
  */
 /** The format's name and version, by the file's extension. */
 declare const FORMATS: {

@@ -31,6 +31,8 @@ class SavedConfig(NamedTuple):
 
     block: Block
     endpoints: list[str]
+    is_unverified: bool = False
+    """Whether this is a checkpoint in the saved config's format, whose updates nobody has verified."""
 
 
 class ConfigFile:
@@ -46,10 +48,11 @@ class ConfigFile:
         with suppress(OSError, ValueError):
             # Reading a pipe would block.
             first_line, body = (self._path.read_bytes() if self._path.is_file() else b"").split(b"\n", 1)
-            if first_line == self._first_line(body):
+            is_own = first_line == self._first_line(self._format, body)
+            if is_own or first_line == self._first_line(FORMATS["latest"], body):
                 endpoints, content = body.split(b"\n", 1)
                 if (block := Block.read(content)).is_config():
-                    return SavedConfig(block, valid_addresses(endpoints.decode().split()))
+                    return SavedConfig(block, valid_addresses(endpoints.decode().split()), not is_own)
         return SavedConfig(self.genesis, [])
 
     def is_writable(self) -> bool:
@@ -78,7 +81,7 @@ class ConfigFile:
         endpoints = [one for one in dict.fromkeys(endpoints + former) if len(one) <= ADDRESS_BYTES_MAX][:ENDPOINTS_MAX]
         header = encode({1: config.number, 2: config.previous_hash, 3: config.data_hash})
         body = " ".join(endpoints).encode() + b"\n" + encode({1: header, 2: encode({1: config.entries[0]})})
-        return self._first_line(body) + b"\n" + body
+        return self._first_line(self._format, body) + b"\n" + body
 
-    def _first_line(self, body: bytes) -> bytes:
-        return f"{self._format} {self.genesis.hash().hex()} {sha256(body).hexdigest()}".encode()
+    def _first_line(self, name: str, body: bytes) -> bytes:
+        return f"{name} {self.genesis.hash().hex()} {sha256(body).hexdigest()}".encode()

@@ -52,7 +52,9 @@ class Trust(Generic[Node]):
         self._fetch = fetch
         self._header = header or (lambda node, number, _: fetch(node, number))
         self._file = file
-        self._saved = block if file and (block := file.read().block).number else None
+        saved = file.read() if file else None
+        self._saved = saved.block if saved and saved.block.number else None
+        self._unverified = self._saved if saved and saved.is_unverified else None
         self.progress_at = -math.inf
         """When the verification of the config history last advanced. Repeating a part of it does not count."""
         self._furthest, self._search_until = 0, math.inf
@@ -227,7 +229,8 @@ class Trust(Generic[Node]):
         saved = self._saved
         if not saved or not block.number or saved.number != block.number:
             return False
-        if saved.hash() != block.hash() or not self._has_current_type(saved, proven):
+        is_usable = saved.hash() == block.hash() and self._has_current_type(saved, proven)
+        if not is_usable or (saved is self._unverified and self._is_disputed(saved, source)):
             self._saved = None
             return False
         try:
@@ -274,23 +277,23 @@ class Trust(Generic[Node]):
     def _next_config(self, block: Block, previous: ChannelConfig | None, source: Node) -> ChannelConfig:
         config = ChannelConfig(block)
         # Unlike a proof, a stream cannot start at a later trusted config, so no valid update may stop it.
-        if previous and config.verify_update(previous, is_lenient=True).has_unverified_change:
-            self._reject_if_disputed(block, source)
+        update = config.verify_update(previous, is_lenient=True) if previous else None
+        if update and update.has_unverified_change and self._is_disputed(block, source):
+            raise UntrustedError(f"most orderers lack config block {block.number}, whose update cannot be verified")
         return config
 
-    def _reject_if_disputed(self, block: Block, source: Node) -> None:
+    def _is_disputed(self, block: Block, source: Node) -> bool:
         """Only the other nodes can show whether an unverified change is invented. Those that are down abstain."""
         nodes = list(self._nodes)
         others, majority, disputes = [node for node in nodes if node != source], len(nodes) // 2 + 1, 0
         if len(others) < majority:
-            return
+            return False
         votes = [spawn(partial(self._disputes, node, block)) for node in others]
         for count, vote in enumerate(as_completed(votes), 1):
             disputes += vote.result()
-            if disputes >= majority:
-                raise UntrustedError(f"most orderers lack config block {block.number}, whose update cannot be verified")
-            if disputes + len(votes) - count < majority:
-                return
+            if disputes >= majority or disputes + len(votes) - count < majority:
+                break
+        return disputes >= majority
 
     def _disputes(self, node: Node, block: Block) -> bool:
         """Whether the node has the channel, but not this block."""

@@ -53,14 +53,14 @@ class HistoryTest(unittest.TestCase):
         return len(required)
 
     def test_next_client_continues_from_the_saved_config_of_its_chain(self) -> None:
-        def requests(blocks: list[Block]) -> int:
+        def requests(blocks: list[Block], *others: list[Block]) -> int:
             fetched: list[int] = []
 
-            def fetch(_: int, number: int) -> Block:
+            def fetch(node: int, number: int) -> Block:
                 fetched.append(number)
-                return blocks[number]
+                return [blocks, *others][node][number]
 
-            believing = Trust(range(1), RAFT[0], fetch, file=file)
+            believing = Trust(range(1 + len(others)), RAFT[0], fetch, file=file)
             believing.learn({0: blocks[-1]}, 1)
             believing.check(blocks[-1], 0)
             self.assertRaises(UntrustedError, believing.check, replace(blocks[-1], previous_hash=b"forged"), 0)
@@ -71,10 +71,11 @@ class HistoryTest(unittest.TestCase):
             blocks = long_history(105)
             self.assertGreater(requests(blocks[:101]), 40)
             self.assertLess(requests(blocks), 10)
-            # The saved config may contain unverified changes, so it is no checkpoint under either name.
+            # A checkpoint with unverified updates does not count if most nodes have another block.
             ConfigFile(RAFT[0], Path(folder, "genesis.block"), []).write(blocks[-2], [], may_roll_back=True)
             Path(folder, "genesis.block.signed").write_bytes(Path(folder, "genesis.block.latest").read_bytes())
-            self.assertGreater(requests(blocks), 40)
+            self.assertLess(requests(blocks, blocks, blocks), 10)
+            self.assertGreater(requests(blocks, *[long_history(105, b"honest")] * 2), 40)
             self.assertLess(requests(blocks), 10)
             for other in (blocks[:91], long_history(105, b"recovered")):
                 self.assertGreater(requests(other), 40)
