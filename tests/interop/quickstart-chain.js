@@ -41,6 +41,8 @@ function ordererOf({ orderers, tls }) {
   made.client = new protos.AtomicBroadcastClient(
     orderers[0].address,
     grpc.credentials.createSsl(readFileSync(path(tls.ca))),
+    // Node.js rejects an IP address as the server name.
+    { 'grpc.ssl_target_name_override': 'localhost' },
   );
   return made;
 }
