@@ -97,7 +97,13 @@ fn agents_resume_from_folders_of_first_release() {
         let member = &expected[name];
         wait_for(agent, &["balance", "--json"], "balances", &member["balance"]);
         let channels = member["payment channels"].as_array().expect("a list");
-        assert_eq!(payment_channels(agent), *channels, "{name}");
+        // These records have no partner names, so a name appears once its address has answered.
+        wait::retry_blocking(TIMEOUT, || {
+            let listed = payment_channels(agent);
+            (listed == *channels)
+                .then_some(())
+                .ok_or_else(|| format!("{name}: {listed:?} instead of {channels:?}"))
+        });
     }
 
     let [bank, shop, _] = &mut agents;
