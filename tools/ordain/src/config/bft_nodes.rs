@@ -5,6 +5,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, quorum};
 use protos::wire::common::Consenter;
 
+use super::votes::Evidence;
 use crate::lookup::session::Session;
 use crate::warnings::warn_once;
 use crate::{Failure, consenters};
@@ -49,7 +50,12 @@ pub(super) fn require_running<'a>(
 }
 
 /// Fails if `next` migrates the channel to BFT, and a node is not ready or too few identities can be verified.
-pub(super) async fn require_ready(session: &Session, current: &Bundle, next: &Bundle) -> Result<(), Failure> {
+pub(super) async fn require_ready(
+    session: &Session,
+    current: &Bundle,
+    next: &Bundle,
+    evidence: Evidence,
+) -> Result<(), Failure> {
     let orderer = next.orderer();
     if current.orderer().is_bft() || !orderer.is_bft() {
         return Ok(());
@@ -57,7 +63,13 @@ pub(super) async fn require_ready(session: &Session, current: &Bundle, next: &Bu
     let nodes = survey(session, current).await?;
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {
-        let node = require_running(&nodes, entry, current)?;
+        let node = match require_running(&nodes, entry, current) {
+            Err(unreachable) if nodes.of(entry).is_none() => {
+                evidence.report_missing(current.channel_id(), unreachable)?;
+                continue;
+            }
+            node => node?,
+        };
         // A genesis block has no signer. The block that starts maintenance mode does have a signer, which is checked
         // before the consensus type changes.
         if node.enrolment().is_none() && !node.serves_blocks() {
@@ -71,8 +83,8 @@ pub(super) async fn require_ready(session: &Session, current: &Bundle, next: &Bu
             unverified.join(", ")
         );
         if members - unverified.len() < quorum(next) {
-            return Err(Failure::new(what)
-                .hint("list their admin listeners or client addresses in the connection file"));
+            let advice = "list their admin listeners or client addresses in the connection file";
+            return evidence.report_missing(current.channel_id(), Failure::new(what).hint(advice));
         }
         warn_once(current.channel_id(), &[what]);
     }

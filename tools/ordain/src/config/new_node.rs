@@ -11,6 +11,7 @@ use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
 use super::file;
+use super::plan::conditions::Options;
 use super::preflight::Preflight;
 use super::show::ShowArgs;
 use super::signers::SignAs;
@@ -65,6 +66,7 @@ impl NewNode {
             preflight: Preflight::default(),
             show: ShowArgs::inherited(),
             send,
+            options: Options::default(),
         };
         change
             .change(&session, |config| {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use client::config_edit::msp::set_msp;
 use client::msp_folder::MspFolder;
 
+use super::plan::conditions::Options;
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::preflight::Preflight;
@@ -68,6 +69,7 @@ async fn write_ca_plan(login: &Login, msp_id: &str, msp: &Path) -> Result<(), Fa
         preflight: Preflight::default(),
         show: ShowArgs::inherited(),
         send: SendArgs::without_waiting(LOOKUP_TIMEOUT),
+        options: Options::default(),
     };
     updates::propose(drafts, login, &how).await?;
     output::step(format_args!(

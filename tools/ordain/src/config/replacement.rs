@@ -1,11 +1,12 @@
 //! The checks before a single update replaces or moves a consenter.
 
+use std::time::Duration;
+
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use sdk::connection::Address;
 
-use super::votes::{require_enough_consenters, require_quorum};
 use crate::Failure;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
@@ -14,32 +15,22 @@ use crate::quorum::reports::Role;
 use crate::send::SendArgs;
 
 /// A node that must vote after an update.
-pub(super) struct Replacement {
+pub(super) struct Successor {
     pub(super) node: Watch,
     /// The former address of a node that moves.
     pub(super) former: Option<String>,
 }
 
-/// Returns the node that takes a consenter's place in `next`, once that node is ready. A consenter that does not use its
+/// Returns the node that takes a consenter's place, once that node is ready. A consenter that does not use its
 /// new key yet, or a sole consenter that does not use its new address yet, is not returned, because its operator restarts
 /// it after the update.
 pub(super) async fn prepare(
     session: &Session,
-    current: &Bundle,
-    next: &Bundle,
+    transition: Transition<'_>,
     send: &SendArgs,
-) -> Result<Option<Replacement>, Failure> {
-    // On Raft, check only a move, because the nodes check their quorum before any other change of the consenters.
-    let is_bft = current.orderer().is_bft();
-    if is_bft || new_address(current, next).is_some() {
-        let transition = Transition {
-            before: current,
-            after: next,
-        };
-        require_enough_consenters(transition)?;
-        Box::pin(require_quorum(&session.file, transition, send.wait_max)).await?;
-    }
-    let Some((old, new)) = changed_entry(current, next) else {
+) -> Result<Option<Successor>, Failure> {
+    let (current, is_bft) = (transition.before, transition.before.orderer().is_bft());
+    let Some((old, new)) = changed_entry(current, transition.after) else {
         return Ok(None);
     };
     let node = Watch::new(session, current, address(&new).parse()?).await?;
@@ -62,7 +53,7 @@ pub(super) async fn prepare(
     if is_bft && !moves_later {
         node.wait_until_caught_up(session, send.wait_max).await?;
     }
-    Ok(Some(Replacement { node, former }))
+    Ok(Some(Successor { node, former }))
 }
 
 /// Whether a node waits to take a consenter's place. At an unchanged address, a stalled node is that consenter.
@@ -79,12 +70,12 @@ pub(super) async fn wait_before_step(
     node: &Watch,
     session: &Session,
     current: &Bundle,
-    send: &SendArgs,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     if is_consenter(current, &node.address.parse()?) {
-        node.confirm(None, current, send.wait_max).await
+        node.confirm(None, current, timeout).await
     } else {
-        node.wait_until_caught_up(session, send.wait_max).await
+        node.wait_until_caught_up(session, timeout).await
     }
 }
 
@@ -116,7 +107,7 @@ pub(super) fn is_consenter(config: &Bundle, node: &Address) -> bool {
 }
 
 /// Returns the old and the new entry if they are the only difference between the consenters.
-fn changed_entry(old: &Bundle, new: &Bundle) -> Option<(Consenter, Consenter)> {
+pub(super) fn changed_entry(old: &Bundle, new: &Bundle) -> Option<(Consenter, Consenter)> {
     let only_in = |config: &Bundle, other: &Bundle| {
         let mut own = entries(config);
         let others = entries(other);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use client::config_update::UpdateEnvelope;
 
+use super::plan::conditions::Options;
 use super::plan::{Plan, Signers};
 use super::preflight::{Access, Preflight};
 use super::review::Source;
@@ -57,6 +58,7 @@ impl Args {
             preflight: self.preflight,
             show: &self.show,
             send: &self.send,
+            options: &Options::default(),
         };
         if let Some(mut plan) = Plan::parse(&self.file, &content)? {
             let path = self.connection.path().ok();

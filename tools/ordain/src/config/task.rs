@@ -9,16 +9,17 @@ use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use protos::wire::common::Config;
 
+use super::plan::arrivals::Arrivals;
+use super::plan::conditions::Options;
+use super::plan::executor::Executor;
 use super::preflight::{self, Access, Preflight};
-use super::replacement::{self, Replacement};
 use super::report::Report;
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 use super::{file, review, terminal};
+use crate::Failure;
 use crate::lookup::session::Session;
-use crate::membership::Transition;
 use crate::send::SendArgs;
-use crate::{Failure, consenters};
 
 /// Options common to all config changes.
 #[derive(Debug, Args)]
@@ -42,6 +43,8 @@ pub(super) struct ChangeArgs {
     pub(super) show: ShowArgs,
     #[command(flatten)]
     pub(super) send: SendArgs,
+    #[arg(skip)]
+    pub(super) options: Options,
 }
 
 impl ChangeArgs {
@@ -55,6 +58,7 @@ impl ChangeArgs {
             preflight: self.preflight,
             show: &self.show,
             send: &self.send,
+            options: &self.options,
         }
     }
 
@@ -135,6 +139,7 @@ pub(super) struct Submission<'a> {
     pub(super) preflight: Preflight,
     pub(super) show: &'a ShowArgs,
     pub(super) send: &'a SendArgs,
+    pub(super) options: &'a Options,
 }
 
 impl Submission<'_> {
@@ -149,34 +154,18 @@ impl Submission<'_> {
         if !self.yes {
             terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
-        let next = consenters::applied(current, update);
-        let transition = next.as_ref().map(|after| Transition {
-            before: current,
-            after,
-        });
-        let (mut replacement, mut added) = (None, Vec::new());
-        if let Some(transition) = transition {
-            replacement = Box::pin(replacement::prepare(
-                session,
-                current,
-                transition.after,
-                self.send,
-            ))
-            .await?;
-            if replacement.is_none() {
-                added = Box::pin(self.send.watch_added(session, transition)).await?;
-            }
-        }
-        report.submitted = true;
-        report.ordered = self.send.send(session, current.sequence(), update).await?;
-        self.show.finish(&report)?;
-        let (Some(transition), Some(ordered)) = (transition, report.ordered) else {
-            return Ok(());
+        let executor = Executor {
+            session,
+            send: self.send,
+            preflight: self.preflight,
+            options: self.options,
+            arrivals: &Arrivals::default(),
         };
-        if let Some(Replacement { node, former }) = replacement {
-            return Box::pin(node.confirm(former.as_deref(), transition.after, self.send.wait_max)).await;
-        }
-        Box::pin(transition.wait(&added, &session.file, ordered.number, self.send.wait_max)).await
+        let print = |ordered| {
+            (report.submitted, report.ordered) = (true, ordered);
+            self.show.finish(&report)
+        };
+        Box::pin(executor.run(current, update, print)).await.map(drop)
     }
 }
 

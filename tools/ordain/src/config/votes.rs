@@ -5,6 +5,7 @@ use std::time::Duration;
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
+use protos::ChannelId;
 use protos::wire::common::Consenter;
 use sdk::ConnectionFile;
 use sdk::connection::{Address, Target};
@@ -24,6 +25,24 @@ use crate::{Failure, output};
 const QUORUM: &str = "a quorum of the new consenters";
 const REPAIR: &str = "start the inactive consenters first, or remove them: temporarily with ordain config \
     remove-consenter, or permanently with ordain config update-member --remove";
+
+/// Whether a condition blocks an update if the operator's access can neither confirm nor refute it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    Required,
+    Optional,
+}
+
+impl Evidence {
+    /// Fails or warns, because of a condition that cannot be checked.
+    pub(super) fn report_missing(self, channel: &ChannelId, cause: Failure) -> Result<(), Failure> {
+        if self == Self::Required {
+            return Err(cause);
+        }
+        warn_once(channel, &[cause.to_string()]);
+        Ok(())
+    }
+}
 
 /// Fails if the update gives a node another address, although the others could never form a quorum.
 pub(super) fn require_enough_consenters(transition: Transition<'_>) -> Result<(), Failure> {
@@ -66,13 +85,14 @@ pub(super) async fn require_active(
 pub(super) async fn require_quorum(
     file: &ConnectionFile,
     transition: Transition<'_>,
+    evidence: Evidence,
     timeout: Duration,
 ) -> Result<(), Failure> {
     let Some(change) = change(transition) else {
         return Ok(());
     };
     let check = async || {
-        let checked = check_quorum(file, transition.before, &change).await;
+        let checked = check_quorum(file, transition.before, &change, evidence).await;
         checked.map_err(|failure| failure.to_string())
     };
     let waited = wait_for(QUORUM, timeout, check).await;
@@ -84,20 +104,28 @@ pub(super) async fn require_quorum(
 pub(super) async fn require_connected(
     file: &ConnectionFile,
     transition: Transition<'_>,
+    evidence: Evidence,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let is_removal = |change: &Change| entries(transition.after).len() < change.consenters;
-    let Some(change) = change(transition).filter(is_removal) else {
+    let Some(change) = change(transition) else {
         return Ok(());
     };
-    let survey = Survey::new(file, transition.after.channel_id()).await;
+    let channel = transition.after.channel_id();
+    let survey = Survey::new(file, channel).await;
     let check = async || {
         let reports = survey.reports().await;
-        let checked = reports
+        for refusal in reports
             .nodes
             .iter()
-            .try_for_each(|own| change.check_connections(own));
-        checked.map_err(|refusal| refusal.to_string())
+            .filter_map(|own| change.check_connections(own).err())
+        {
+            if evidence == Evidence::Required || refusal.is_proven(&reports) {
+                return Err(refusal.to_string());
+            }
+            let warning = format!("cannot check that the remaining consenters reach each other: {refusal}");
+            warn_once(channel, &[warning]);
+        }
+        Ok(())
     };
     let waited = wait_for("the remaining consenters to connect", timeout, check).await;
     waited.map_err(|failure| {
@@ -142,14 +170,14 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
         };
         let context = format!("the move would stop channel {}", config.channel_id());
         refuse_dependence(&change, own).map_err(|failure| failure.context(&context))?;
-        let checked = Box::pin(check_quorum(file, config, &change)).await;
+        let checked = Box::pin(check_quorum(file, config, &change, Evidence::Required)).await;
         checked.map_err(|failure| failure.context(&context).hint(REPAIR))?;
     }
     Ok(())
 }
 
 /// Returns `None` if the consenters or their votes stay as they are, and for a migration, which has its own checks.
-fn change(transition: Transition<'_>) -> Option<Change> {
+pub(super) fn change(transition: Transition<'_>) -> Option<Change> {
     let (old, new) = (transition.before, transition.after);
     let (before, mut kept, arriving) = (entries(old), entries(new), only_in(new, old));
     let count = kept.len();
@@ -161,8 +189,7 @@ fn change(transition: Transition<'_>) -> Option<Change> {
                 .all(|old| old.client_tls_cert != entry.client_tls_cert)
     };
     kept.retain(|entry| !arriving.contains(entry) && !is_renewed(entry));
-    let is_same_type = old.orderer().consensus_type.kind == new.orderer().consensus_type.kind;
-    (is_same_type && kept.len() < count.max(before.len())).then(|| Change {
+    (!transition.is_migration() && kept.len() < count.max(before.len())).then(|| Change {
         consenters: before.len(),
         kept: kept.iter().map(address).collect(),
         vacated: only_in(old, new).iter().map(address).collect(),
@@ -188,7 +215,12 @@ fn refuse_dependence(change: &Change, node: &Consenter) -> Result<(), Failure> {
 }
 
 /// Dials the consenters if the reports neither confirm nor deny the quorum.
-async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) -> Result<(), Failure> {
+async fn check_quorum(
+    file: &ConnectionFile,
+    current: &Bundle,
+    change: &Change,
+    evidence: Evidence,
+) -> Result<(), Failure> {
     let channel = current.channel_id();
     let mut inactive = match change.check(&Survey::new(file, channel).await.reports().await) {
         Err(NoQuorum::Unconfirmed { inactive, .. }) => inactive,
@@ -201,11 +233,9 @@ async fn check_quorum(file: &ConnectionFile, current: &Bundle, change: &Change) 
             .unwrap_or_default(),
     );
     match change.check_running(&running, &inactive) {
-        Err(
-            cause @ Absent::Unreachable {
-                risks_a_vote: false, ..
-            },
-        ) => {
+        Err(cause @ Absent::Unreachable { risks_a_vote, .. })
+            if !risks_a_vote || evidence == Evidence::Optional =>
+        {
             let warning = format!("cannot check that the unchanged consenters form a quorum: {cause}");
             warn_once(channel, &[warning]);
             Ok(())

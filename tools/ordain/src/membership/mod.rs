@@ -13,7 +13,6 @@ use sdk::participation::AdminClient;
 
 use crate::connect::{includes, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node};
-use crate::lookup::session::Session;
 use crate::quorum::reports::{Report, Role};
 use crate::quorum::vote::{NoVote, orders_with, votes};
 use crate::survey::Survey;
@@ -41,40 +40,18 @@ impl Transition<'_> {
         added.iter().map(address).collect()
     }
 
-    fn is_migration(self) -> bool {
+    pub(crate) fn is_migration(self) -> bool {
         self.before.orderer().consensus_type.kind != self.after.orderer().consensus_type.kind
-    }
-
-    /// Looks for the nodes that the update is about to add. `is_running` tells that the command has already seen them.
-    pub(crate) async fn watch(self, session: &Session, is_running: bool) -> Result<Vec<Watch>, Failure> {
-        let mut nodes = Vec::new();
-        for added in self.added() {
-            let node = Watch::new(session, self.after, added.parse()?).await?;
-            nodes.push(node.before_addition(self.after, is_running).await);
-        }
-        Ok(nodes)
-    }
-
-    /// Waits until the update, which is in `block`, has taken effect. Fails if an `added` node has run, but does not vote.
-    pub(crate) async fn wait(
-        self,
-        added: &[Watch],
-        file: &ConnectionFile,
-        block: BlockNumber,
-        time_limit: Duration,
-    ) -> Result<(), Failure> {
-        for node in added {
-            node.confirm_addition(self.after, time_limit).await?;
-        }
-        if !self.is_migration() && entries(self.after).len() < entries(self.before).len() {
-            wait_for_removal(file, self.after, block, time_limit).await;
-        }
-        Ok(())
     }
 }
 
 /// The operator's remaining nodes may lag for unrelated reasons, so a timeout causes only a warning.
-async fn wait_for_removal(file: &ConnectionFile, config: &Bundle, block: BlockNumber, time_limit: Duration) {
+pub(crate) async fn wait_for_removal(
+    file: &ConnectionFile,
+    config: &Bundle,
+    block: BlockNumber,
+    time_limit: Duration,
+) {
     let (channel, kept) = (
         config.channel_id(),
         entries(config).iter().map(address).collect::<Vec<_>>(),

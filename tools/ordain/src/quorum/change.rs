@@ -40,6 +40,14 @@ pub(crate) fn lacks_blocks(height: u64, proven: u64) -> bool {
 pub(crate) struct Disconnected {
     node: String,
     absent: Vec<String>,
+    absent_ids: Vec<u64>,
+}
+
+impl Disconnected {
+    /// Whether the absent members are known to run Ordain. Fabric's orderers connect only to their leader.
+    pub(crate) fn is_proven(&self, reports: &Reports) -> bool {
+        self.absent_ids.iter().all(|id| reports.of_member(*id).is_some())
+    }
 }
 
 /// One config update. A node that it adds, moves or replaces does not count, because the others may not reach it.
@@ -119,6 +127,7 @@ impl Change {
         Err(Disconnected {
             node: report.name(report.id),
             absent: others.iter().map(|id| report.name(*id)).collect(),
+            absent_ids: others,
         })
     }
 }

@@ -13,7 +13,6 @@ use crate::Failure;
 use crate::arguments::duration;
 use crate::connect::{NOTICE_DELAY, Wait, in_turn, unreachable};
 use crate::lookup::session::Session;
-use crate::membership::{Transition, Watch};
 use offer::{Cause, Offer, Refusal};
 
 /// Part of a Raft node's refusal if too few consenters are active for an update (`docs/spec/dropin.md`).
@@ -43,18 +42,6 @@ pub(crate) struct SendArgs {
 }
 
 impl SendArgs {
-    /// Looks for the nodes that an update is about to add, unless the command will not wait for them.
-    pub(crate) async fn watch_added(
-        &self,
-        session: &Session,
-        transition: Transition<'_>,
-    ) -> Result<Vec<Watch>, Failure> {
-        if self.no_wait {
-            return Ok(Vec::new());
-        }
-        transition.watch(session, self.adds_running_node).await
-    }
-
     /// Submits through Broadcast and waits for the block.
     pub(crate) fn waiting(wait_max: Duration) -> Self {
         Self {

@@ -7,6 +7,7 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 
+use super::conditions::Kind;
 use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
@@ -17,7 +18,7 @@ use crate::lookup::session::Session;
 use crate::membership::Watch;
 
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(in crate::config) struct Arrivals {
     nodes: Vec<Arrival>,
     /// The consenters that the steps remove, or move to another address.
     departed: Vec<Consenter>,
@@ -85,8 +86,9 @@ impl Arrivals {
         })
     }
 
-    pub(super) fn replacement(&self) -> Option<&Watch> {
-        Some(&self.nodes.first().filter(|_| self.is_replacement)?.node)
+    pub(super) fn kind(&self) -> Kind {
+        let replacement = self.nodes.first().filter(|_| self.is_replacement);
+        replacement.map_or(Kind::Plan, |one| Kind::Replacement(address(&one.entry)))
     }
 
     /// Whether the steps up to `current` have removed the node at `node`.
@@ -140,15 +142,7 @@ impl Arrivals {
     }
 
     /// A step that changes the consenters relies on the votes of the nodes of the earlier steps.
-    pub(super) async fn wait_before_step(
-        &self,
-        current: &Bundle,
-        next: &Bundle,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        if only_in(current, next).is_empty() && only_in(next, current).is_empty() {
-            return Ok(());
-        }
+    pub(super) async fn wait_before_step(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
         for one in self.nodes.iter().filter(|one| one.is_in(current)) {
             one.confirm(current, timeout).await?;
         }

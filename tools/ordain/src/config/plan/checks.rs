@@ -16,6 +16,7 @@ use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
 use crate::config::show::ShowArgs;
 use crate::config::verdict::Usage;
+use crate::config::votes::Evidence;
 use crate::config::{bft_nodes, review, votes};
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
@@ -125,7 +126,7 @@ impl Checks<'_> {
     }
 
     async fn require_ready(&self, step: &Step, session: &Session) -> Result<(), Failure> {
-        bft_nodes::require_ready(session, &step.before, &step.after).await?;
+        bft_nodes::require_ready(session, &step.before, &step.after, Evidence::Required).await?;
         votes::require_active(&session.file, step.transition(), self.wait_max).await
     }
 }

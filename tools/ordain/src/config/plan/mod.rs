@@ -9,7 +9,8 @@
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
-//! | `apply` | submitting one step, and waiting for it |
+//! | `conditions` | what must hold before and after an update |
+//! | `executor` | submitting one step or a single update, and waiting for it |
 //! | `arrivals` | the nodes that a plan adds or moves: joining them, and waiting for their votes |
 //! | `connections` | updating the operator's files after its nodes have changed |
 //! | `describe` | a step in one line |
@@ -19,11 +20,12 @@
 //! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
 //! | `new_channel` | the genesis block of another channel |
 
-mod apply;
-mod arrivals;
+pub(super) mod arrivals;
 mod checks;
+pub(super) mod conditions;
 mod connections;
 mod describe;
+pub(super) mod executor;
 mod format;
 mod listed_nodes;
 pub(super) mod members;

@@ -7,10 +7,11 @@ use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use serde_json::{Value, json};
 
-use super::apply::{Outcome, apply};
 use super::arrivals::Arrivals;
-use super::checks::{Checks, Reader, advise, sender, uses_maintenance};
+use super::checks::{Checks, Reader, advise, observer, sender, uses_maintenance};
+use super::conditions::Options;
 use super::connections::Effect;
+use super::executor::{Executor, Outcome};
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
 use crate::config::preflight::Preflight;
@@ -19,8 +20,9 @@ use crate::config::review::{self, Source};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
 use crate::config::{maintenance, terminal};
+use crate::connect::wait_for;
 use crate::lookup::channels::detect_silence;
-use crate::lookup::session::{Login, open};
+use crate::lookup::session::{Login, Session, open};
 use crate::warnings::warn;
 use crate::{Failure, output};
 
@@ -300,9 +302,10 @@ impl<'a> Channel<'a> {
 
     /// Returns the address of a node whose operator must submit the remaining steps.
     async fn submit(&mut self, login: &Login, how: &Submission<'_>) -> Result<Option<String>, Failure> {
-        for (step, report) in self.steps.iter().zip(&mut self.reports) {
+        for position in 0..self.steps.len() {
+            let outcome = Box::pin(self.submit_step(position, login, how)).await;
+            let step = &self.steps[position];
             let name = self.sequence.name(step.index);
-            let outcome = Box::pin(apply(self.sequence, step, &self.arrivals, login, how)).await;
             let explain = |failure: Failure| {
                 let failure = failure
                     .context(&name)
@@ -310,8 +313,8 @@ impl<'a> Channel<'a> {
                 maintenance::advise(failure, &step.before, &step.after)
             };
             match outcome.map_err(explain)? {
-                Outcome::Applied(ordered) => {
-                    (report.submitted, report.ordered) = (true, ordered);
+                Outcome::Sent => {
+                    self.reports[position].submitted = true;
                     self.latest = step.after.clone();
                     output::step(format_args!("{name}: applied"))?;
                 }
@@ -324,5 +327,62 @@ impl<'a> Channel<'a> {
             }
         }
         Ok(None)
+    }
+
+    async fn submit_step(
+        &mut self,
+        position: usize,
+        login: &Login,
+        how: &Submission<'_>,
+    ) -> Result<Outcome, Failure> {
+        let (step, timeout) = (&self.steps[position], how.send.wait_max);
+        // The previous step may have removed the connected node, and the next node may lag.
+        let is_ready = async || self.open_after(step.index, login).await;
+        let (session, current) = wait_for("the previous step", timeout, is_ready).await?;
+        if self.sequence.applied(&current) > step.index {
+            return Ok(Outcome::Sent);
+        }
+        let mut send = how.send.clone();
+        if step.index > 0 {
+            send = send.waiting_for_quorum();
+        }
+        let observer = observer(login, &step.after).filter(|_| !send.no_wait);
+        send.no_wait |= observer.is_some();
+        let executor = Executor {
+            session: &session,
+            send: &send,
+            preflight: how.preflight,
+            options: &Options {
+                kind: self.arrivals.kind(),
+                ..Options::default()
+            },
+            arrivals: &self.arrivals,
+        };
+        let record = |ordered| {
+            self.reports[position].ordered = ordered;
+            Ok(())
+        };
+        let outcome = executor
+            .run(&current, &self.sequence.updates[step.index], record)
+            .await?;
+        if let (Outcome::Sent, Some(observer)) = (&outcome, observer) {
+            let is_applied = async || self.open_after(step.index + 1, &observer).await;
+            wait_for("the step", timeout, is_applied).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Fails unless the connected node stays in the channel, and its config contains the first `steps` steps.
+    async fn open_after(&self, steps: usize, login: &Login) -> Result<(Session, Bundle), String> {
+        let opened = open(login, &self.sequence.channel).await;
+        let (session, current) = opened.map_err(|failure| failure.to_string())?;
+        if self.sequence.applied(&current) < steps {
+            return Err("the node's config does not contain it".to_owned());
+        }
+        let node = session.address();
+        if self.arrivals.has_removed(&node.to_string(), &current) {
+            return Err(format!("{node} is about to stop serving the channel"));
+        }
+        Ok((session, current))
     }
 }

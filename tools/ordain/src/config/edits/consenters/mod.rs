@@ -173,6 +173,8 @@ pub(in crate::config) struct RemoveConsenter {
 }
 
 impl Edit for RemoveConsenter {
+    const SKIPS_CONNECTIONS: bool = true;
+
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(consenter::remove_consenter(config, &self.address)?)
     }

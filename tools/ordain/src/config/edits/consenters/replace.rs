@@ -15,7 +15,7 @@ use crate::config::preflight;
 use crate::config::replacement::{is_consenter, wait_before_step};
 use crate::config::report::Report;
 use crate::config::task::ChangeArgs;
-use crate::config::votes::require_connected;
+use crate::config::votes::{Evidence, require_connected};
 use crate::connect::ConnectionArgs;
 use crate::consenters::is_same_node;
 use crate::lookup::history::find_config;
@@ -174,13 +174,13 @@ impl Nodes {
         let time_limit = how.send.wait_max;
         let waits = how.submits() && !how.send.no_wait;
         if let Some(step) = step.filter(|_| how.submits()) {
-            wait_before_step(&new, session, current, &how.send).await?;
+            wait_before_step(&new, session, current, time_limit).await?;
             let next = preflight::new_config(current, self.step(current.config().clone(), step)?)?;
             let transition = Transition {
                 before: current,
                 after: &next,
             };
-            require_connected(&session.file, transition, time_limit).await?;
+            require_connected(&session.file, transition, Evidence::Required, time_limit).await?;
         }
         how.change(session, |config| match step {
             Some(step) => self.step(config, step),

@@ -1,10 +1,7 @@
-use std::path::PathBuf;
-use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use client::config_edit::msp::set_msp;
 use client::config_edit::settings::{CapabilityGroup, set_capabilities};
-use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use client::genesis::{BatchSpec, ConsensusKind, MemberNode, assemble};
 use configtx::intake;
 use protos::ChannelId;
@@ -14,50 +11,7 @@ use crate::config::plan::describe;
 use crate::config::plan::sequence::Sequence;
 use crate::consenters::only_in;
 use crate::lookup::channels::msp_settings;
-
-const RAFT: ConsensusKind = ConsensusKind::Etcdraft;
-const BFT: ConsensusKind = ConsensusKind::Bft;
-
-/// The members A and B, each with the nodes 0 to 4.
-static MEMBERS: LazyLock<[Member; 2]> = LazyLock::new(|| ["a", "b"].map(generate));
-
-fn generate(name: &str) -> Member {
-    let root = tempfile::tempdir().unwrap();
-    let mut spec = OrgSpec::new(OrgKind::Orderer, &format!("{name}.test"), KeyType::P256);
-    for node in 0..5 {
-        spec = spec.with_node(&format!("o{node}"), &[name]);
-    }
-    let paths = crypto::make(root.path(), &[spec], SystemTime::now())
-        .unwrap()
-        .remove(0);
-    let read = |path: PathBuf| Certificate::from_pem(&std::fs::read(path).unwrap()).unwrap();
-    let nodes = (0..5).map(|node| {
-        let common_name = format!("o{node}.{name}.test");
-        MemberNode::new(
-            format!("{name}:{}", 10 + node).parse().unwrap(),
-            &read(paths.node_tls(&common_name).join("server.crt")),
-            &read(paths.enrolment_certificate(&common_name)),
-        )
-    });
-    let [ca, tls_ca] = ["cacerts", "tlscacerts"].map(|folder| {
-        let mut files = std::fs::read_dir(paths.msp().join(folder)).unwrap();
-        vec![read(files.next().unwrap().unwrap().path()).to_pem()]
-    });
-    Member::new(name.to_uppercase(), ca, tls_ca, nodes.collect())
-}
-
-/// Returns the file of A. The word `11` is node 1, and `11@20` is that node at port 20.
-fn file(nodes: &str) -> Member {
-    let node = |word: &str| {
-        let (own, port) = word.split_once('@').unwrap_or((word, word));
-        let mut node = MEMBERS[0].nodes[own.parse::<usize>().unwrap() - 10].clone();
-        node.address = format!("a:{port}").parse().unwrap();
-        node
-    };
-    let mut member = MEMBERS[0].clone();
-    member.nodes = nodes.split_whitespace().map(node).collect();
-    member
-}
+use crate::testing::{BFT, MEMBERS, RAFT, file, generate, genesis};
 
 /// The configs of a channel, newest first.
 struct Channel(Vec<Arc<Bundle>>);
@@ -67,14 +21,7 @@ impl Channel {
     fn new(kind: ConsensusKind, members: &[Member]) -> Self {
         let mut other = MEMBERS[1].clone();
         other.nodes.truncate(3);
-        let channel = ChannelId::parse("trade").unwrap();
-        let block = assemble(
-            &channel,
-            kind,
-            BatchSpec::default(),
-            &[members, &[other]].concat(),
-        );
-        Self(vec![Bundle::from_block(&block.unwrap()).unwrap().into()])
+        Self(vec![genesis(kind, &[members, &[other]].concat()).into()])
     }
 
     fn edit(&mut self, edit: impl FnOnce(Config) -> Result<Config, EditError>) {

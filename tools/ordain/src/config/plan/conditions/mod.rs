@@ -1,0 +1,130 @@
+//! Decides what must hold before and after a config update. It performs no I/O; the executor checks the conditions.
+
+use configtx::validator::consenters::{address, entries};
+
+use crate::config::replacement::{changed_entry, new_address};
+use crate::config::votes::{self, Evidence};
+use crate::connect::includes;
+use crate::consenters::{is_same_node, only_in};
+use crate::membership::Transition;
+
+/// Who looks after the nodes that an update adds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The node may start only after the update, as Fabric's procedures allow.
+    #[default]
+    Single,
+    /// The node's operator submits the step, which joins the node.
+    Plan,
+    /// The operator has joined the node at this address, so any member can submit the steps of `replace-consenter`.
+    Replacement(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
+    pub(crate) kind: Kind,
+    /// For `remove-consenter`, because Fabric's orderers connect only to their leader.
+    pub(crate) skips_connections: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Before {
+    /// The operator runs the node that moves to this address. It gets no blocks until the others know the address.
+    Own(String),
+    /// The operator runs the new node at this address, and it has joined the channel and caught up.
+    CaughtUp(String),
+    /// The nodes of the plan's earlier steps vote.
+    Arrivals,
+    /// The replacement at this address has caught up, and votes if it is already a consenter.
+    Replacement(String),
+    /// The unchanged consenters form a quorum.
+    Quorum(Evidence),
+    /// The consenters that remain after a removal reach each other.
+    Connected(Evidence),
+    ReadyForBft(Evidence),
+    /// The node that takes over a consenter's entry is able to do so.
+    Successor,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum After {
+    /// The new consenter at this address votes, if it has been seen running.
+    Votes(String),
+    SuccessorVotes,
+    /// The remaining consenters order.
+    Ordering,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Conditions {
+    pub(super) before: Vec<Before>,
+    pub(super) after: Vec<After>,
+}
+
+pub(super) fn conditions(transition: Transition<'_>, options: &Options) -> Conditions {
+    let mut conditions = Conditions::default();
+    // Nobody inspects the channel between the steps of a plan, so each step needs evidence.
+    let evidence = match options.kind {
+        Kind::Single => Evidence::Optional,
+        Kind::Plan | Kind::Replacement(_) => Evidence::Required,
+    };
+    if !transition.is_migration() {
+        conditions.add_for_consenters(transition, options, evidence);
+    } else if transition.after.orderer().is_bft() {
+        conditions.before.push(Before::ReadyForBft(evidence));
+    }
+    conditions
+}
+
+impl Conditions {
+    fn add_for_consenters(&mut self, transition: Transition<'_>, options: &Options, evidence: Evidence) {
+        let Transition { before, after } = transition;
+        let changes_nodes = !only_in(before, after).is_empty() || !only_in(after, before).is_empty();
+        match &options.kind {
+            Kind::Plan if changes_nodes => {
+                self.before.extend(new_addresses(transition));
+                self.before.push(Before::Arrivals);
+            }
+            Kind::Replacement(node) => self.before.push(Before::Replacement(node.clone())),
+            Kind::Plan | Kind::Single => {}
+        }
+        if votes::change(transition).is_some() {
+            // Raft nodes check their quorum themselves, except before a move.
+            let nodes_check = !before.orderer().is_bft() && new_address(before, after).is_none();
+            let evidence = if nodes_check { evidence } else { Evidence::Required };
+            self.before.push(Before::Quorum(evidence));
+        }
+        let is_removal = entries(after).len() < entries(before).len();
+        if is_removal && !options.skips_connections {
+            self.before.push(Before::Connected(evidence));
+        }
+        // A plan confirms its moves as arrivals, which also covers the steps of an interrupted run.
+        if options.kind == Kind::Single && changed_entry(before, after).is_some() {
+            self.before.push(Before::Successor);
+            self.after.push(After::SuccessorVotes);
+        } else {
+            self.after
+                .extend(transition.added().into_iter().map(After::Votes));
+        }
+        if is_removal {
+            self.after.push(After::Ordering);
+        }
+    }
+}
+
+fn new_addresses(transition: Transition<'_>) -> Vec<Before> {
+    let (old, mut new) = (entries(transition.before), entries(transition.after));
+    let known: Vec<_> = old.iter().map(address).collect();
+    new.retain(|entry| !includes(&known, &address(entry)));
+    let condition = |entry| {
+        if old.iter().any(|one| is_same_node(one, entry)) {
+            Before::Own(address(entry))
+        } else {
+            Before::CaughtUp(address(entry))
+        }
+    };
+    new.iter().map(condition).collect()
+}
+
+#[cfg(test)]
+mod tests;

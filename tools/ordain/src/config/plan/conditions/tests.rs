@@ -1,0 +1,62 @@
+use super::*;
+use crate::testing::{BFT, RAFT, file, genesis};
+
+fn options(command: &str) -> Options {
+    Options {
+        kind: match command {
+            "plan" => Kind::Plan,
+            "replace-consenter" => Kind::Replacement("a:12".to_owned()),
+            _ => Kind::Single,
+        },
+        skips_connections: command == "remove-consenter",
+    }
+}
+
+/// The change of the nodes, the command, and the conditions before and after it. The nodes are written as for [`file`],
+/// and `bft` selects that consensus type. A `?` marks a condition that needs no evidence.
+#[rustfmt::skip]
+const TABLE: &[(&str, &str, &str)] = &[
+    ("10 11 12 > 10 11 12", "single", ">"),
+    ("10 11 12 > 10 11 12", "plan", ">"),
+    // An addition.
+    ("10 11 > 10 11 12", "single", "Quorum? > Votes(a:12)"),
+    ("10 11 > 10 11 12", "plan", "CaughtUp(a:12) Arrivals Quorum > Votes(a:12)"),
+    ("10 11 > 10 11 12", "replace-consenter", "Replacement(a:12) Quorum > Votes(a:12)"),
+    ("bft 10 11 12 > bft 10 11 12 13", "single", "Quorum > Votes(a:13)"),
+    // A removal.
+    ("10 11 12 > 10 11", "single", "Quorum? Connected? > Ordering"),
+    ("10 11 12 > 10 11", "remove-consenter", "Quorum? > Ordering"),
+    ("10 11 12 > 10 11", "plan", "Arrivals Quorum Connected > Ordering"),
+    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Quorum Connected > Ordering"),
+    ("bft 10 11 12 13 > bft 10 11 12", "single", "Quorum Connected? > Ordering"),
+    // A move.
+    ("10 11 12 > 10 11 12@20", "single", "Quorum Successor > SuccessorVotes"),
+    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Quorum >"),
+    // New keys at the same address.
+    ("10 11 12 > 10 11 13@12", "single", "Quorum? Successor > SuccessorVotes"),
+    ("10 11 12 > 10 11 13@12", "plan", "Arrivals Quorum >"),
+    // Another node gets a consenter's ID.
+    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Quorum Successor > SuccessorVotes"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Quorum > Votes(a:14)"),
+    // A migration.
+    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? >"),
+    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft >"),
+];
+
+#[test]
+fn conditions_follow_from_the_two_configs() {
+    let config = |text: &str| match text.strip_prefix("bft") {
+        Some(nodes) => genesis(BFT, &[file(nodes)]),
+        None => genesis(RAFT, &[file(text)]),
+    };
+    for (change, command, expected) in TABLE {
+        let (before, after) = change.split_once(" > ").unwrap();
+        let (before, after) = (&config(before), &config(after));
+        let found = conditions(Transition { before, after }, &options(command));
+        let found = format!("{:?} > {:?}", found.before, found.after)
+            .replace("(Required)", "")
+            .replace("(Optional)", "?")
+            .replace(['[', ']', ',', '"'], "");
+        assert_eq!(found.trim(), *expected, "{change}, {command}");
+    }
+}
