@@ -9,19 +9,19 @@ use protos::wire::common::Config;
 use sdk::connection::Address;
 
 use super::{CertificateArgs, IdentityArgs, ProgressArgs};
+use crate::config::plan::conditions::Kind;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::preflight;
-use crate::config::replacement::{is_consenter, wait_before_step};
+use crate::config::replacement::is_consenter;
 use crate::config::report::Report;
 use crate::config::task::ChangeArgs;
-use crate::config::votes::{Evidence, require_connected};
 use crate::connect::ConnectionArgs;
 use crate::consenters::is_same_node;
 use crate::lookup::history::find_config;
 use crate::lookup::member_channels::unchanged_channels;
 use crate::lookup::session::{Login, Session};
-use crate::membership::{Transition, Watch};
+use crate::membership::Watch;
 use crate::warnings::warn;
 use crate::{Failure, output, peers};
 
@@ -168,29 +168,19 @@ impl Nodes {
         session: &Session,
         current: &Bundle,
         step: Option<ReplacementStep>,
-        how: ChangeArgs,
+        mut how: ChangeArgs,
     ) -> Result<(), Failure> {
         let new = Watch::new(session, current, self.new.clone()).await?;
-        let time_limit = how.send.wait_max;
-        let waits = how.submits() && !how.send.no_wait;
-        if let Some(step) = step.filter(|_| how.submits()) {
-            wait_before_step(&new, session, current, time_limit).await?;
-            let next = preflight::new_config(current, self.step(current.config().clone(), step)?)?;
-            let transition = Transition {
-                before: current,
-                after: &next,
-            };
-            require_connected(&session.file, transition, Evidence::Required, time_limit).await?;
-        }
+        how.options.kind = Kind::Replacement(self.new.to_string());
         how.change(session, |config| match step {
             Some(step) => self.step(config, step),
             None => Ok(config),
         })
         .await?;
-        if waits {
+        if how.submits() && !how.send.no_wait {
             let has_moved = step.is_none() && self.has_moved(session, current).await?;
             let former = has_moved.then(|| self.old.to_string());
-            new.confirm(former.as_deref(), current, time_limit).await?;
+            new.confirm(former.as_deref(), current, how.send.wait_max).await?;
         }
         Ok(())
     }
