@@ -12,14 +12,15 @@ use sdk::participation::AdminClient;
 
 use super::file;
 use super::plan::conditions::Options;
+use super::plan::executor::catch_up;
 use super::preflight::Preflight;
 use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
-use crate::connect::{ConnectionArgs, wait_for};
+use crate::Failure;
+use crate::connect::ConnectionArgs;
 use crate::lookup::session::Session;
 use crate::send::SendArgs;
-use crate::{Failure, joining};
 
 const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -48,13 +49,8 @@ impl NewNode {
     /// Joins the node to the channel, waits until it has caught up, and adds it to the consenters.
     pub(crate) async fn add(&self, how: AddOptions) -> Result<(), Failure> {
         let session = Session::open(ConnectionArgs::from_file(how.connection)).await?;
-        joining::follow(&self.admin, &session).await?;
-        let (address, channel) = (&self.address, session.signer.channel());
-        let what = format!("the blocks of {channel} on {address}");
-        wait_for(&what, how.timeout, async || {
-            session.progress(address, None).await.refuse_lag()
-        })
-        .await?;
+        let address = &self.address;
+        catch_up(&session, address, &self.admin, how.timeout).await?;
         let (certificates, enrolment) = self.certificates(&session).await?;
         let mut send = SendArgs::waiting(UPDATE_TIMEOUT).waiting_for_quorum();
         send.adds_running_node = true;
