@@ -7,7 +7,6 @@ use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
-use protos::ConfigSeq;
 use protos::wire::common::Config;
 use sdk::connection::Address;
 use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
@@ -15,6 +14,9 @@ use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use super::node::{Channel, Node};
 use super::{Rotation, lag};
 use crate::Failure;
+use crate::config::plan::arrivals::Arrivals;
+use crate::config::plan::conditions::Options;
+use crate::config::plan::executor::Executor;
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
 use crate::config::{signers, task};
@@ -29,8 +31,8 @@ pub(super) struct Update {
     pub(super) missing_signers: Option<String>,
     /// How long the channel may list a stopped member as active.
     pub(super) lag: Option<Duration>,
-    /// Sequence number of the config that the update changes.
-    sequence: ConfigSeq,
+    /// The config that the update changes.
+    current: Bundle,
 }
 
 impl Update {
@@ -64,7 +66,7 @@ impl Update {
         Ok(Some(Self {
             missing_signers: Report::new(&current, &envelope)?.missing_signers(),
             lag: lag::from_config(current.orderer()),
-            sequence: current.sequence(),
+            current,
             session,
             envelope,
         }))
@@ -100,8 +102,16 @@ impl Update {
         channel: &Channel,
         timeout: Duration,
     ) -> Result<(), Failure> {
+        // The node votes again only after it has switched its keys.
         let send = SendArgs::without_waiting(timeout);
-        send.send(&self.session, self.sequence, &self.envelope).await?;
+        let executor = Executor {
+            session: &self.session,
+            send: &send,
+            preflight: Preflight::default(),
+            options: &Options::default(),
+            arrivals: &Arrivals::default(),
+        };
+        Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(()))).await?;
         // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys
         // after the update; or it may be the only node available.
         let is_applied = async || {
