@@ -25,6 +25,7 @@ use sdk::participation::{AdminError, ChannelInfo, Consensus};
 use crate::connect::await_response;
 use crate::health::has_current_config;
 use crate::lookup::channels::{config_on_node, on_node};
+use crate::send::listeners::Listeners;
 use crate::{Failure, output};
 use arguments::{AdminArgs, ChannelArgs};
 
@@ -159,10 +160,17 @@ impl Args {
                 };
                 let channel = admin.channel(channel.given().or_else(parsed))?;
                 let json = admin.json;
-                let update = update::check(content, &channel, &envelope)?;
+                let envelope = update::check(content, &channel, &envelope)?;
                 let file = admin.file()?;
-                let (client, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
-                update::submit(&client, &others, &channel, update, file.as_ref(), preflight, json).await
+                let (first, others) = admin.any_with(&channel, ChannelInfo::is_ordering).await?;
+                let listeners = Listeners {
+                    first,
+                    others,
+                    file,
+                    channel,
+                    envelope,
+                };
+                update::submit(&listeners, preflight, json).await
             }
         }
     }

@@ -4,6 +4,7 @@ use client::consenters::{RunningNode, RunningNodes};
 use configtx::Bundle;
 use configtx::validator::consenters::{address, quorum};
 use protos::wire::common::Consenter;
+use sdk::ConnectionFile;
 
 use super::votes::Evidence;
 use crate::lookup::session::Session;
@@ -12,11 +13,18 @@ use crate::{Failure, consenters};
 
 pub(super) const LIST_ADMIN: &str = "list its admin listener in the connection file";
 
-pub(super) async fn survey(session: &Session, current: &Bundle) -> Result<RunningNodes, Failure> {
-    let mut nodes = consenters::survey(&session.file, current, current).await?;
-    let tls = crate::connect::tls_for(&session.file, current)?;
-    let newest = session.config().await?.newest;
-    nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
+/// With a `session`, the nodes' newest blocks also show their identities.
+pub(super) async fn survey(
+    file: &ConnectionFile,
+    session: Option<&Session>,
+    current: &Bundle,
+) -> Result<RunningNodes, Failure> {
+    let mut nodes = consenters::survey(file, current, current).await?;
+    if let Some(session) = session {
+        let tls = crate::connect::tls_for(file, current)?;
+        let newest = session.config().await?.newest;
+        nodes.read_signers(tls.as_ref(), &session.signer, newest).await;
+    }
     Ok(nodes)
 }
 
@@ -51,7 +59,8 @@ pub(super) fn require_running<'a>(
 
 /// Fails if `next` migrates the channel to BFT, and a node is not ready or too few identities can be verified.
 pub(super) async fn require_ready(
-    session: &Session,
+    file: &ConnectionFile,
+    session: Option<&Session>,
     current: &Bundle,
     next: &Bundle,
     evidence: Evidence,
@@ -60,7 +69,7 @@ pub(super) async fn require_ready(
     if current.orderer().is_bft() || !orderer.is_bft() {
         return Ok(());
     }
-    let nodes = survey(session, current).await?;
+    let nodes = survey(file, session, current).await?;
     let mut unverified = Vec::new();
     for entry in &orderer.consenters {
         let node = match require_running(&nodes, entry, current) {

@@ -70,7 +70,10 @@ use crate::help::{self, SubcommandGroups as _};
 use edits::Task;
 
 pub(super) use new_node::{AddOptions, NewNode};
+pub(super) use plan::conditions::Options;
+pub(super) use plan::executor::Executor;
 pub(super) use plan::new_channel::plan_channel;
+pub(super) use plan::route::{Receipt, Route};
 pub(super) use preflight::Preflight;
 pub(super) use renewal::write_renewal_updates;
 pub(super) use signers::SignAs;

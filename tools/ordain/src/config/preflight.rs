@@ -19,7 +19,7 @@ use crate::connect::tls_for;
 use crate::consenters::{is_at_same_address, refusal, survey};
 use crate::lookup::administrators::associated;
 use crate::lookup::session::Session;
-use crate::membership::Transition;
+use crate::membership::{Transition, Watch};
 use crate::warnings::warn_once;
 use crate::{Failure, peers, shares};
 
@@ -74,22 +74,6 @@ impl Preflight {
         self.decide(update.channel(), &impact)
     }
 
-    /// Like [`check`](Self::check), for a command that uses only admin listeners and prints their response.
-    pub(crate) async fn check_as_operator(
-        self,
-        current: &Bundle,
-        update: &UpdateEnvelope,
-        file: Option<&ConnectionFile>,
-    ) -> Result<(), Failure> {
-        self.check_as(
-            Usage::Advisory,
-            current,
-            update,
-            file.map_or(Access::None, Access::File),
-        )
-        .await
-    }
-
     /// Runs the checks that need no config. `cause` is the reason that the config is not available.
     pub(crate) fn check_without_config(
         self,
@@ -134,12 +118,28 @@ pub(super) fn new_config(current: &Bundle, config: Config) -> Result<Bundle, Fai
 }
 
 impl<'a> Access<'a> {
-    fn file(self) -> Option<&'a ConnectionFile> {
+    pub(super) fn file(self) -> Option<&'a ConnectionFile> {
         match self {
             Self::None => None,
             Self::File(file) => Some(file),
             Self::Session(session) => Some(&session.file),
         }
+    }
+
+    pub(super) fn session(self) -> Option<&'a Session> {
+        match self {
+            Self::Session(session) => Some(session),
+            Self::None | Self::File(_) => None,
+        }
+    }
+
+    /// Observes the node at `address`, if the command has any access to nodes.
+    pub(super) async fn watch(self, config: &Bundle, address: &str) -> Result<Option<Watch>, Failure> {
+        Ok(match self {
+            Self::None => None,
+            Self::File(file) => Some(Watch::without_deliver(file, config, address.to_owned()).await),
+            Self::Session(session) => Some(Watch::new(session, config, address.parse()?).await?),
+        })
     }
 
     /// Returns the connection's identity and, for an unsigned update, the administrators that sign by default.

@@ -7,12 +7,13 @@ use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use sdk::connection::Address;
 
+use super::plan::route::Route;
+use super::preflight::Access;
 use crate::Failure;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
 use crate::membership::{Transition, Watch};
 use crate::quorum::reports::Role;
-use crate::send::SendArgs;
 
 /// A node that must vote after an update.
 pub(super) struct Successor {
@@ -25,33 +26,36 @@ pub(super) struct Successor {
 /// new key yet, or a sole consenter that does not use its new address yet, is not returned, because its operator restarts
 /// it after the update.
 pub(super) async fn prepare(
-    session: &Session,
+    route: Route<'_>,
     transition: Transition<'_>,
-    send: &SendArgs,
 ) -> Result<Option<Successor>, Failure> {
     let (current, is_bft) = (transition.before, transition.before.orderer().is_bft());
     let Some((old, new)) = changed_entry(current, transition.after) else {
         return Ok(None);
     };
-    let node = Watch::new(session, current, address(&new).parse()?).await?;
+    let Some(node) = route.access().watch(current, &address(&new)).await? else {
+        return Ok(None);
+    };
     let role = node.role().await;
     let is_moved = !is_at_same_address(&old, &new);
     let is_idle = is_idle(&role, is_moved);
     if !is_bft
-        && (role == Role::NotJoined || (is_idle && is_moved && may_vote(session, current, &old).await?))
+        && (role == Role::NotJoined
+            || (is_idle && is_moved && may_vote(route.access(), current, &old).await?))
     {
         return Err(lacks_log(&old, &new));
     }
     let former = (is_moved && is_same_node(&old, &new)).then(|| address(&old));
     let moves_later = former.is_some() && matches!(role, Role::Unreachable(_));
-    if send.no_wait || !(is_idle || is_moved) || (moves_later && entries(current).len() == 1) {
+    let restarts_later = !(is_idle || is_moved) || (moves_later && entries(current).len() == 1);
+    let Some(session) = route.waiting_session().filter(|_| !restarts_later) else {
         return Ok(None);
-    }
+    };
     if let Some(former) = &former {
         node.require_confirmable(former, current).await?;
     }
     if is_bft && !moves_later {
-        node.wait_until_caught_up(session, send.wait_max).await?;
+        node.wait_until_caught_up(session, route.timeout()).await?;
     }
     Ok(Some(Successor { node, former }))
 }
@@ -79,12 +83,19 @@ pub(super) async fn wait_before_step(
     }
 }
 
-pub(super) async fn may_vote(session: &Session, config: &Bundle, entry: &Consenter) -> Result<bool, Failure> {
+pub(super) async fn may_vote(
+    access: Access<'_>,
+    config: &Bundle,
+    entry: &Consenter,
+) -> Result<bool, Failure> {
     // An invalid address is a reason for a replacement.
-    let Ok(address) = address(entry).parse() else {
+    if address(entry).parse::<Address>().is_err() {
         return Ok(false);
-    };
-    Ok(Watch::new(session, config, address).await?.may_vote().await)
+    }
+    Ok(match access.watch(config, &address(entry)).await? {
+        Some(node) => node.may_vote().await,
+        None => false,
+    })
 }
 
 fn lacks_log(old: &Consenter, new: &Consenter) -> Failure {

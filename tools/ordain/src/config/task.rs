@@ -9,9 +9,9 @@ use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use protos::wire::common::Config;
 
-use super::plan::arrivals::Arrivals;
 use super::plan::conditions::Options;
 use super::plan::executor::Executor;
+use super::plan::route::{Receipt, Route};
 use super::preflight::{self, Access, Preflight};
 use super::report::Report;
 use super::show::ShowArgs;
@@ -155,14 +155,13 @@ impl Submission<'_> {
             terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
         }
         let executor = Executor {
-            session,
-            send: self.send,
+            route: Route::Session(session, self.send),
             preflight: self.preflight,
             options: self.options,
-            arrivals: &Arrivals::default(),
+            arrivals: None,
         };
-        let print = |ordered| {
-            (report.submitted, report.ordered) = (true, ordered);
+        let print = |receipt: &Receipt| {
+            (report.submitted, report.ordered) = (true, receipt.ordered);
             self.show.finish(&report)
         };
         Box::pin(executor.run(current, update, print)).await.map(drop)

@@ -1,5 +1,6 @@
 //! Submits a config update, and waits for its block.
 
+pub(crate) mod listeners;
 pub(crate) mod offer;
 
 use std::time::{Duration, SystemTime};

@@ -131,7 +131,7 @@ async fn add_missing(
     session: &Session,
     current: &Bundle,
 ) -> Result<(), Failure> {
-    let nodes = survey(session, current).await?;
+    let nodes = survey(&session.file, Some(session), current).await?;
     for entry in entries(current) {
         let at: Address = address(&entry).parse().map_err(Failure::new)?;
         if identities.iter().any(|(given, _)| *given == at) {

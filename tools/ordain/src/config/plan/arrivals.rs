@@ -18,7 +18,7 @@ use crate::lookup::session::Session;
 use crate::membership::Watch;
 
 #[derive(Default)]
-pub(in crate::config) struct Arrivals {
+pub(crate) struct Arrivals {
     nodes: Vec<Arrival>,
     /// The consenters that the steps remove, or move to another address.
     departed: Vec<Consenter>,

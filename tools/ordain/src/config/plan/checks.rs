@@ -126,7 +126,14 @@ impl Checks<'_> {
     }
 
     async fn require_ready(&self, step: &Step, session: &Session) -> Result<(), Failure> {
-        bft_nodes::require_ready(session, &step.before, &step.after, Evidence::Required).await?;
+        bft_nodes::require_ready(
+            &session.file,
+            Some(session),
+            &step.before,
+            &step.after,
+            Evidence::Required,
+        )
+        .await?;
         votes::require_active(&session.file, step.transition(), self.wait_max).await
     }
 }

@@ -2,37 +2,38 @@
 //! single update as its only step.
 //!
 //! ```text
-//! conditions before ─▶ preflight ─▶ send ─▶ conditions after
+//! preflight ─▶ conditions before ─▶ send ─▶ conditions after
 //! ```
 
 use std::time::Duration;
 
-use client::config_update::{OrderedUpdate, UpdateEnvelope};
+use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
 use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
 use super::arrivals::Arrivals;
 use super::conditions::{After, Before, Options, conditions};
-use crate::config::preflight::{Access, Preflight, new_config};
+use super::route::{Receipt, Route};
+use crate::config::preflight::{Preflight, new_config};
 use crate::config::replacement::{self, Successor};
+use crate::config::verdict::Usage;
 use crate::config::{bft_nodes, votes};
 use crate::connect::{is_same_address, wait_for};
 use crate::lookup::channels::listeners;
 use crate::lookup::session::Session;
 use crate::membership::{Transition, Watch, wait_for_removal};
-use crate::send::SendArgs;
 use crate::{Failure, joining};
 
 pub(crate) struct Executor<'a> {
-    pub(in crate::config) session: &'a Session,
-    pub(in crate::config) send: &'a SendArgs,
-    pub(in crate::config) preflight: Preflight,
-    pub(in crate::config) options: &'a Options,
-    pub(in crate::config) arrivals: &'a Arrivals,
+    pub(crate) route: Route<'a>,
+    pub(crate) preflight: Preflight,
+    pub(crate) options: &'a Options,
+    /// The nodes that a plan adds or moves.
+    pub(crate) arrivals: Option<&'a Arrivals>,
 }
 
-pub(in crate::config) enum Outcome {
+pub(crate) enum Outcome {
     Sent,
     /// The step adds the consenter at this address, and only its admin listener shows whether it has caught up.
     LeftToOperator(String),
@@ -48,17 +49,28 @@ struct Observed {
 
 impl Executor<'_> {
     /// Applies `update` to `current`. Calls `on_sent` as soon as it is submitted, because the later waits can fail.
-    pub(in crate::config) async fn run(
+    pub(crate) async fn run(
         &self,
         current: &Bundle,
         update: &UpdateEnvelope,
-        on_sent: impl FnOnce(Option<OrderedUpdate>) -> Result<(), Failure>,
+        on_sent: impl FnOnce(&Receipt) -> Result<(), Failure>,
     ) -> Result<Outcome, Failure> {
         let next = new_config(current, update.applied_to(current)?)?;
         let transition = Transition {
             before: current,
             after: &next,
         };
+        let usage = if self.options.returns_node_response {
+            Usage::Advisory
+        } else {
+            Usage::Single
+        };
+        // The config and the nodes may have changed since the review.
+        Box::pin(
+            self.preflight
+                .check_as(usage, current, update, self.route.access()),
+        )
+        .await?;
         let conditions = conditions(transition, self.options);
         let mut observed = Observed::default();
         for condition in &conditions.before {
@@ -66,25 +78,17 @@ impl Executor<'_> {
                 return Ok(outcome);
             }
         }
-        // The config and the nodes may have changed since the review.
-        Box::pin(
-            self.preflight
-                .check(current, update, Access::Session(self.session)),
-        )
-        .await?;
-        for condition in conditions.after.iter().filter(|_| !self.send.no_wait) {
+        for condition in &conditions.after {
             if let After::Votes(node) = condition {
-                let node = Watch::new(self.session, &next, node.parse()?).await?;
-                let node = node.before_addition(&next, self.send.adds_running_node);
-                observed.added.push(Box::pin(node).await);
+                observed
+                    .added
+                    .extend(Box::pin(self.route.watch_added(&next, node)).await?);
             }
         }
-        let ordered = Box::pin(self.send.send(self.session, current.sequence(), update)).await?;
-        on_sent(ordered)?;
-        if let Some(ordered) = ordered {
-            for condition in &conditions.after {
-                Box::pin(self.confirm(condition, &next, ordered, &observed)).await?;
-            }
+        let receipt = Box::pin(self.route.send(current, update)).await?;
+        on_sent(&receipt)?;
+        for condition in &conditions.after {
+            Box::pin(self.confirm(condition, &next, &receipt, &observed)).await?;
         }
         Ok(Outcome::Sent)
     }
@@ -96,10 +100,10 @@ impl Executor<'_> {
         transition: Transition<'_>,
         observed: &mut Observed,
     ) -> Result<Option<Outcome>, Failure> {
-        let (session, timeout) = (self.session, self.send.wait_max);
+        let (access, timeout) = (self.route.access(), self.route.timeout());
         let Transition { before, after } = transition;
-        match condition {
-            Before::Own(node) | Before::CaughtUp(node) => {
+        match (condition, access.file(), access.session()) {
+            (Before::Own(node) | Before::CaughtUp(node), _, Some(session)) => {
                 let mut listed = listeners(&session.file).await?.into_iter();
                 let Some((own, admin)) = listed.find(|(own, _)| is_same_address(own, node)) else {
                     return Ok(Some(Outcome::LeftToOperator(node.clone())));
@@ -108,24 +112,30 @@ impl Executor<'_> {
                     catch_up(session, &own.parse()?, &admin, timeout).await?;
                 }
             }
-            Before::Arrivals => self.arrivals.wait_before_step(before, timeout).await?,
-            Before::Replacement(node) => {
+            (Before::Arrivals, ..) => {
+                if let Some(arrivals) = self.arrivals {
+                    arrivals.wait_before_step(before, timeout).await?;
+                }
+            }
+            (Before::Replacement(node), _, Some(session)) => {
                 let node = Watch::new(session, before, node.parse()?).await?;
                 replacement::wait_before_step(&node, session, before, timeout).await?;
             }
-            Before::Quorum(evidence) => {
-                votes::require_enough_consenters(transition)?;
-                votes::require_quorum(&session.file, transition, *evidence, timeout).await?;
+            (Before::Independent, ..) => votes::require_enough_consenters(transition)?,
+            (Before::Quorum(evidence), Some(file), _) => {
+                votes::require_quorum(file, transition, *evidence, timeout).await?;
             }
-            Before::Connected(evidence) => {
-                votes::require_connected(&session.file, transition, *evidence, timeout).await?;
+            (Before::Connected(evidence), Some(file), _) => {
+                votes::require_connected(file, transition, *evidence, timeout).await?;
             }
-            Before::ReadyForBft(evidence) => {
-                bft_nodes::require_ready(session, before, after, *evidence).await?;
+            (Before::ReadyForBft(evidence), Some(file), session) => {
+                bft_nodes::require_ready(file, session, before, after, *evidence).await?;
             }
-            Before::Successor => {
-                observed.successor = replacement::prepare(session, transition, self.send).await?;
+            (Before::Successor, ..) => {
+                observed.successor = replacement::prepare(self.route, transition).await?
             }
+            // Without a connection file, `channel update` knows only one node.
+            _ => {}
         }
         Ok(None)
     }
@@ -134,17 +144,20 @@ impl Executor<'_> {
         &self,
         condition: &After,
         config: &Bundle,
-        ordered: OrderedUpdate,
+        receipt: &Receipt,
         observed: &Observed,
     ) -> Result<(), Failure> {
-        let timeout = self.send.wait_max;
+        let timeout = self.route.timeout();
         match condition {
             After::Votes(address) => {
-                for node in observed
+                let node = observed
                     .added
                     .iter()
-                    .filter(|node| is_same_address(&node.address, address))
+                    .find(|node| is_same_address(&node.address, address));
+                if let Some(node) = node
+                    && node.has_run().await
                 {
+                    self.route.wait_for_consenters(config).await?;
                     node.confirm_addition(config, timeout).await?;
                 }
             }
@@ -153,7 +166,11 @@ impl Executor<'_> {
                     node.confirm(former.as_deref(), config, timeout).await?;
                 }
             }
-            After::Ordering => wait_for_removal(&self.session.file, config, ordered.number, timeout).await,
+            After::Ordering => {
+                if let Some((file, ordered)) = self.route.file().zip(receipt.ordered) {
+                    wait_for_removal(file, config, ordered.number, timeout).await;
+                }
+            }
         }
         Ok(())
     }

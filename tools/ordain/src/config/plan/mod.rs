@@ -11,6 +11,7 @@
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
 //! | `conditions` | what must hold before and after an update |
 //! | `executor` | submitting one step or a single update, and waiting for it |
+//! | `route` | the executor's way to the channel: a session, or admin listeners |
 //! | `arrivals` | the nodes that a plan adds or moves: joining them, and waiting for their votes |
 //! | `connections` | updating the operator's files after its nodes have changed |
 //! | `describe` | a step in one line |
@@ -33,6 +34,7 @@ pub(super) mod new_channel;
 mod nodes;
 mod planner;
 mod retirement;
+pub(super) mod route;
 pub(super) mod sequence;
 pub(super) mod update_member;
 pub(super) mod updates;

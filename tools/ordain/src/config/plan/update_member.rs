@@ -18,6 +18,7 @@ use super::planner::{self, Context, Source};
 use super::retirement::Retirement;
 use super::sequence::Draft;
 use super::{listed_nodes, updates};
+use crate::config::preflight::Access;
 use crate::config::replacement::may_vote;
 use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
@@ -238,7 +239,7 @@ impl Channel {
         for entry in entries(&config) {
             let may_leave =
                 owners(&config, &entry).contains(&member.msp_id) && !includes(&kept, &address(&entry));
-            if may_leave && !Box::pin(may_vote(&session, &config, &entry)).await? {
+            if may_leave && !Box::pin(may_vote(Access::Session(&session), &config, &entry)).await? {
                 silent.push(entry);
             }
         }

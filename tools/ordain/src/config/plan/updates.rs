@@ -12,6 +12,7 @@ use super::checks::{Checks, Reader, advise, observer, sender, uses_maintenance};
 use super::conditions::Options;
 use super::connections::Effect;
 use super::executor::{Executor, Outcome};
+use super::route::{Receipt, Route};
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
 use crate::config::preflight::Preflight;
@@ -349,17 +350,16 @@ impl<'a> Channel<'a> {
         let observer = observer(login, &step.after).filter(|_| !send.no_wait);
         send.no_wait |= observer.is_some();
         let executor = Executor {
-            session: &session,
-            send: &send,
+            route: Route::Session(&session, &send),
             preflight: how.preflight,
             options: &Options {
                 kind: self.arrivals.kind(),
                 ..Options::default()
             },
-            arrivals: &self.arrivals,
+            arrivals: Some(&self.arrivals),
         };
-        let record = |ordered| {
-            self.reports[position].ordered = ordered;
+        let record = |receipt: &Receipt| {
+            self.reports[position].ordered = receipt.ordered;
             Ok(())
         };
         let outcome = executor

@@ -14,9 +14,9 @@ use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use super::node::{Channel, Node};
 use super::{Rotation, lag};
 use crate::Failure;
-use crate::config::plan::arrivals::Arrivals;
 use crate::config::plan::conditions::Options;
 use crate::config::plan::executor::Executor;
+use crate::config::plan::route::Route;
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
 use crate::config::{signers, task};
@@ -105,11 +105,10 @@ impl Update {
         // The node votes again only after it has switched its keys.
         let send = SendArgs::without_waiting(timeout);
         let executor = Executor {
-            session: &self.session,
-            send: &send,
+            route: Route::Session(&self.session, &send),
             preflight: Preflight::default(),
             options: &Options::default(),
-            arrivals: &Arrivals::default(),
+            arrivals: None,
         };
         Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(()))).await?;
         // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys

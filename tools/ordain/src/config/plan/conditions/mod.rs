@@ -25,6 +25,8 @@ pub(crate) struct Options {
     pub(crate) kind: Kind,
     /// For `remove-consenter`, because Fabric's orderers connect only to their leader.
     pub(crate) skips_connections: bool,
+    /// For `channel update`: scripts written for osnadmin expect the node's own refusal, and no wait for the block.
+    pub(crate) returns_node_response: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub(super) enum Before {
     Arrivals,
     /// The replacement at this address has caught up, and votes if it is already a consenter.
     Replacement(String),
+    /// The channel has enough consenters for a quorum without the node that leaves its address.
+    Independent,
     /// The unchanged consenters form a quorum.
     Quorum(Evidence),
     /// The consenters that remain after a removal reach each other.
@@ -89,24 +93,32 @@ impl Conditions {
             Kind::Plan | Kind::Single => {}
         }
         if votes::change(transition).is_some() {
+            self.before.push(Before::Independent);
             // Raft nodes check their quorum themselves, except before a move.
             let nodes_check = !before.orderer().is_bft() && new_address(before, after).is_none();
-            let evidence = if nodes_check { evidence } else { Evidence::Required };
-            self.before.push(Before::Quorum(evidence));
+            self.before
+                .extend(match (nodes_check, options.returns_node_response) {
+                    (true, true) => None,
+                    (false, false) => Some(Before::Quorum(Evidence::Required)),
+                    _ => Some(Before::Quorum(evidence)),
+                });
         }
         let is_removal = entries(after).len() < entries(before).len();
         if is_removal && !options.skips_connections {
             self.before.push(Before::Connected(evidence));
         }
         // A plan confirms its moves as arrivals, which also covers the steps of an interrupted run.
-        if options.kind == Kind::Single && changed_entry(before, after).is_some() {
+        let has_successor = options.kind == Kind::Single && changed_entry(before, after).is_some();
+        if has_successor {
             self.before.push(Before::Successor);
+        }
+        if has_successor && !options.returns_node_response {
             self.after.push(After::SuccessorVotes);
         } else {
             self.after
                 .extend(transition.added().into_iter().map(After::Votes));
         }
-        if is_removal {
+        if is_removal && !options.returns_node_response {
             self.after.push(After::Ordering);
         }
     }

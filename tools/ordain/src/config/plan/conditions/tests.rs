@@ -9,6 +9,7 @@ fn options(command: &str) -> Options {
             _ => Kind::Single,
         },
         skips_connections: command == "remove-consenter",
+        returns_node_response: command == "channel update",
     }
 }
 
@@ -19,25 +20,29 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("10 11 12 > 10 11 12", "single", ">"),
     ("10 11 12 > 10 11 12", "plan", ">"),
     // An addition.
-    ("10 11 > 10 11 12", "single", "Quorum? > Votes(a:12)"),
-    ("10 11 > 10 11 12", "plan", "CaughtUp(a:12) Arrivals Quorum > Votes(a:12)"),
-    ("10 11 > 10 11 12", "replace-consenter", "Replacement(a:12) Quorum > Votes(a:12)"),
-    ("bft 10 11 12 > bft 10 11 12 13", "single", "Quorum > Votes(a:13)"),
+    ("10 11 > 10 11 12", "single", "Independent Quorum? > Votes(a:12)"),
+    ("10 11 > 10 11 12", "plan", "CaughtUp(a:12) Arrivals Independent Quorum > Votes(a:12)"),
+    ("10 11 > 10 11 12", "replace-consenter", "Replacement(a:12) Independent Quorum > Votes(a:12)"),
+    ("bft 10 11 12 > bft 10 11 12 13", "single", "Independent Quorum > Votes(a:13)"),
+    ("10 11 > 10 11 12", "channel update", "Independent > Votes(a:12)"),
     // A removal.
-    ("10 11 12 > 10 11", "single", "Quorum? Connected? > Ordering"),
-    ("10 11 12 > 10 11", "remove-consenter", "Quorum? > Ordering"),
-    ("10 11 12 > 10 11", "plan", "Arrivals Quorum Connected > Ordering"),
-    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Quorum Connected > Ordering"),
-    ("bft 10 11 12 13 > bft 10 11 12", "single", "Quorum Connected? > Ordering"),
+    ("10 11 12 > 10 11", "single", "Independent Quorum? Connected? > Ordering"),
+    ("10 11 12 > 10 11", "remove-consenter", "Independent Quorum? > Ordering"),
+    ("10 11 12 > 10 11", "plan", "Arrivals Independent Quorum Connected > Ordering"),
+    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Independent Quorum Connected > Ordering"),
+    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Quorum Connected? > Ordering"),
+    ("10 11 12 > 10 11", "channel update", "Independent Connected? >"),
+    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Quorum? Connected? >"),
     // A move.
-    ("10 11 12 > 10 11 12@20", "single", "Quorum Successor > SuccessorVotes"),
-    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Quorum >"),
+    ("10 11 12 > 10 11 12@20", "single", "Independent Quorum Successor > SuccessorVotes"),
+    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Independent Quorum >"),
     // New keys at the same address.
-    ("10 11 12 > 10 11 13@12", "single", "Quorum? Successor > SuccessorVotes"),
-    ("10 11 12 > 10 11 13@12", "plan", "Arrivals Quorum >"),
+    ("10 11 12 > 10 11 13@12", "single", "Independent Quorum? Successor > SuccessorVotes"),
+    ("10 11 12 > 10 11 13@12", "plan", "Arrivals Independent Quorum >"),
     // Another node gets a consenter's ID.
-    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Quorum Successor > SuccessorVotes"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Quorum > Votes(a:14)"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Quorum Successor > SuccessorVotes"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Independent Quorum > Votes(a:14)"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Quorum? Successor > Votes(a:14)"),
     // A migration.
     ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? >"),
     ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft >"),
