@@ -84,9 +84,7 @@ impl Preflight {
         warn_once(update.channel(), &[warning]);
         let mut impact = Impact::without_config(update);
         let written = ConfigUpdate::decode(update.config_update().clone())?.write_set;
-        impact
-            .warnings
-            .extend(peers::warnings_without_config(written.as_ref()));
+        peers::check_without_config(written.as_ref(), &mut impact);
         self.decide(update.channel(), &impact)
     }
 

@@ -225,25 +225,22 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
         }
     }
     let before = current.config().channel_group.as_ref();
-    impact
-        .warnings
-        .extend(capability_warnings(before, new.config().channel_group.as_ref()));
+    check_capabilities(before, new.config().channel_group.as_ref(), impact);
     impact.warnings.extend(batch_timeout_warning(current, new));
 }
 
-/// Returns the warnings that the write set of an update justifies without the current config.
-pub(crate) fn warnings_without_config(written: Option<&ConfigGroup>) -> Vec<String> {
-    let mut warnings = capability_warnings(None, written);
+/// Adds the effects that the write set of an update shows without the current config.
+pub(crate) fn check_without_config(written: Option<&ConfigGroup>, impact: &mut Impact) {
+    check_capabilities(None, written, impact);
     let value = written.and_then(|root| root.groups.get(keys::ORDERER)?.values.get(keys::BATCH_TIMEOUT));
     // An unchanged value is empty in a write set, and therefore does not parse.
     let timeout = value.and_then(|value| {
         let text = BatchTimeout::decode(value.value.clone()).ok()?.timeout;
         text.parse::<GoDuration>().ok()
     });
-    warnings.extend(timeout.map(|timeout| {
+    impact.warnings.extend(timeout.map(|timeout| {
         format!("the update sets BatchTimeout to {timeout}. If that is lower than before, any {MORE_BLOCKS}")
     }));
-    warnings
 }
 
 /// Returns the setting that limits the rate of blocks that are not full, and its value.
@@ -276,17 +273,17 @@ pub(crate) fn plan_warning(first: &Bundle, last: &Bundle) -> Option<String> {
     Some(found.to_string())
 }
 
-/// Warns about the capabilities for peers that the root group `after` raises. It may be the write set of an update.
-fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>) -> Vec<String> {
-    let mut warnings = Vec::new();
+/// Checks the capabilities for peers that the root group `after` adds. It may be the write set of an update.
+fn check_capabilities(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>, impact: &mut Impact) {
     for (level, child) in [("channel", None), ("application", Some(keys::APPLICATION))] {
         let (old, mut added) = (capabilities(before, child), capabilities(after, child));
         added.retain(|name| !old.contains(name));
         let is_unknown = |name: &str| child.is_some() && !APPLICATION_CAPABILITIES.contains(&name);
         for name in added.extract_if(.., |name| is_unknown(name)) {
-            warnings.push(format!(
-                "peers of Fabric 2.5 and 3.1 do not know the {level} capability {name}, so they crash at this block and at \
-                 every restart, which stops their other channels too. Their newest {level} capability is V2_5"
+            impact.lockouts.push(format!(
+                "peers of Fabric 2.5 and 3.1 do not know the {level} capability {}, so they crash at this block and at \
+                 every restart, which stops their other channels too. Their newest {level} capability is V2_5",
+                plain(&name)
             ));
         }
         // A capability such as `V2_5` is named after the first version that has it, so the names sort by age.
@@ -295,7 +292,7 @@ fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>
             .max()
             .filter(|name| old.iter().all(|old| old < *name))
         {
-            warnings.push(format!(
+            impact.warnings.push(format!(
                 "Fabric peers that do not know the {level} capability {name}, such as those older than v{}, crash at this \
                  block and at every restart, which stops their other channels too. Have all organisations upgrade their \
                  peers first",
@@ -303,7 +300,6 @@ fn capability_warnings(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>
             ));
         }
     }
-    warnings
 }
 
 fn capabilities(root: Option<&ConfigGroup>, child: Option<&str>) -> Vec<String> {
@@ -329,9 +325,14 @@ pub(crate) fn endpoint_advice(config: &Bundle, old: &str, new: Option<&str>) -> 
                 endpoints.join(" ")
             )
         };
+        let exception = if new.is_none() {
+            ", unless you will add the node again"
+        } else {
+            ""
+        };
         format!(
-            "{old} is still an endpoint of {name}, at which peers' gateways will fail. After this change, update the \
-             connection files and {command}"
+            "{old} is still an endpoint of {name}, at which peers' gateways will fail. After this change{exception}, update \
+             the connection files and {command}"
         )
     };
     let organisations = config.orderer().organizations.values();

@@ -105,8 +105,8 @@ fn group(capabilities: &str) -> ConfigGroup {
     }
 }
 
-#[test]
-fn only_a_raised_capability_for_peers_warns() {
+/// Takes the capabilities of the channel, the application group and the orderer group.
+fn capability_impact(before: Option<[&str; 3]>, after: [&str; 3]) -> Impact {
     let root = |[channel, application, orderer]: [&str; 3]| {
         let children = [(keys::APPLICATION, application), (keys::ORDERER, orderer)];
         ConfigGroup {
@@ -116,7 +116,13 @@ fn only_a_raised_capability_for_peers_warns() {
             ..group(channel)
         }
     };
-    let before = root(["V2_0", "V2_0", "V1_4_2"]);
+    let mut impact = Impact::default();
+    check_capabilities(before.map(root).as_ref(), Some(&root(after)), &mut impact);
+    impact
+}
+
+#[test]
+fn only_a_raised_capability_for_peers_warns() {
     for (after, expected) in [
         (
             ["V2_0 V3_0", "V2_0", "V1_4_2"],
@@ -125,12 +131,27 @@ fn only_a_raised_capability_for_peers_warns() {
         (["V2_0", "V2_5", "V1_4_2"], Some("application capability V2_5")),
         (["V1_4_3 V2_0", "V1_4_2", "V2_0"], None),
     ] {
-        let warnings = capability_warnings(Some(&before), Some(&root(after)));
+        let impact = capability_impact(Some(["V2_0", "V2_0", "V1_4_2"]), after);
+        let warnings = impact.warnings;
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
         assert!(
             expected.is_none_or(|text| warnings[0].contains(text)),
             "{warnings:?}"
         );
+        assert!(impact.lockouts.is_empty());
     }
-    assert_eq!(capability_warnings(None, Some(&root(["V3_0", "", ""]))).len(), 1);
+    assert_eq!(capability_impact(None, ["V3_0", "", ""]).warnings.len(), 1);
+}
+
+#[test]
+fn new_unknown_application_capability_is_a_lockout() {
+    for (before, after, lockouts) in [
+        (Some("V2_5"), "V3_0", 1),
+        (Some("V2_5"), "V2_5 v2_0", 1),
+        (None, "V3_0", 1),
+        (Some("V3_0"), "V3_0 V2_5", 0),
+    ] {
+        let impact = capability_impact(before.map(|names| ["", names, ""]), ["", after, ""]);
+        assert_eq!(impact.lockouts.len(), lockouts, "{before:?}, {after}");
+    }
 }
