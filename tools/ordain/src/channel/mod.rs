@@ -119,6 +119,8 @@ enum Action {
         #[command(flatten)]
         preflight: crate::config::Preflight,
         #[command(flatten)]
+        restarts: crate::config::Restarts,
+        #[command(flatten)]
         admin: AdminArgs,
     },
 }
@@ -147,6 +149,7 @@ impl Args {
                 channel,
                 envelope,
                 preflight,
+                restarts,
                 admin,
             } => {
                 let content = read(&envelope)?;
@@ -170,7 +173,7 @@ impl Args {
                     channel,
                     envelope,
                 };
-                update::submit(&listeners, preflight, json).await
+                update::submit(&listeners, preflight, restarts, json).await
             }
         }
     }

@@ -10,7 +10,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::{Failure, print_info};
-use crate::config::{Executor, Options, Preflight, Receipt, Route};
+use crate::config::{Executor, Options, Preflight, Receipt, Restarts, Route};
 use crate::consenters;
 use crate::lookup::channels::config_on_node;
 use crate::send::listeners::Listeners;
@@ -50,7 +50,12 @@ pub(super) fn check(envelope: Bytes, channel: &ChannelId, file: &Path) -> Result
 
 /// Submits the update after checking that the node has the channel, because an update for an unknown channel makes a
 /// Fabric node unusable (`docs/spec/behaviour.md` §8). Prints the node's response.
-pub(super) async fn submit(listeners: &Listeners, preflight: Preflight, json: bool) -> Result<(), Failure> {
+pub(super) async fn submit(
+    listeners: &Listeners,
+    preflight: Preflight,
+    restarts: Restarts,
+    json: bool,
+) -> Result<(), Failure> {
     listeners.first.info(&listeners.channel).await?;
     let update = UpdateEnvelope::from_bytes(listeners.envelope.clone())?;
     let current = match config_on_node(&listeners.first, &listeners.channel).await {
@@ -67,6 +72,7 @@ pub(super) async fn submit(listeners: &Listeners, preflight: Preflight, json: bo
     let executor = Executor {
         route: Route::Listeners(listeners),
         preflight,
+        restarts,
         options: &Options {
             returns_node_response: true,
             ..Options::default()

@@ -80,6 +80,7 @@ impl Args {
         };
         let access = session.as_ref().map_or(Access::None, Access::Session);
         self.preflight.check_as(usage, &current, &update, access).await?;
+        super::restarts::announce(session.as_ref(), &current, &update).await;
         if let Some(path) = self.output {
             file::write(&path, &update.unsigned())?;
             report.written = Some(path);

@@ -6,7 +6,7 @@ use super::plan::Plan;
 use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
 use super::show::ShowArgs;
-use super::{creation, file, recovery, report};
+use super::{creation, file, recovery, report, restarts};
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::Login;
 use crate::warnings::warn;
@@ -81,6 +81,7 @@ impl Args {
         if let Err(refusal) = Preflight::default().check(&current.config, &update, access).await {
             warn(&[format!("ordain config submit will reject this update: {refusal}")]);
         }
+        restarts::announce(current.session.as_ref(), &current.config, &update).await;
         self.show.finish(&report)
     }
 }

@@ -20,6 +20,7 @@
 //! | `new_node` | adds a new node as a consenter |
 //! | `replacement` | the checks before a consenter is replaced or moved |
 //! | `votes` | refuses a change of the consenters that could stop the channel |
+//! | `restarts` | the restarts of Fabric's peers that must precede a change |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `renewal` | the updates that follow a renewal from an own CA |
 //! | `revoke` | revokes a user in all channels |
@@ -50,6 +51,7 @@ mod renewal;
 mod replace_ca;
 mod replacement;
 mod report;
+mod restarts;
 mod review;
 mod revocation;
 mod revoke;
@@ -76,6 +78,7 @@ pub(super) use plan::new_channel::plan_channel;
 pub(super) use plan::route::{Receipt, Route};
 pub(super) use preflight::Preflight;
 pub(super) use renewal::write_renewal_updates;
+pub(super) use restarts::Restarts;
 pub(super) use signers::SignAs;
 pub(super) use votes::check_move;
 

@@ -14,6 +14,7 @@ use super::file;
 use super::plan::conditions::Options;
 use super::plan::executor::catch_up;
 use super::preflight::Preflight;
+use super::restarts::Restarts;
 use super::show::ShowArgs;
 use super::signers::SignAs;
 use super::task::ChangeArgs;
@@ -62,6 +63,7 @@ impl NewNode {
             preflight: Preflight::default(),
             show: ShowArgs::inherited(),
             send,
+            restarts: Restarts::default(),
             options: Options::default(),
         };
         change

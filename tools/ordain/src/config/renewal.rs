@@ -9,6 +9,7 @@ use super::plan::conditions::Options;
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::preflight::Preflight;
+use super::restarts::Restarts;
 use super::rotate;
 use super::show::ShowArgs;
 use super::task::ChangeArgs;
@@ -69,6 +70,7 @@ async fn write_ca_plan(login: &Login, msp_id: &str, msp: &Path) -> Result<(), Fa
         preflight: Preflight::default(),
         show: ShowArgs::inherited(),
         send: SendArgs::without_waiting(LOOKUP_TIMEOUT),
+        restarts: Restarts::default(),
         options: Options::default(),
     };
     updates::propose(drafts, login, &how).await?;

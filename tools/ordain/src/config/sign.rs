@@ -14,7 +14,7 @@ use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-use super::{creation, file, recovery, terminal};
+use super::{creation, file, recovery, restarts, terminal};
 use crate::connect::{ConnectionArgs, Wait};
 use crate::lookup::session::Login;
 use crate::{Failure, output};
@@ -175,6 +175,7 @@ impl Signing {
                 current.review(update, &ShowArgs::text())?;
                 let access = current.session.as_ref().map_or(Access::None, Access::Session);
                 self.preflight.check(&current.config, update, access).await?;
+                restarts::announce(current.session.as_ref(), &current.config, update).await;
             }
             Err(mut cause) => {
                 if default_login.is_some() {

@@ -7,6 +7,7 @@ use client::config_update::UpdateEnvelope;
 use super::plan::conditions::Options;
 use super::plan::{Plan, Signers};
 use super::preflight::{Access, Preflight};
+use super::restarts::Restarts;
 use super::review::Source;
 use super::show::ShowArgs;
 use super::task::Submission;
@@ -46,6 +47,8 @@ pub(super) struct Args {
     #[command(flatten)]
     send: SendArgs,
     #[command(flatten)]
+    restarts: Restarts,
+    #[command(flatten)]
     connection: ConnectionArgs,
 }
 
@@ -58,6 +61,7 @@ impl Args {
             preflight: self.preflight,
             show: &self.show,
             send: &self.send,
+            restarts: self.restarts,
             options: &Options::default(),
         };
         if let Some(mut plan) = Plan::parse(&self.file, &content)? {

@@ -14,6 +14,7 @@ use super::plan::executor::Executor;
 use super::plan::route::{Receipt, Route};
 use super::preflight::{self, Access, Preflight};
 use super::report::Report;
+use super::restarts::{self, Restarts};
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 use super::{file, review, terminal};
@@ -43,6 +44,8 @@ pub(super) struct ChangeArgs {
     pub(super) show: ShowArgs,
     #[command(flatten)]
     pub(super) send: SendArgs,
+    #[command(flatten)]
+    pub(super) restarts: Restarts,
     #[arg(skip)]
     pub(super) options: Options,
 }
@@ -58,6 +61,7 @@ impl ChangeArgs {
             preflight: self.preflight,
             show: &self.show,
             send: &self.send,
+            restarts: self.restarts,
             options: &self.options,
         }
     }
@@ -85,6 +89,9 @@ impl ChangeArgs {
             .await?;
         let show = self.show.before_prompt(self.yes || !self.submits());
         let mut report = review::compare(&current, is_verified, &update, &show)?;
+        if !self.submits() {
+            restarts::announce(Some(session), &current, &update).await;
+        }
         if let Some(path) = &self.output {
             write(path, &update, session)?;
             report.written = Some(path.clone());
@@ -139,6 +146,7 @@ pub(super) struct Submission<'a> {
     pub(super) preflight: Preflight,
     pub(super) show: &'a ShowArgs,
     pub(super) send: &'a SendArgs,
+    pub(super) restarts: Restarts,
     pub(super) options: &'a Options,
 }
 
@@ -157,6 +165,7 @@ impl Submission<'_> {
         let executor = Executor {
             route: Route::Session(session, self.send),
             preflight: self.preflight,
+            restarts: self.restarts,
             options: self.options,
             arrivals: None,
         };

@@ -11,11 +11,13 @@ use sdk::ConnectionFile;
 use sdk::connection::{Address, Target};
 use sdk::tls::ClientTls;
 
+use super::restarts::{History, Restarts};
 use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
 use crate::lookup::member_channels::MemberChannels;
-use crate::lookup::session::Login;
+use crate::lookup::session::{Login, open};
 use crate::membership::Transition;
+use crate::peers::gateway::Orderers;
 use crate::quorum::NoQuorum;
 use crate::quorum::change::{Absent, Change, lacks_blocks, proven_height};
 use crate::survey::{Survey, height_by_deliver};
@@ -137,8 +139,14 @@ pub(super) async fn require_connected(
     })
 }
 
-/// Fails if a channel needs the vote of `node`, which is about to move to `to`. Warns about the channels that it cannot read.
-pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Address) -> Result<(), Failure> {
+/// Fails if a channel needs the vote of `node`, which is about to move to `to`, or if gateways need its address. Warns about
+/// the channels that it cannot read.
+pub(crate) async fn check_move(
+    file: &ConnectionFile,
+    node: &Consenter,
+    to: &Address,
+    restarts: Restarts,
+) -> Result<(), Failure> {
     let login = Login::new(file.clone(), false).into_orderer();
     let found = MemberChannels::find(&login, &node.msp_id, &[]).await;
     for unread in &found.unread {
@@ -172,6 +180,9 @@ pub(crate) async fn check_move(file: &ConnectionFile, node: &Consenter, to: &Add
         refuse_dependence(&change, own).map_err(|failure| failure.context(&context))?;
         let checked = Box::pin(check_quorum(file, config, &change, Evidence::Required)).await;
         checked.map_err(|failure| failure.context(&context).hint(REPAIR))?;
+        let (session, _) = open(&login, config.channel_id()).await?;
+        let rest = Orderers::new(config).without(&address(own));
+        restarts.require(History::Session(&session), config, rest).await?;
     }
     Ok(())
 }

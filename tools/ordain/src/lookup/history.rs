@@ -1,10 +1,11 @@
 //! Reads the earlier configs of a channel.
 
 use configtx::Bundle;
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::connection::Connection;
 use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 use sdk::envelope::EnvelopeSigner;
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 
 use super::LOOKUP_TIMEOUT;
 use super::session::Session;
@@ -26,32 +27,52 @@ pub(crate) async fn recent_configs(
     session: &Session,
     is_match: impl Fn(&Bundle) -> bool,
 ) -> Result<Vec<Bundle>, Failure> {
-    let mut configs = Vec::new();
-    let read = |number| {
-        fetch(
-            &session.connection,
-            &session.signer,
-            Position::Number(number),
-            true,
-        )
+    let read = async |number| match fetch(
+        &session.connection,
+        &session.signer,
+        Position::Number(number),
+        true,
+    )
+    .await
+    {
+        Err(DeliverError::Refused { status: 404 }) => Ok(None),
+        block => Ok(Some(block?)),
     };
-    let mut found = session.config().await?.block.decode()?;
+    walk_back(session.config().await?.block, read, is_match).await
+}
+
+/// Like [`recent_configs`], through an admin listener.
+pub(crate) async fn configs_on_node(
+    admin: &AdminClient,
+    channel: &ChannelId,
+    is_match: impl Fn(&Bundle) -> bool,
+) -> Result<Vec<Bundle>, Failure> {
+    let read = async |number: BlockNumber| match admin.block(channel, BlockChoice::Number(number.0)).await {
+        Err(AdminError::Refused { status: 404, .. }) => Ok(None),
+        block => Ok(Some(block?)),
+    };
+    walk_back(admin.block(channel, BlockChoice::Config).await?, read, is_match).await
+}
+
+/// `read` returns `None` for a pruned block.
+async fn walk_back(
+    newest: SealedBlock,
+    read: impl AsyncFn(BlockNumber) -> Result<Option<SealedBlock>, Failure>,
+    is_match: impl Fn(&Bundle) -> bool,
+) -> Result<Vec<Bundle>, Failure> {
+    let (mut configs, mut found) = (Vec::new(), newest);
     for _ in 0..CONFIGS_MAX {
-        configs.push(Bundle::from_block(&found)?);
-        if configs.last().is_some_and(&is_match) {
+        configs.push(Bundle::from_block(&found.decode()?)?);
+        if configs.last().is_some_and(&is_match) || found.number().0 == 0 {
             break;
         }
-        let Some(previous) = found.header.and_then(|header| header.number.checked_sub(1)) else {
+        let Some(previous) = read(BlockNumber(found.number().0 - 1)).await? else {
             break;
         };
-        let earlier = match read(BlockNumber(previous)).await {
-            Ok(previous) => read(previous.last_config()?).await,
-            failed => failed,
+        let Some(earlier) = read(previous.last_config()?).await? else {
+            break;
         };
-        found = match earlier {
-            Err(DeliverError::Refused { status: 404 }) => break, // pruned
-            earlier => earlier?.decode()?,
-        };
+        found = earlier;
     }
     Ok(configs)
 }

@@ -80,6 +80,8 @@ pub(super) struct Args {
     /// How long to wait for the node to start, and then for it to catch up.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     timeout: Duration,
+    #[command(flatten)]
+    restarts: crate::config::Restarts,
 }
 
 impl Args {
@@ -90,7 +92,14 @@ impl Args {
             Failure::new(error).hint("specify a directory created by ordain network init")
         })?;
         if let Some((old, new)) = self.moved.as_ref().zip(self.address.clone()) {
-            return Box::pin(move_node::run(Directory::open(&self.folder)?, old, new, self.csr)).await;
+            return Box::pin(move_node::run(
+                Directory::open(&self.folder)?,
+                old,
+                new,
+                self.csr,
+                self.restarts,
+            ))
+            .await;
         }
         let has_system = matches!(SystemChannel::find(&file).await, SystemChannel::Named(_));
         let only_files = self.is_only_files();

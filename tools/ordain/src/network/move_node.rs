@@ -11,7 +11,7 @@ use sdk::connection_file::OrdererAddresses;
 use sdk::tls::{holds_for, names};
 
 use super::nodes::{Ports, another, is_derived, is_on_host};
-use crate::config::check_move;
+use crate::config::{Restarts, check_move};
 use crate::connect::{is_same_address, own_nodes};
 use crate::organisation::slots::{Slot, signing_steps, write};
 use crate::organisation::{Directory, PUBLIC_MODE, without_certificates};
@@ -23,13 +23,20 @@ pub(super) async fn run(
     old: &Address,
     new: Address,
     csr: bool,
+    restarts: Restarts,
 ) -> Result<(), Failure> {
     if directory.nodes()?.iter().any(|(_, node)| node.is_same(&new)) {
         return Err(Failure::new(format!("{new} is already in the network"))
             .hint("if the node has been moved, continue with ordain config update-member"));
     }
     let (from, listeners) = find(&directory, old)?;
-    check_move(&directory.connection, &as_consenter(&directory, &from)?, &new).await?;
+    check_move(
+        &directory.connection,
+        &as_consenter(&directory, &from)?,
+        &new,
+        restarts,
+    )
+    .await?;
     warn_about_pending_moves(&directory, old)?;
     let to = destination(&directory, &from, &listeners, new)?;
     let request = certify(&directory, &to, csr)?;

@@ -1,6 +1,8 @@
 //! The effect of a config update on Fabric's peers. A peer that reaches no consenter, or lacks a capability, cannot
 //! fetch the update that would correct that, and no update restores private data that has expired.
 
+pub(crate) mod gateway;
+
 use std::time::Duration;
 
 use client::config_change::facts::plain;
@@ -204,6 +206,7 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
         }
         loss => impact.warnings.extend(loss.map(|loss| loss.to_string())),
     }
+    impact.warnings.extend(gateway::warning(current, new));
     let known = foreign_endpoints(current);
     for (name, endpoint) in foreign_endpoints(new).iter().filter(|one| !known.contains(one)) {
         impact.warnings.push(format!(

@@ -14,12 +14,14 @@ use super::sequence::{Sequence, Step};
 use crate::config::maintenance::how_to_leave;
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
+use crate::config::restarts::{DEMAND, History, Restarts};
 use crate::config::show::ShowArgs;
 use crate::config::verdict::Usage;
 use crate::config::votes::Evidence;
 use crate::config::{bft_nodes, review, votes};
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
+use crate::peers::gateway::Orderers;
 use crate::warnings::{warn, warn_once};
 use crate::{Failure, output, peers, shares};
 
@@ -35,6 +37,7 @@ pub(super) enum Reader {
 pub(super) struct Checks<'a> {
     pub(super) reader: Reader,
     pub(super) preflight: Preflight,
+    pub(super) restarts: Restarts,
     pub(super) show: &'a ShowArgs,
     /// How long to wait for inactive consenters. With `None`, nodes that are not ready only cause a warning, because a
     /// signer need not be able to reach them all.
@@ -58,7 +61,8 @@ impl Checks<'_> {
         let report = |step: &Step| Report::new(&step.before, &sequence.updates[step.index]);
         let reports = steps.iter().map(report).collect::<Result<Vec<_>, _>>()?;
         let is_brief = self.is_brief(&reports, is_verified);
-        for (step, report) in steps.iter().zip(&reports) {
+        let restarts = self.restarts(steps, session).await;
+        for (position, (step, report)) in steps.iter().zip(&reports).enumerate() {
             let (name, update) = (sequence.name(step.index), &sequence.updates[step.index]);
             if !is_brief {
                 output::step(format_args!("== {name}"))?;
@@ -79,6 +83,12 @@ impl Checks<'_> {
                 .map(|signers| format!("lacks signatures ({signers} can sign)"));
             let signatures = missing.as_deref().unwrap_or("signed");
             let description = printable(&describe::step(&step.before, &step.after));
+            if restarts.contains(&position) {
+                overview.push(format!(
+                    "{DEMAND} {name}, once the peers have config {}",
+                    step.before.sequence()
+                ));
+            }
             overview.push(format!("{name}: {description}; {signatures}"));
         }
         output::step(overview.join("\n"))?;
@@ -88,6 +98,16 @@ impl Checks<'_> {
             warn_once(&sequence.channel, warning.as_slice());
         }
         Ok(reports)
+    }
+
+    /// Returns the positions of the steps before which the peers must restart.
+    pub(super) async fn restarts(&self, steps: &[Step], session: Option<&Session>) -> Vec<usize> {
+        let Some(first) = steps.first() else {
+            return Vec::new();
+        };
+        let later = steps.iter().map(|step| Orderers::new(&step.after)).collect();
+        let history = session.map_or(History::Unknown, History::Session);
+        self.restarts.find(history, &first.before, later).await
     }
 
     fn is_brief(&self, reports: &[Report], is_verified: bool) -> bool {

@@ -17,17 +17,20 @@ use super::conditions::{After, Before, Options, conditions};
 use super::route::{Receipt, Route};
 use crate::config::preflight::{Preflight, new_config};
 use crate::config::replacement::{self, Successor};
+use crate::config::restarts::{History, Restarts};
 use crate::config::verdict::Usage;
 use crate::config::{bft_nodes, votes};
 use crate::connect::{is_same_address, wait_for};
 use crate::lookup::channels::listeners;
 use crate::lookup::session::Session;
 use crate::membership::{Transition, Watch, wait_for_removal};
+use crate::peers::gateway::Orderers;
 use crate::{Failure, joining};
 
 pub(crate) struct Executor<'a> {
     pub(crate) route: Route<'a>,
     pub(crate) preflight: Preflight,
+    pub(crate) restarts: Restarts,
     pub(crate) options: &'a Options,
     /// The nodes that a plan adds or moves.
     pub(crate) arrivals: Option<&'a Arrivals>,
@@ -37,6 +40,8 @@ pub(crate) enum Outcome {
     Sent,
     /// The step adds the consenter at this address, and only its admin listener shows whether it has caught up.
     LeftToOperator(String),
+    /// The peers must restart before this step of a plan, which can continue in its other channels.
+    AwaitsRestarts(Failure),
 }
 
 /// The nodes that the conditions after the update observe. They are looked up first, because the update can remove the
@@ -120,6 +125,17 @@ impl Executor<'_> {
             (Before::Replacement(node), _, Some(session)) => {
                 let node = Watch::new(session, before, node.parse()?).await?;
                 replacement::wait_before_step(&node, session, before, timeout).await?;
+            }
+            (Before::Gateways, ..) => {
+                let checked = self
+                    .restarts
+                    .require(History::Route(self.route), before, Orderers::new(after));
+                match checked.await {
+                    Err(refusal) if self.arrivals.is_some() => {
+                        return Ok(Some(Outcome::AwaitsRestarts(refusal)));
+                    }
+                    checked => checked?,
+                }
             }
             (Before::Independent, ..) => votes::require_enough_consenters(transition)?,
             (Before::Quorum(evidence), Some(file), _) => {

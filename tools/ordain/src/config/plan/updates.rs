@@ -17,6 +17,7 @@ use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
 use crate::config::preflight::Preflight;
 use crate::config::report::Report;
+use crate::config::restarts::{self, Restarts};
 use crate::config::review::{self, Source};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
@@ -64,6 +65,7 @@ pub(in crate::config) async fn propose(
     let checks = Checks {
         reader: Reader::Author,
         preflight: how.preflight,
+        restarts: how.restarts,
         show: &how.show,
         wait_max: Some(how.send.wait_max),
     };
@@ -102,6 +104,7 @@ pub(super) async fn review(
     let checks = Checks {
         reader: Reader::Reviewer,
         preflight,
+        restarts: Restarts::default(),
         show,
         wait_max: None,
     };
@@ -216,6 +219,7 @@ async fn submit_as(
     let checks = Checks {
         reader,
         preflight: how.preflight,
+        restarts: how.restarts,
         show: &show,
         wait_max: Some(how.send.wait_max),
     };
@@ -235,18 +239,26 @@ async fn submit_as(
     if !how.yes && channels.iter().any(|channel| !channel.steps.is_empty()) {
         terminal::confirm("submit these steps")?;
     }
-    let mut waiting_for = None;
+    let (mut waiting_for, mut awaited_restarts) = (None, None);
     for (channel, sender) in channels.iter_mut().zip(&senders) {
-        waiting_for = waiting_for.or(Box::pin(channel.submit(sender, how)).await?);
-        // Wait for the node before changing the next channel, so that an unreachable node fails in only one.
-        if waiting_for.is_none() && !how.send.no_wait {
-            Box::pin(
-                channel
-                    .arrivals
-                    .wait_for_votes(&channel.latest, how.send.wait_max),
-            )
-            .await?;
+        match Box::pin(channel.submit(sender, how)).await? {
+            Outcome::LeftToOperator(node) => waiting_for = waiting_for.or(Some(node)),
+            // The other channels advance as far as they can, so that one restart serves them all.
+            Outcome::AwaitsRestarts(refusal) => awaited_restarts = awaited_restarts.or(Some(refusal)),
+            // Wait for the node before changing the next channel, so that an unreachable node fails in only one.
+            Outcome::Sent if waiting_for.is_none() && !how.send.no_wait => {
+                Box::pin(
+                    channel
+                        .arrivals
+                        .wait_for_votes(&channel.latest, how.send.wait_max),
+                )
+                .await?;
+            }
+            Outcome::Sent => {}
         }
+    }
+    if let Some(refusal) = awaited_restarts {
+        return Err(refusal);
     }
     let mut effect = Effect::default();
     if waiting_for.is_none() && !how.send.no_wait {
@@ -281,6 +293,10 @@ impl<'a> Channel<'a> {
         let (session, latest) = open(login, &sequence.channel).await?;
         let latest = Arc::new(latest);
         let steps = sequence.pending(latest.clone())?;
+        // The channel must not wait for the restarts in maintenance mode.
+        if uses_maintenance(&steps) && !checks.restarts(&steps, Some(&session)).await.is_empty() {
+            return Err(restarts::refusal(&latest));
+        }
         Ok(Self {
             is_verified: session.is_verified(),
             reports: checks.run(sequence, &steps, Some(&session)).await?,
@@ -301,8 +317,8 @@ impl<'a> Channel<'a> {
         sender(login, self.sequence, &self.steps)
     }
 
-    /// Returns the address of a node whose operator must submit the remaining steps.
-    async fn submit(&mut self, login: &Login, how: &Submission<'_>) -> Result<Option<String>, Failure> {
+    /// Submits steps until one is not sent, and returns the last outcome.
+    async fn submit(&mut self, login: &Login, how: &Submission<'_>) -> Result<Outcome, Failure> {
         for position in 0..self.steps.len() {
             let outcome = Box::pin(self.submit_step(position, login, how)).await;
             let step = &self.steps[position];
@@ -323,11 +339,14 @@ impl<'a> Channel<'a> {
                     output::step(format_args!(
                         "{name}: waits for the operator of {node}, who joins that node to the channel and then submits this plan"
                     ))?;
-                    return Ok(Some(node));
+                    return Ok(Outcome::LeftToOperator(node));
+                }
+                Outcome::AwaitsRestarts(refusal) => {
+                    return Ok(Outcome::AwaitsRestarts(refusal.context(&name)));
                 }
             }
         }
-        Ok(None)
+        Ok(Outcome::Sent)
     }
 
     async fn submit_step(
@@ -352,6 +371,7 @@ impl<'a> Channel<'a> {
         let executor = Executor {
             route: Route::Session(&session, &send),
             preflight: how.preflight,
+            restarts: how.restarts.since(&self.steps[0].before),
             options: &Options {
                 kind: self.arrivals.kind(),
                 ..Options::default()

@@ -20,6 +20,7 @@ mod staging;
 mod steps;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use configtx::Bundle;
 use protos::ChannelId;
@@ -27,11 +28,13 @@ use serde_json::Value;
 
 use super::file;
 use super::plan::{Plan, updates};
+use super::restarts::{History, Restarts};
 use super::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, wait_for};
 use crate::lookup::channels::{self, listeners};
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::{self, Login};
+use crate::peers::gateway::Orderers;
 use crate::{Failure, organisation, output};
 use install::Trust;
 use staging::Staging;
@@ -40,8 +43,9 @@ use staging::Staging;
 ///
 /// Replaces the signing CA and the TLS CA without downtime. Creates the CAs in new-ca, unless that directory already
 /// has them, and reissues the organisation's certificates for their existing keys. It then adds the CAs to the
-/// channels, updates the consenters, and replaces the certificate files. Restart the nodes one at a time, and remove
-/// the old CAs with --finish. If a command is interrupted, run it again.
+/// channels, updates the consenters, and replaces the certificate files. It stops in between if Fabric's peers must
+/// restart first. Restart the nodes one at a time, and remove the old CAs with --finish. If a command is interrupted,
+/// run it again.
 ///
 /// To extend the validity of the CAs and keep their keys, use ordain crypto renew --ca instead.
 #[derive(Debug, clap::Args)]
@@ -112,7 +116,8 @@ impl Args {
 
 impl Replacement {
     async fn begin(&self, configs: Vec<Bundle>, signed: Option<&Path>) -> Result<Value, Failure> {
-        let channels: Vec<_> = configs.iter().map(|config| config.channel_id().clone()).collect();
+        let at_start = |config: &Bundle| (config.channel_id().clone(), self.how.restarts.since(config));
+        let channels: Vec<_> = configs.iter().map(at_start).collect();
         let summary = if let Some(path) = signed {
             let Some(Plan::Updates(sequences)) = Plan::parse(path, &file::read(path)?)? else {
                 return Err(
@@ -128,9 +133,10 @@ impl Replacement {
             updates::propose(drafts.collect::<Result<_, _>>()?, &self.login, &self.how).await?
         };
         if self.how.submits() {
-            for channel in &channels {
+            for (channel, restarts) in &channels {
                 self.wait("the new CAs", async || self.check_trust(channel).await)
                     .await?;
+                Box::pin(self.check_gateways(channel, *restarts)).await?;
             }
             self.staging.install(Trust::Both)?;
             self.wait("the nodes to reload their TLS files", async || {
@@ -149,7 +155,7 @@ impl Replacement {
         self.check_nodes(true).await?;
         let drafts = configs
             .into_iter()
-            .map(|config| steps::remove(&self.staging, config));
+            .map(|config| steps::remove(&self.staging, config.into()));
         let summary = updates::propose(drafts.collect::<Result<_, _>>()?, &self.login, &self.how).await?;
         if self.how.submits() {
             self.staging.install(Trust::New)?;
@@ -164,6 +170,16 @@ impl Replacement {
     async fn wait(&self, what: &str, check: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
         let check = async || check().await.map_err(|failure| failure.to_string());
         Box::pin(wait_for(what, self.how.send.wait_max, check)).await
+    }
+
+    /// The nodes stop using the old TLS CA when their files are replaced. A solo channel has no step that shows this.
+    async fn check_gateways(&self, channel: &ChannelId, restarts: Restarts) -> Result<(), Failure> {
+        let (session, current) = session::open(&self.login, channel).await?;
+        let current = Arc::new(current);
+        let after = Orderers::new(steps::remove(&self.staging, current.clone())?.latest());
+        restarts
+            .require(History::Session(&session), &current, after)
+            .await
     }
 
     /// Checks that the channel, and each of the operator's nodes in it, accepts the new certificates.

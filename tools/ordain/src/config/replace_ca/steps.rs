@@ -1,5 +1,7 @@
 //! The config updates that replace an organisation's CAs in one channel.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
@@ -17,7 +19,7 @@ use crate::config::plan::sequence::Draft;
 use crate::lookup::channels::{group_name, msp_settings};
 use crate::{Failure, ca_chain};
 
-fn change_msp(config: Bundle, msp: &FabricMspConfig) -> Result<Draft, Failure> {
+fn change_msp(config: Arc<Bundle>, msp: &FabricMspConfig) -> Result<Draft, Failure> {
     let name = group_name(&config, &msp.name)?.to_owned();
     let mut draft = Draft::new(config);
     draft.step(|config| set_msp(config, &name, msp))?;
@@ -58,7 +60,7 @@ pub(super) fn add(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
             role.certificate.clear();
         }
     }
-    let mut draft = change_msp(config, &msp)?;
+    let mut draft = change_msp(config.into(), &msp)?;
     staging.require_accepted(draft.latest())?;
     for entry in entries(draft.latest()) {
         update_consenter(&mut draft, staging, entry)?;
@@ -149,7 +151,7 @@ pub(super) fn require_added(staging: &Staging, config: &Bundle) -> Result<(), Fa
     )))
 }
 
-pub(super) fn remove(staging: &Staging, config: Bundle) -> Result<Draft, Failure> {
+pub(super) fn remove(staging: &Staging, config: Arc<Bundle>) -> Result<Draft, Failure> {
     require_added(staging, &config)?;
     let signing = &staging.signing;
     let mut msp = msp_settings(&config, &staging.msp_id)?;

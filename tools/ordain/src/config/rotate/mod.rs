@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::restarts::Restarts;
 use super::signers::SignAs;
 use super::task;
 use crate::arguments::duration;
@@ -69,6 +70,8 @@ pub(super) struct Args {
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]
+    restarts: Restarts,
+    #[command(flatten)]
     connection: NodeArgs,
 }
 
@@ -76,6 +79,7 @@ pub(super) struct Args {
 struct Rotation {
     login: Login,
     sign_as: Vec<SignAs>,
+    restarts: Restarts,
     timeout: Duration,
 }
 
@@ -92,6 +96,7 @@ impl Args {
         let rotation = Rotation {
             login: Login::new(file, names_identity).into_orderer(),
             sign_as: self.sign_as,
+            restarts: self.restarts,
             timeout: self.timeout,
         };
         let (nodes, unchecked) = rotation.survey(&self.nodes).await?;
@@ -136,6 +141,7 @@ pub(super) async fn write_renewal(mut login: Login, keys: &NewKeys, folder: &Pat
     let rotation = Rotation {
         login: login.into_orderer(),
         sign_as: Vec::new(),
+        restarts: Restarts::default(),
         timeout: node::RESPONSE_TIMEOUT,
     };
     for (address, admin) in node::admins(&rotation.login.file, &[keys.address.to_string()])? {
@@ -242,7 +248,7 @@ impl Rotation {
         for channel in outdated {
             // Recompute the update, because the config may have changed during the wait.
             if let Some(update) = Update::prepare(self, node, channel).await? {
-                update.submit(node, channel, self.timeout).await?;
+                update.submit(node, channel, self).await?;
                 output::step(format!(
                     "{address}: updated the config of {} with the new keys",
                     channel.keys.name

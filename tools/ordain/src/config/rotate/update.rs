@@ -100,13 +100,15 @@ impl Update {
         &self,
         node: &Node,
         channel: &Channel,
-        timeout: Duration,
+        rotation: &Rotation,
     ) -> Result<(), Failure> {
+        let timeout = rotation.timeout;
         // The node votes again only after it has switched its keys.
         let send = SendArgs::without_waiting(timeout);
         let executor = Executor {
             route: Route::Session(&self.session, &send),
             preflight: Preflight::default(),
+            restarts: rotation.restarts,
             options: &Options::default(),
             arrivals: None,
         };

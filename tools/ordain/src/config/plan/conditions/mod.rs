@@ -7,6 +7,7 @@ use crate::config::votes::{self, Evidence};
 use crate::connect::includes;
 use crate::consenters::{is_same_node, only_in};
 use crate::membership::Transition;
+use crate::peers::gateway::Orderers;
 
 /// Who looks after the nodes that an update adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub(crate) struct Options {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Before {
+    /// The gateways of Fabric's peers do not need the addresses and certificates that the update withdraws.
+    Gateways,
     /// The operator runs the node that moves to this address. It gets no blocks until the others know the address.
     Own(String),
     /// The operator runs the new node at this address, and it has joined the channel and caught up.
@@ -76,6 +79,10 @@ pub(super) fn conditions(transition: Transition<'_>, options: &Options) -> Condi
         conditions.add_for_consenters(transition, options, evidence);
     } else if transition.after.orderer().is_bft() {
         conditions.before.push(Before::ReadyForBft(evidence));
+    }
+    // Last, so that nobody restarts peers for an update that is then refused.
+    if Orderers::new(transition.before).withdraws(&Orderers::new(transition.after)) {
+        conditions.before.push(Before::Gateways);
     }
     conditions
 }

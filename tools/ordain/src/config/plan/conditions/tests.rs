@@ -26,26 +26,26 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("bft 10 11 12 > bft 10 11 12 13", "single", "Independent Quorum > Votes(a:13)"),
     ("10 11 > 10 11 12", "channel update", "Independent > Votes(a:12)"),
     // A removal.
-    ("10 11 12 > 10 11", "single", "Independent Quorum? Connected? > Ordering"),
-    ("10 11 12 > 10 11", "remove-consenter", "Independent Quorum? > Ordering"),
-    ("10 11 12 > 10 11", "plan", "Arrivals Independent Quorum Connected > Ordering"),
-    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Independent Quorum Connected > Ordering"),
-    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Quorum Connected? > Ordering"),
-    ("10 11 12 > 10 11", "channel update", "Independent Connected? >"),
-    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Quorum? Connected? >"),
+    ("10 11 12 > 10 11", "single", "Independent Quorum? Connected? Gateways > Ordering"),
+    ("10 11 12 > 10 11", "remove-consenter", "Independent Quorum? Gateways > Ordering"),
+    ("10 11 12 > 10 11", "plan", "Arrivals Independent Quorum Connected Gateways > Ordering"),
+    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Independent Quorum Connected Gateways > Ordering"),
+    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Quorum Connected? Gateways > Ordering"),
+    ("10 11 12 > 10 11", "channel update", "Independent Connected? Gateways >"),
+    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Quorum? Connected? Gateways >"),
     // A move.
-    ("10 11 12 > 10 11 12@20", "single", "Independent Quorum Successor > SuccessorVotes"),
-    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Independent Quorum >"),
+    ("10 11 12 > 10 11 12@20", "single", "Independent Quorum Successor Gateways > SuccessorVotes"),
+    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Independent Quorum Gateways >"),
     // New keys at the same address.
     ("10 11 12 > 10 11 13@12", "single", "Independent Quorum? Successor > SuccessorVotes"),
     ("10 11 12 > 10 11 13@12", "plan", "Arrivals Independent Quorum >"),
     // Another node gets a consenter's ID.
-    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Quorum Successor > SuccessorVotes"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Independent Quorum > Votes(a:14)"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Quorum? Successor > Votes(a:14)"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Quorum Successor Gateways > SuccessorVotes"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Independent Quorum Gateways > Votes(a:14)"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Quorum? Successor Gateways > Votes(a:14)"),
     // A migration.
-    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? >"),
-    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft >"),
+    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? Gateways >"),
+    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft Gateways >"),
 ];
 
 #[test]
