@@ -161,6 +161,21 @@ impl UpdateEnvelope {
         Ok(())
     }
 
+    /// Appends the signatures that only `other` has, if it is a copy of the same update. They are not verified.
+    pub fn add_signatures_of(&mut self, other: &Self) -> Result<(), UpdateFileError> {
+        if other.config_update() != self.config_update() {
+            return Ok(());
+        }
+        let mut content = self.content.clone();
+        let is_new = |one: &&ConfigSignature| !self.content.signatures.contains(one);
+        content
+            .signatures
+            .extend(other.content.signatures.iter().filter(is_new).cloned());
+        configtx::limits::check_update_envelope(&content.encode_to_vec())?;
+        self.content = content;
+        Ok(())
+    }
+
     /// Returns the envelope, signed by `sender`, ready to be saved or submitted. The envelope signature satisfies the
     /// channel's writers policy, but does not count as a signature of the update itself.
     pub fn seal(&self, sender: &SigningIdentity, nonce: Nonce, now: SystemTime) -> Bytes {

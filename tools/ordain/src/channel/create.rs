@@ -29,8 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// batch settings. The command waits until the channel is ready. Other commands then select it with --channel.
 ///
 /// The connection file must list all consenters, and all listed nodes must be running. If the command is interrupted,
-/// run it again. If separate organisations run the nodes, write a --plan: every member signs it with ordain config
-/// sign, and then joins its own nodes with ordain config submit.
+/// run it again. If separate organisations run the nodes, write a --plan: every member joins its own nodes with
+/// ordain config submit, or with osnadmin channel join and the plan's block.
 ///
 /// If any listed node has a system channel, the command sends one signed request instead, and needs no admin listener.
 /// The consenters, the batch settings and each organisation's MSP and policies then come from the system channel. The
@@ -46,11 +46,11 @@ pub(super) struct Args {
     /// Channel to copy the config from [default: the connection file's channel].
     #[arg(long, value_name = "NAME", value_parser = |text: &str| ChannelId::parse(text))]
     from: Option<ChannelId>,
-    /// File for the genesis block [default: CHANNEL.block].
+    /// File for the genesis block [default: CHANNEL.block, or none with --plan].
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Write a plan for all members to sign and submit, instead of joining nodes.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["output", "request", "consortium", "org"])]
+    /// Write a plan with which each member joins its own nodes, and save its block in FILE.steps for osnadmin.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["request", "consortium", "org"])]
     plan: Option<PathBuf>,
     /// Omit this organisation and its consenters from the planned channel. May be repeated.
     #[arg(long, value_name = "MSPID", requires = "plan")]
@@ -79,14 +79,20 @@ impl Args {
         let source = self.from.map_or_else(|| file.channel_id(), Ok)?;
         if let Some(path) = &self.plan {
             refuse_plan(&file).await?;
-            return Box::pin(plan_channel(
+            if let Some(block) = &self.output {
+                check_replaceable(block, &channel)?;
+            }
+            let planned = plan_channel(
                 path,
                 (source, &channel),
                 &self.without,
                 file,
                 &self.request.sign_as,
-            ))
-            .await;
+            );
+            let genesis = Box::pin(planned).await?.decode()?;
+            return self
+                .output
+                .map_or(Ok(()), |block| Ok(write_block(&block, &genesis)?));
         }
         if let Some(request) = self.request.plan(&file, &source, &channel).await? {
             if self.request.write(&request, &file)? {

@@ -8,7 +8,7 @@ use configtx::keys::BLOCK_VALIDATION_PATH;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use super::plan::Plan;
+use super::plan::{Document, Plan};
 use super::preflight::{Access, Preflight};
 use super::report::Report;
 use super::review::Source;
@@ -51,15 +51,17 @@ impl Args {
             let old = old_config(&self.file, &self.connection)?;
             (old, file::config(new)?.config, None)
         } else {
-            let content = file::read(&self.file)?;
-            if let Some(plan) = Plan::parse(&self.file, &content)? {
-                if self.output.is_some() {
+            let content = match Plan::read(&self.file)? {
+                Document::Other(content) => content,
+                Document::Plan(_) if self.output.is_some() => {
                     return Err(Failure::usage("--output does not apply to a plan")
                         .hint("sign the plan itself with ordain config sign"));
                 }
-                let login = Login::resolve(self.connection)?;
-                return Box::pin(plan.explain(&Source::Nodes(&login), &self.show)).await;
-            }
+                Document::Plan(plan) => {
+                    let login = Login::resolve(self.connection)?;
+                    return Box::pin(plan.explain(&Source::Nodes(&login), &self.show)).await;
+                }
+            };
             let edited = file::parse_config(&self.file, content)?.config;
             let session = Session::open(self.connection).await?;
             (session.config().await?.bundle, edited, Some(session))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::plan::Plan;
+use super::plan::{Document, Plan};
 use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
 use super::show::ShowArgs;
@@ -22,7 +22,7 @@ use crate::{Failure, output};
 #[command(after_long_help = "Example:
   ordain config explain update.pb -c connection.json")]
 pub(super) struct Args {
-    /// The update or plan.
+    /// The update, or a plan's file or folder.
     file: PathBuf,
     /// Config to compare the update with (JSON, protobuf or config block) instead of the current one.
     #[arg(long, value_name = "FILE")]
@@ -38,9 +38,8 @@ pub(super) struct Args {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let content = file::read(&self.file)?;
         if let Some(history) = &self.history {
-            let update = file::update(&self.file, &content)?;
+            let update = file::update(&self.file, &file::read(&self.file)?)?;
             let connection = self.connection.resolve()?.for_channel(update.channel().as_str());
             let current = Box::pin(recovery::verify(&update, history, &connection)).await?;
             if output::is_json() {
@@ -48,15 +47,16 @@ impl Args {
             }
             return self.show.finish(&current.review(&update, &self.show)?);
         }
-        if let Some(plan) = Plan::parse(&self.file, &content)? {
-            return match &self.config {
-                Some(path) => Box::pin(plan.explain(&Source::File(path), &self.show)).await,
-                None => {
-                    Box::pin(plan.explain(&Source::Nodes(&Login::resolve(self.connection)?), &self.show))
-                        .await
-                }
-            };
-        }
+        let content = match (Plan::read(&self.file)?, &self.config) {
+            (Document::Other(content), _) => content,
+            (Document::Plan(plan), Some(path)) => {
+                return Box::pin(plan.explain(&Source::File(path), &self.show)).await;
+            }
+            (Document::Plan(plan), None) => {
+                let login = Login::resolve(self.connection)?;
+                return Box::pin(plan.explain(&Source::Nodes(&login), &self.show)).await;
+            }
+        };
         let update = file::update(&self.file, &content)?;
         if let Some(summary) = creation::Summary::new(&update) {
             self.show.print_text(&summary.text(&update)?)?;

@@ -9,7 +9,7 @@ use configtx::forced_recovery;
 use configtx::identity::SigningIdentity;
 use serde_json::json;
 
-use super::plan::{Plan, Signers};
+use super::plan::{Document, Plan, Signers};
 use super::preflight::{Access, Preflight};
 use super::review::{self, Current, Source};
 use super::show::ShowArgs;
@@ -29,7 +29,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 /// confirmation.
 ///
 /// The update and its existing signatures are preserved byte for byte, as are the file's permissions. Of a plan, only
-/// the pending steps are signed. A node is required only to look up the MSP id of an MSP directory, or to determine
+/// the pending steps are signed, and the folder FILE.steps gets a copy for Fabric's tools. A node is required only to look up the MSP id of an MSP directory, or to determine
 /// which administrators in the connection file must sign.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
@@ -44,7 +44,7 @@ pub(super) struct Args {
 
 #[derive(Debug, clap::Args)]
 struct Signing {
-    /// The update, plan or creation request.
+    /// The update, creation request, or a plan's file or folder.
     file: PathBuf,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
@@ -67,12 +67,15 @@ struct Signing {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { signing, connection } = self;
-        let content = file::read(&signing.file)?;
-        if signing.history.is_none()
-            && let Some(plan) = Plan::parse(&signing.file, &content)?
-        {
-            return Box::pin(signing.sign_plan(plan, Login::resolve(connection))).await;
-        }
+        let content = match Plan::read(&signing.file)? {
+            Document::Other(content) => content,
+            Document::Plan(_) if signing.history.is_some() => {
+                return Err(Failure::usage("--history does not apply to a plan"));
+            }
+            Document::Plan(plan) => {
+                return Box::pin(signing.sign_plan(plan, Login::resolve(connection))).await;
+            }
+        };
         let update = file::update(&signing.file, &content)?;
         Box::pin(signing.sign_file(update, Login::resolve(connection))).await
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use client::config_update::UpdateEnvelope;
 
 use super::plan::conditions::Options;
-use super::plan::{Plan, Signers};
+use super::plan::{Document, Plan, Signers};
 use super::preflight::{Access, Preflight};
 use super::restarts::Restarts;
 use super::review::Source;
@@ -25,14 +25,15 @@ use crate::{Failure, consenters, output};
 ///
 /// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. If your
 /// organisation has signed it, each step is shown in one line. The command joins your own nodes to the channels that add them, and
-/// updates your connection files if your nodes change.
+/// updates your connection files if your nodes change. It also uses the signatures that Fabric's tools have added in the folder
+/// FILE.steps. It stops before a step for which Fabric's peers must restart.
 ///
 /// Prefer this command to ordain channel update, which is for scripts written for osnadmin and does not wait.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config submit update.pb -c connection.json --yes")]
 pub(super) struct Args {
-    /// The update or plan.
+    /// The update, or a plan's file or folder.
     file: PathBuf,
     /// Review and sign the plan first, as ordain config sign does.
     #[arg(long)]
@@ -55,7 +56,6 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         terminal::require_confirmation(self.yes)?;
-        let content = file::read(&self.file)?;
         let how = Submission {
             yes: self.yes,
             preflight: self.preflight,
@@ -64,16 +64,19 @@ impl Args {
             restarts: self.restarts,
             options: &Options::default(),
         };
-        if let Some(mut plan) = Plan::parse(&self.file, &content)? {
-            let path = self.connection.path().ok();
-            let login = Login::resolve(self.connection)?;
-            if self.sign {
-                let (source, signers) = (Source::Nodes(&login), Signers::Default(&login));
-                Box::pin(plan.add_signatures(&self.file, &source, &signers, self.preflight, self.yes))
-                    .await?;
+        let content = match Plan::read(&self.file)? {
+            Document::Other(content) => content,
+            Document::Plan(mut plan) => {
+                let path = self.connection.path().ok();
+                let login = Login::resolve(self.connection)?;
+                if self.sign {
+                    let (source, signers) = (Source::Nodes(&login), Signers::Default(&login));
+                    Box::pin(plan.add_signatures(&self.file, &source, &signers, self.preflight, self.yes))
+                        .await?;
+                }
+                return Box::pin(plan.submit(&login, path.as_deref(), &how)).await;
             }
-            return Box::pin(plan.submit(&login, path.as_deref(), &how)).await;
-        }
+        };
         if self.sign {
             return Err(
                 Failure::usage("--sign applies only to a plan").hint("sign the file with ordain config sign")

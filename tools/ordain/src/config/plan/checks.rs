@@ -22,7 +22,7 @@ use crate::config::{bft_nodes, review, votes};
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
 use crate::peers::gateway::Orderers;
-use crate::warnings::{warn, warn_once};
+use crate::warnings::{printed, warn, warn_once};
 use crate::{Failure, output, peers, shares};
 
 /// The reader of a review.
@@ -46,13 +46,13 @@ pub(super) struct Checks<'a> {
 
 impl Checks<'_> {
     /// Shows and checks each step against the config that the earlier steps produce, because a plan may be abandoned after
-    /// any of them. `session` is `None` for a config from a file that the operator trusts.
+    /// any of them. `session` is `None` for a config from a file that the operator trusts. Also returns the whole review as text.
     pub(super) async fn run(
         &self,
         sequence: &Sequence,
         steps: &[Step],
         session: Option<&Session>,
-    ) -> Result<Vec<Report>, Failure> {
+    ) -> Result<(Vec<Report>, String), Failure> {
         let applied = 0..sequence.updates.len() - steps.len();
         let mut overview: Vec<_> = applied
             .map(|index| format!("{}: no longer pending", sequence.name(index)))
@@ -97,7 +97,16 @@ impl Checks<'_> {
             let warning = peers::plan_warning(&first.before, &last.after);
             warn_once(&sequence.channel, warning.as_slice());
         }
-        Ok(reports)
+        let warnings = printed(&sequence.channel).into_iter();
+        overview.extend(warnings.map(|warning| format!("warning: {}", printable(&warning))));
+        for (step, report) in steps.iter().zip(&reports) {
+            overview.push(format!(
+                "\n== {}\n{}",
+                sequence.name(step.index),
+                report.text(false)
+            ));
+        }
+        Ok((reports, overview.join("\n") + "\n\n"))
     }
 
     /// Returns the positions of the steps before which the peers must restart.
@@ -160,7 +169,10 @@ impl Checks<'_> {
 
 fn warn_about_result(steps: &[Step]) {
     if let (Some(first), Some(last)) = (steps.first(), steps.last()) {
-        warn(&shares::new_warnings(&first.before, &last.after));
+        warn_once(
+            first.before.channel_id(),
+            &shares::new_warnings(&first.before, &last.after),
+        );
     }
 }
 

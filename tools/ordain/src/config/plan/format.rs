@@ -1,4 +1,4 @@
-//! The plan file: JSON, with binary data in base64.
+//! The plan file: JSON, with binary data in base64. A plan of one step is that step's envelope.
 
 use std::path::Path;
 
@@ -12,9 +12,16 @@ use protos::ChannelId;
 use serde::{Deserialize, Serialize};
 
 use super::new_channel::{Approval, NewChannel};
-use super::{Plan, Sequence};
+use super::sequence::is_step;
+use super::{Plan, Sequence, folder};
 use crate::config::file;
 use crate::{Failure, output};
+
+/// The content of a path that the operator has specified.
+pub(in crate::config) enum Document {
+    Plan(Plan),
+    Other(Bytes),
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "plan", deny_unknown_fields)]
@@ -47,8 +54,28 @@ fn is_plan(content: &[u8]) -> bool {
 }
 
 impl Plan {
-    /// Parses `content`, which was read from `path`. Returns `None` for another kind of file.
-    pub(in crate::config) fn parse(path: &Path, content: &[u8]) -> Result<Option<Self>, Failure> {
+    /// Reads a plan's folder, or its file together with the signatures in the folder beside it.
+    pub(in crate::config) fn read(path: &Path) -> Result<Document, Failure> {
+        if path.is_dir() {
+            let sequences = Sequence::by_channel(folder::read(path)?);
+            return Ok(Document::Plan(Self::Updates(
+                sequences.map_err(|cause| cause.context(path.display()))?,
+            )));
+        }
+        let content = file::read(path)?;
+        let Some(mut plan) = Self::parse(path, &content)? else {
+            return Ok(Document::Other(content));
+        };
+        if let (Self::Updates(sequences), Some(folder)) = (&mut plan, folder::of_plan(path)) {
+            folder::collect_signatures(&folder, sequences)?;
+        }
+        Ok(Document::Plan(plan))
+    }
+
+    fn parse(path: &Path, content: &Bytes) -> Result<Option<Self>, Failure> {
+        if let Some(step) = UpdateEnvelope::from_bytes(content.clone()).ok().filter(is_step) {
+            return Ok(Some(Self::Updates(Sequence::by_channel(vec![step])?)));
+        }
         if !is_plan(content) {
             return Ok(None);
         }
@@ -92,12 +119,35 @@ impl Plan {
         }
     }
 
-    pub(super) fn write(&self, path: &Path) -> Result<(), Failure> {
+    /// Writes the file, unless `path` is the plan's folder, and then the folder. `review` describes the steps.
+    pub(super) fn write(&self, path: &Path, review: &str) -> Result<(), Failure> {
+        if !(path.is_dir() && matches!(self, Self::Updates(_))) {
+            file::write(path, &self.encode()?)?;
+        }
+        if let Some(folder) = folder::of_plan(path) {
+            match self {
+                Self::Updates(sequences) => folder::write_steps(&folder, sequences, review)?,
+                Self::NewChannel(channel) => folder::write_channel(&folder, channel)?,
+            }
+            output::step(format_args!("files for Fabric's tools: {}", folder.display()))?;
+        }
+        output::step(format_args!("written to {}", path.display()))
+    }
+
+    fn encode(&self) -> Result<Bytes, Failure> {
         let stored = match self {
             Self::Updates(sequences) => {
-                let updates = sequences.iter().flat_map(|sequence| &sequence.updates);
+                let updates: Vec<_> = sequences.iter().flat_map(|sequence| &sequence.updates).collect();
+                if let [only] = updates[..]
+                    && is_step(only)
+                {
+                    return Ok(only.unsigned());
+                }
                 Stored::Updates {
-                    steps: updates.map(|update| STANDARD.encode(update.unsigned())).collect(),
+                    steps: updates
+                        .iter()
+                        .map(|update| STANDARD.encode(update.unsigned()))
+                        .collect(),
                 }
             }
             Self::NewChannel(channel) => {
@@ -110,8 +160,7 @@ impl Plan {
                 }
             }
         };
-        file::write(path, &serde_json::to_vec_pretty(&stored)?)?;
-        output::step(format_args!("written to {}", path.display()))
+        Ok(serde_json::to_vec_pretty(&stored)?.into())
     }
 }
 

@@ -1,11 +1,11 @@
 //! Plans: changes that take several config updates, or create a channel, in one file that administrators sign in turn.
 //!
-//! The author of a plan is not trusted. The file therefore contains no description and no progress: both are derived
-//! from the signed bytes and the channel's current config.
+//! The author of a plan is not trusted. No command therefore reads a description or the progress from the plan: both are
+//! derived from the signed bytes and the channel's current config.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `format` | the file |
+//! | `format`, `folder` | the file; the folder beside it, for Fabric's tools |
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
@@ -27,6 +27,7 @@ pub(super) mod conditions;
 mod connections;
 mod describe;
 pub(super) mod executor;
+mod folder;
 mod format;
 mod listed_nodes;
 pub(super) mod members;
@@ -52,6 +53,7 @@ use super::signers::{self, SignAs};
 use super::task::Submission;
 use crate::lookup::session::Login;
 use crate::{Failure, output};
+pub(super) use format::Document;
 use new_channel::NewChannel;
 use sequence::Sequence;
 
@@ -63,7 +65,7 @@ pub(super) enum Plan {
 impl Plan {
     pub(super) async fn explain(mut self, source: &Source<'_>, show: &ShowArgs) -> Result<(), Failure> {
         let lenient = Preflight { allow_lockout: true };
-        output::summary(&self.review(source, None, lenient, show).await?)
+        output::summary(&self.review(source, None, lenient, show).await?.0)
     }
 
     /// Shows, checks and signs the plan, and writes it to `path`.
@@ -87,27 +89,29 @@ impl Plan {
         preflight: Preflight,
         yes: bool,
     ) -> Result<Value, Failure> {
-        let summary = self
+        let (summary, text) = self
             .review(source, Some(signers), preflight, &ShowArgs::text())
             .await?;
         review::confirm_signing(path, yes)?;
-        self.write(path)?;
+        self.write(path, &text)?;
         Ok(summary)
     }
 
+    /// Returns the JSON result, and the description of the steps.
     async fn review(
         &mut self,
         source: &Source<'_>,
         signers: Option<&Signers<'_>>,
         preflight: Preflight,
         show: &ShowArgs,
-    ) -> Result<Value, Failure> {
-        match self {
-            Self::Updates(sequences) => Ok(updates::review(sequences, source, signers, preflight, show)
-                .await?
-                .json()),
-            Self::NewChannel(channel) => channel.review_with(source, signers).await,
-        }
+    ) -> Result<(Value, String), Failure> {
+        Ok(match self {
+            Self::Updates(sequences) => {
+                let (summary, text) = updates::review(sequences, source, signers, preflight, show).await?;
+                (summary.json(), text)
+            }
+            Self::NewChannel(channel) => (channel.review_with(source, signers).await?, String::new()),
+        })
     }
 
     /// `path` is the connection file of `login`, if it has one.

@@ -1,7 +1,7 @@
-//! The plan for a new channel: its genesis block, which every member approves before any node joins.
+//! The plan for a new channel: its genesis block, with which each member joins its own nodes.
 //!
-//! The approvals ensure that all members join with the same block. They are verified against the existing channel,
-//! because the author controls the MSPs in the block.
+//! A node needs no signature to join, so approvals are optional. They show which members have the same block, and are
+//! verified against the existing channel, because the author controls the MSPs in the block.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -49,14 +49,14 @@ pub(super) struct Approval {
     pub(super) signature: Bytes,
 }
 
-/// Writes the signed plan for a copy of channel `from` without some of its members.
+/// Writes the signed plan for a copy of channel `from` without some of its members, and returns its genesis block.
 pub(crate) async fn plan_channel(
     path: &Path,
     (from, channel): (ChannelId, &ChannelId),
     without: &[String],
     file: ConnectionFile,
     sign_as: &[SignAs],
-) -> Result<(), Failure> {
+) -> Result<SealedBlock, Failure> {
     let login = Login::new(file, false);
     let draft = derive(&open(&login, &from).await?.1, channel, without)?;
     let genesis = new_genesis(draft.latest(), channel)?;
@@ -68,7 +68,8 @@ pub(crate) async fn plan_channel(
         Preflight::default(),
         true,
     )
-    .await
+    .await?;
+    Ok(genesis)
 }
 
 fn derive(existing: &Bundle, channel: &ChannelId, without: &[String]) -> Result<Draft, Failure> {
@@ -109,6 +110,25 @@ impl NewChannel {
             approvals: Vec::new(),
             config,
         })
+    }
+
+    pub(super) fn id(&self) -> &ChannelId {
+        self.config.channel_id()
+    }
+
+    fn members(&self) -> Vec<String> {
+        self.config.msps().msp_ids().map(plain).collect()
+    }
+
+    pub(super) fn description(&self) -> String {
+        format!(
+            "new channel {}, copied from {}: {}\nmembers: {}\ngenesis hash: {}",
+            self.id(),
+            self.from,
+            printable(&shares::summary(&self.config)),
+            printable(&self.members().join(", ")),
+            hex::encode(self.genesis.hash())
+        )
     }
 
     fn message(&self) -> Vec<u8> {
@@ -191,7 +211,7 @@ impl NewChannel {
                 "the new channel is not a copy of the current config of {}",
                 self.from
             ))
-            .hint("ordain config explain shows the differences; ask the author for a new plan"));
+            .hint("ordain config explain shows the differences; ask the author for a new plan, or accept them and join its block with ordain channel join"));
         }
         Ok(())
     }
@@ -220,19 +240,17 @@ impl NewChannel {
                 report::changes(&changes, false)
             ))?;
         }
-        let members: Vec<_> = self.config.msps().msp_ids().map(plain).collect();
         let missing = Vec::from_iter(self.missing(existing));
         let hash = hex::encode(self.genesis.hash());
         let signatures = if missing.is_empty() {
             "signed by all members".to_owned()
         } else {
-            format!("needs the signatures of {}", printable(&missing.join(", ")))
+            format!(
+                "not signed by {}; compare the block with them before you join",
+                printable(&missing.join(", "))
+            )
         };
-        output::step(format_args!(
-            "new channel {channel}, copied from {from}: {}\nmembers: {}\ngenesis hash: {hash}\n{signatures}",
-            printable(&shares::summary(&self.config)),
-            printable(&members.join(", "))
-        ))?;
+        output::step(format_args!("{}\n{signatures}", self.description()))?;
         warn(&shares::warnings(&self.config));
         // A refusal would exclude this member from a channel that the others may have joined.
         for msp_id in self.config.msps().msp_ids() {
@@ -245,7 +263,7 @@ impl NewChannel {
             }
         }
         Ok(
-            json!({"channel": channel.as_str(), "from": from.as_str(), "members": members, "changes": changes, "missing": missing, "hash": hash}),
+            json!({"channel": channel.as_str(), "from": from.as_str(), "members": self.members(), "changes": changes, "missing": missing, "hash": hash}),
         )
     }
 
@@ -260,9 +278,9 @@ impl NewChannel {
                     .hint("only the members submit this plan"),
             );
         }
-        if !self.missing(&existing.config).is_empty() {
-            return Err(Failure::new("signatures are missing, so no node was joined")
-                .hint("have an administrator of every member run ordain config sign"));
+        // Signing has run this check, and the existing channel may have changed since.
+        if self.missing(&existing.config).contains(&plain(&operator)) {
+            self.require_copy(&existing.config)?;
         }
         if !yes {
             terminal::confirm(&format!("join your nodes to channel {channel}"))?;

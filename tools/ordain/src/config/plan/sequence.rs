@@ -22,6 +22,9 @@ use crate::{Failure, consenters};
 
 /// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
 const STEPS_MAX: usize = 64;
+/// The `mod_policy` of a step's read set, which validation ignores. It distinguishes a step from a single update, also
+/// after Fabric's tools have signed it and rebuilt its envelope.
+const STEP_MARK: &str = "plan-step";
 
 pub(in crate::config) struct Sequence {
     pub(super) channel: ChannelId,
@@ -147,6 +150,10 @@ impl Sequence {
     }
 }
 
+pub(super) fn is_step(update: &UpdateEnvelope) -> bool {
+    read_set(update).is_ok_and(|read_set| read_set.mod_policy == STEP_MARK)
+}
+
 fn read_set(update: &UpdateEnvelope) -> Result<ConfigGroup, Failure> {
     Ok(ConfigUpdate::decode(update.config_update().clone())?
         .read_set
@@ -210,11 +217,9 @@ impl Draft {
             return Ok(());
         };
         let mut update = ConfigUpdate::decode(computed.config_update().clone())?;
-        require_changes(
-            update.read_set.get_or_insert_default(),
-            &self.start,
-            &root(&self.latest),
-        );
+        let read_set = update.read_set.get_or_insert_default();
+        STEP_MARK.clone_into(&mut read_set.mod_policy);
+        require_changes(read_set, &self.start, &root(&self.latest));
         let update = UpdateEnvelope::new(computed.channel().clone(), &update);
         self.latest = preflight::new_config(&self.latest, update.applied_to(&self.latest)?)?.into();
         self.updates.push(update);

@@ -1,5 +1,6 @@
 //! Reviews, signs and submits the config updates of a plan.
 
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
@@ -69,7 +70,7 @@ pub(in crate::config) async fn propose(
         show: &how.show,
         wait_max: Some(how.send.wait_max),
     };
-    let mut reports = Vec::new();
+    let (mut reports, mut text) = (Vec::new(), String::new());
     for sequence in &mut sequences {
         let (session, current) = open(login, &sequence.channel).await?;
         let steps = sequence.pending(current)?;
@@ -79,27 +80,30 @@ pub(in crate::config) async fn propose(
             sender(login, sequence, &steps)?;
         }
         if !how.submits() {
-            reports.extend(checks.run(sequence, &steps, Some(&session)).await?);
+            let (checked, review) = checks.run(sequence, &steps, Some(&session)).await?;
+            reports.extend(checked);
+            text += &review;
         }
     }
     if how.submits() {
         return submit_as(Reader::Author, &sequences, login, &how.submission()).await;
     }
     if let Some(path) = &how.output {
-        Plan::Updates(sequences).write(path)?;
+        Plan::Updates(sequences).write(path, &text)?;
     }
     Ok(Summary::unsubmitted(reports, &[]))
 }
 
-/// Shows and checks the pending steps, and signs only those. A signer need not be a member of every channel.
+/// Shows and checks the pending steps, and signs only those. A signer need not be a member of every channel. Also returns
+/// the review as text.
 pub(super) async fn review(
     sequences: &mut [Sequence],
     source: &Source<'_>,
     signers: Option<&Signers<'_>>,
     preflight: Preflight,
     show: &ShowArgs,
-) -> Result<Summary, Failure> {
-    let mut reports = Vec::new();
+) -> Result<(Summary, String), Failure> {
+    let (mut reports, mut text) = (Vec::new(), String::new());
     let mut skipped = Vec::new();
     let checks = Checks {
         reader: Reader::Reviewer,
@@ -115,7 +119,9 @@ pub(super) async fn review(
                 if let Some(signers) = signers {
                     sign(sequence, &steps, signers)?;
                 }
-                reports.extend(checks.run(sequence, &steps, current.session.as_ref()).await?);
+                let (checked, review) = checks.run(sequence, &steps, current.session.as_ref()).await?;
+                reports.extend(checked);
+                text += &review;
             }
             Err(failure) => skipped.push((sequence.channel.to_string(), failure)),
         }
@@ -126,27 +132,37 @@ pub(super) async fn review(
         if source.is_file() {
             return Err(cause);
         }
-        return review_unverified(sequences, cause, signers, preflight, show);
+        text = review_unverified(sequences, cause, signers, preflight, show)?;
+        return Ok((Summary::unsubmitted(Vec::new(), &[]), text));
     }
     for (channel, failure) in &skipped {
         warn(&[format!("the steps for {channel} are skipped: {failure}")]);
     }
     let skipped: Vec<_> = skipped.into_iter().map(|(channel, _)| channel).collect();
-    Ok(Summary::unsubmitted(reports, &skipped))
+    if !skipped.is_empty() {
+        let _ = write!(
+            text,
+            "The last signer cannot read {}, so those steps are not described.",
+            skipped.join(", ")
+        );
+    }
+    Ok((Summary::unsubmitted(reports, &skipped), text))
 }
 
-/// Shows all steps without a config, and signs them. Without `signers`, fails with `cause`.
+/// Shows and signs all steps without a config, and returns their listing. Without `signers`, fails with `cause`.
 fn review_unverified(
     sequences: &mut [Sequence],
     cause: Failure,
     signers: Option<&Signers<'_>>,
     preflight: Preflight,
     show: &ShowArgs,
-) -> Result<Summary, Failure> {
+) -> Result<String, Failure> {
+    let mut listings = Vec::new();
     for sequence in &*sequences {
         for (index, update) in sequence.updates.iter().enumerate() {
-            let listing = review::unverified(update)?;
-            show.print_text(&format!("== {}\n{listing}\n", sequence.name(index)))?;
+            let listing = format!("== {}\n{}\n", sequence.name(index), review::unverified(update)?);
+            show.print_text(&listing)?;
+            listings.push(listing);
         }
     }
     let Some(signers) = signers else {
@@ -164,7 +180,7 @@ fn review_unverified(
     output::warn(&[
         "the order of the steps is not checked; sign only if you accept each step on its own".to_owned(),
     ]);
-    Ok(Summary::unsubmitted(Vec::new(), &[]))
+    Ok(listings.join("\n"))
 }
 
 fn sign(sequence: &mut Sequence, steps: &[Step], signers: &Signers<'_>) -> Result<(), Failure> {
@@ -299,7 +315,7 @@ impl<'a> Channel<'a> {
         }
         Ok(Self {
             is_verified: session.is_verified(),
-            reports: checks.run(sequence, &steps, Some(&session)).await?,
+            reports: checks.run(sequence, &steps, Some(&session)).await?.0,
             arrivals: Box::pin(Arrivals::find(sequence, &session, &latest)).await?,
             sequence,
             steps,
@@ -311,7 +327,7 @@ impl<'a> Channel<'a> {
     fn sender(&self, login: &Login) -> Result<Login, Failure> {
         for report in &self.reports {
             report
-                .require_signatures("ordain config sign, in the file that --output writes")
+                .require_signatures("ordain config sign, in the file that --output writes, or with peer channel signconfigtx, in the folder beside it")
                 .map_err(|failure| advise(failure, &self.steps))?;
         }
         sender(login, self.sequence, &self.steps)

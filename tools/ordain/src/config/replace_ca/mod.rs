@@ -26,8 +26,7 @@ use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::Value;
 
-use super::file;
-use super::plan::{Plan, updates};
+use super::plan::{Document, Plan, updates};
 use super::restarts::{History, Restarts};
 use super::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, wait_for};
@@ -119,7 +118,7 @@ impl Replacement {
         let at_start = |config: &Bundle| (config.channel_id().clone(), self.how.restarts.since(config));
         let channels: Vec<_> = configs.iter().map(at_start).collect();
         let summary = if let Some(path) = signed {
-            let Some(Plan::Updates(sequences)) = Plan::parse(path, &file::read(path)?)? else {
+            let Document::Plan(Plan::Updates(sequences)) = Plan::read(path)? else {
                 return Err(
                     Failure::new(format!("{} is not a plan of config updates", path.display()))
                         .hint("specify the file that ordain config replace-ca --output wrote"),
