@@ -11,6 +11,7 @@ use configtx::Bundle;
 use configtx::compute_update::compute_update;
 use prost::Message as _;
 use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
+use sdk::broadcast::{BroadcastOptions, submit_all};
 use sdk::{Address, ConnectionFile};
 use tests::fixture::page::{self, Shell, Step};
 use tests::fixture::ports;
@@ -139,6 +140,24 @@ impl Network {
             .block_on(joined);
     }
 
+    /// Sends an update through Broadcast, without the checks of `ordain config submit`.
+    #[track_caller]
+    pub(super) fn assert_first_node_refuses(&self, update: &str, expected: &str) {
+        let folder = self.folder.path();
+        let file = ConnectionFile::read(&folder.join("connection.json")).expect("the connection file");
+        let envelope = fs::read(folder.join(update)).expect("the update");
+        let sent = async {
+            let target = file.targets().expect("orderers").remove(0);
+            let connection = target.connect().await.expect("the node should be running");
+            submit_all(&connection, BroadcastOptions::default(), [envelope.into()]).await
+        };
+        let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
+        let refusal = runtime
+            .block_on(sent)
+            .expect_err("the node should refuse the update");
+        assert!(refusal.to_string().contains(expected), "{refusal}");
+    }
+
     /// Writes a connection file that lists only one node, like the file that the node's own organisation would use.
     pub(super) fn write_connection_of(&self, node: usize, name: &str) {
         let folder = self.folder.path();
@@ -216,8 +235,7 @@ fn channel_stuck_with_wrong_identities_returns_to_raft() {
     network.run(&format!("ordain config maintenance on {AS_ADMIN} --yes"));
     let by_first_node = "ordain channel update mychannel --envelope swapped.pb -c first.json";
     network.write_swapped_migration([2, 1, 3, 4]);
-    let unchecked = format!("ordain broadcast --raw swapped.pb -c first.json {AS_ADMIN}");
-    network.assert_fails(&unchecked, "is listed in another consenter's entry");
+    network.assert_first_node_refuses("swapped.pb", "is listed in another consenter's entry");
     network.write_swapped_migration([1, 3, 2, 4]);
     let submit = format!("ordain config submit swapped.pb {AS_ADMIN} --yes");
     network.assert_fails(&submit, "the enrolment certificate of the node at");

@@ -12,7 +12,7 @@ use configtx::validator::consenters::{address, entries};
 use sdk::ConnectionFile;
 use tests::fixture::ports;
 
-use super::consenters::{AS_ADMIN, Network, ORDERERS};
+use super::consenters::{Network, ORDERERS};
 
 /// Where a node's admin listener is, relative to its address.
 const ADMIN_PORT_OFFSET: u16 = 3;
@@ -106,7 +106,7 @@ fn healthy_raft_node_is_removed_after_its_replacement_votes() {
     network.assert_fails(&format!("{mistyped} --yes"), "127.0.0.1:1");
     spare.write_single_update(&mut network, 3);
     network.assert_fails("ordain config submit single.pb --yes", SHARED_ID);
-    network.assert_fails(&format!("ordain broadcast --raw single.pb {AS_ADMIN}"), SHARED_ID);
+    network.assert_first_node_refuses("single.pb", SHARED_ID);
     assert_eq!(network.config().sequence().0, 0);
 
     let planned = network.run(&format!("{replace} --output replace.plan"));

@@ -3,14 +3,17 @@
 mod program;
 
 use std::fs;
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use program::{ordain, stderr, succeed};
+use prost::Message as _;
 use protos::SealedBlock;
+use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -265,4 +268,59 @@ async fn broadcast_refuses_a_saved_transaction_in_every_mode() {
             assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
         }
     }
+}
+
+fn envelope(kind: HeaderType) -> Vec<u8> {
+    let channel_header = ChannelHeader {
+        r#type: kind as i32,
+        channel_id: SignedChain::CHANNEL.to_owned(),
+        ..ChannelHeader::default()
+    };
+    let payload = Payload {
+        header: Some(Header {
+            channel_header: channel_header.encode_to_vec().into(),
+            ..Header::default()
+        }),
+        ..Payload::default()
+    };
+    let envelope = Envelope {
+        payload: payload.encode_to_vec().into(),
+        signature: vec![1].into(),
+    };
+    envelope.encode_to_vec()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raw_broadcast_refuses_config_envelopes_in_every_mode() {
+    let network = Network::start().await;
+    network.serve(&network.raft.blocks, &network.raft.blocks);
+    let folder = network.folder.path();
+    fs::write(folder.join("data.pb"), envelope(HeaderType::Message)).unwrap();
+    let update = envelope(HeaderType::ConfigUpdate);
+    let with_height = [
+        &protos::envelope::height_prefix(protos::Height(1))[..],
+        &update[..],
+    ]
+    .concat();
+    let others = [HeaderType::Config, HeaderType::OrdererTransaction].map(envelope);
+    for content in [update, with_height].into_iter().chain(others) {
+        fs::write(folder.join("update.pb"), &content).unwrap();
+        for mode in ["", "--in-flight 1 --acknowledge committed"] {
+            for input in ["update.pb", "data.pb update.pb", "/dev/stdin"] {
+                let (pipe, mut writer) = std::io::pipe().unwrap();
+                writer.write_all(&content).unwrap();
+                drop(writer);
+                let output = Command::new(env!("CARGO_BIN_EXE_ordain"))
+                    .current_dir(folder)
+                    .args(format!("broadcast --raw {mode} {input}").split_whitespace())
+                    .stdin(Stdio::from(pipe))
+                    .output()
+                    .unwrap();
+                let error = stderr(&output);
+                assert!(error.contains("ordain config submit"), "{mode} {input}: {error}");
+                assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
+            }
+        }
+    }
+    assert_eq!(succeed(folder, "broadcast --raw data.pb").trim(), "data.pb");
 }

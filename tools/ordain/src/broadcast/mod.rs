@@ -7,12 +7,14 @@ mod stream;
 
 use std::fmt::Display;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::ValueEnum;
 use input::file::{BYTES_MAX, check_size};
+use protos::envelope::Opened;
+use protos::wire::common::HeaderType;
 use sdk::ConnectionFile;
 use sdk::broadcast::{Acknowledge, BroadcastOptions};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Stdin};
@@ -48,7 +50,8 @@ const MAY_BE_ORDERED: &str = "the unanswered envelopes may or may not be ordered
 pub(super) struct Args {
     /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,
-    /// Send the files unchanged; they must be signed, serialized envelopes. Another run can order them again.
+    /// Send the files unchanged; they must be signed, serialized envelopes. Another run can order them again. Config
+    /// updates are refused; use ordain config submit.
     #[arg(long, requires = "files")]
     raw: bool,
     /// When to acknowledge an envelope [default: the node's setting].
@@ -102,6 +105,10 @@ impl Args {
         if self.position && *acknowledge.get_or_insert(Acknowledge::Committed) != Acknowledge::Committed {
             return Err(Failure::usage("--position needs --acknowledge committed"));
         }
+        if self.raw {
+            let files = self.files.clone();
+            spawn_blocking(move || check_regular_files(&files)).await??;
+        }
         let options = BroadcastOptions {
             acknowledge,
             in_flight_max: self.in_flight.get(),
@@ -136,9 +143,32 @@ async fn send(
     Stream::open(route, report).await?.run(first, inputs).await
 }
 
+/// Refuses a config update before the files that precede it are sent. A pipe can be read only once, so
+/// [`read_inputs`] checks it in its turn, and also reports the unreadable files.
+fn check_regular_files(files: &[PathBuf]) -> Result<(), Failure> {
+    for file in files.iter().filter(|file| file.is_file()) {
+        if let Ok(content) = crate::files::read(file) {
+            refuse_config(file, content.into())?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the envelopes that create or change a config, which would bypass the checks of `ordain config submit`.
+fn refuse_config(file: &Path, envelope: Bytes) -> Result<(), Failure> {
+    let kind = Opened::open(envelope).map(|opened| HeaderType::try_from(opened.channel_header.r#type));
+    let Ok(Ok(HeaderType::ConfigUpdate | HeaderType::Config | HeaderType::OrdererTransaction)) = kind else {
+        return Ok(());
+    };
+    Err(Failure::new(format!(
+        "cannot send {}: it changes a channel's config, and --raw would skip the safety checks",
+        file.display()
+    ))
+    .hint("submit config updates with ordain config submit"))
+}
+
 async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>) -> Result<(), Failure> {
-    let send = async |content: Vec<u8>, raw_file| {
-        let content = content.into();
+    let send = async |content: Bytes, raw_file| {
         inputs
             .send(Input { content, raw_file })
             .await
@@ -151,14 +181,17 @@ async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>
             if sdk::broadcast::is_first_saved_line(&line) {
                 return Err(saved_transaction("standard input"));
             }
-            send(line, None).await?;
+            send(line.into(), None).await?;
         }
     }
     for file in files {
         let path = file.clone();
-        let content = spawn_blocking(move || crate::files::read(&path)).await??;
+        let content = Bytes::from(spawn_blocking(move || crate::files::read(&path)).await??);
         if sdk::broadcast::is_saved(&content) {
             return Err(saved_transaction(file.display()));
+        }
+        if raw {
+            refuse_config(&file, content.clone())?;
         }
         send(content, raw.then(|| file.display().to_string())).await?;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protos::envelope::Opened;
-use protos::wire::common::{HeaderType, Status};
+use protos::wire::common::Status;
 use sdk::ConnectionFile;
 use sdk::broadcast::BroadcastError;
 use sdk::connection::{ConnectError, Target};
@@ -69,11 +69,9 @@ async fn submit(client: &sdk::Client, input: &Input) -> Result<Option<(EnvelopeN
         let receipt = client.submit_idempotent(content).await?;
         return Ok(receipt.map(|receipt| (EnvelopeName::TxId(receipt.tx_id.to_string()), receipt.into())));
     };
-    // The client knows only the height of its own channel, and config updates are not idempotent.
-    let is_own_transaction = Opened::open(content.clone()).is_ok_and(|opened| {
-        opened.channel_header.channel_id == client.signer().channel().as_str()
-            && opened.channel_header.r#type != HeaderType::ConfigUpdate as i32
-    });
+    // The client knows only the height of its own channel.
+    let is_own_transaction = Opened::open(content.clone())
+        .is_ok_and(|opened| opened.channel_header.channel_id == client.signer().channel().as_str());
     if !is_own_transaction {
         return Ok(None);
     }
