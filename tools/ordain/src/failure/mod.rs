@@ -45,6 +45,14 @@ const NOT_FOUND: &str = "check the channel name with ordain channel list; if the
 const EXPIRED: &str = "renew the expired certificate; ordain doctor names it. If its CA has expired too, see \
      docs/operating/emergencies.md#everything-has-expired";
 
+/// Returns advice for the status `FORBIDDEN`, which does not distinguish these causes.
+fn forbidden(action: &str) -> String {
+    format!(
+        "the certificate may be revoked, expired or from outside the channel, or its role may not {action}; the node's \
+         log has the reason"
+    )
+}
+
 /// Prints a failure, and names the connection file if it was chosen by default.
 pub(crate) fn report(failure: Failure) -> ExitCode {
     let Some(file) = default_file().filter(|_| !failure.is_silent()) else {
@@ -205,7 +213,7 @@ fn deliver(error: &DeliverError) -> Failure {
     let failure = Failure::new(error);
     match error {
         DeliverError::Refused { status: 404 } => failure.hint(NOT_FOUND),
-        DeliverError::Refused { status: 403 } => failure.hint("check --msp, --msp-id and the channel"),
+        DeliverError::Refused { status: 403 } => failure.hint(forbidden("read")),
         DeliverError::Refused { status: 500 } => failure.hint(DAMAGED),
         DeliverError::Refused { status: 503 } => {
             failure.hint("run ordain channel info to check the node's status in the channel")
@@ -236,6 +244,9 @@ fn client_library(error: &sdk::Error) -> Failure {
             Failure::new(error).hint(DAMAGED)
         }
         sdk::Error::Refused { status, .. } if status == "NOT_FOUND" => Failure::new(error).hint(NOT_FOUND),
+        sdk::Error::Refused { status, .. } if status == "FORBIDDEN" => {
+            Failure::new(error).hint(forbidden("access the channel"))
+        }
         sdk::Error::Refused { .. } => Failure::new(error).hint(
             "check --msp, --msp-id and the channel name; run ordain channel list to see the node's channels",
         ),

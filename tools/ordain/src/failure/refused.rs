@@ -5,7 +5,7 @@ use protos::status::{BODY_TOO_LARGE, CHANNEL_EXISTS, ENVELOPE_TOO_LARGE, INVALID
 use sdk::broadcast::BroadcastError;
 use sdk::participation::AdminError;
 
-use super::unless_certificate_fault;
+use super::{forbidden, unless_certificate_fault};
 
 pub(crate) const ABOVE_ABSOLUTE_MAX: &str = "the channel rejects envelopes larger than its AbsoluteMaxBytes, including config envelopes; send smaller \
      envelopes, or raise the limit with ordain config set-batch --absolute-bytes";
@@ -76,11 +76,11 @@ pub(super) fn admin(error: &AdminError) -> Failure {
 pub(super) fn broadcast(error: &BroadcastError) -> Failure {
     let failure = Failure::new(error);
     match error {
-        BroadcastError::Refused { status: 403, .. } => failure.hint(
-            "the identity does not satisfy the channel's writers policy; check --msp, --msp-id and the \
-             channel. Usually clients and administrators may write, but peers may not; the role is taken \
-             from a lower-case OU in the certificate",
-        ),
+        BroadcastError::Refused { status: 403, .. } => failure.hint(format!(
+            "{}. Usually clients and administrators may write, but peers may not; the role is taken from a \
+             lower-case OU in the certificate",
+            forbidden("write")
+        )),
         BroadcastError::Refused { .. } if error.is_outcome_unknown() => failure.hint(
             "the envelope may still be ordered; sending its data again can repeat it, even if ordain \
              find does not show it yet",
@@ -148,6 +148,26 @@ mod tests {
             assert!(
                 json["next"].as_str().unwrap().starts_with("pass --older-than"),
                 "{json}"
+            );
+        }
+    }
+
+    #[test]
+    fn forbidden_request_names_revocation_as_a_cause() {
+        let write = BroadcastError::Refused {
+            index: 0,
+            status: 403,
+            info: String::new(),
+        };
+        let read = sdk::deliver::DeliverError::Refused { status: 403 };
+        let either = sdk::Error::Refused {
+            status: "FORBIDDEN".to_owned(),
+            reason: String::new(),
+        };
+        for advice in [advice(write), advice(read), advice(either)] {
+            assert!(
+                advice.contains("revoked") && !advice.contains("--msp"),
+                "{advice}"
             );
         }
     }
