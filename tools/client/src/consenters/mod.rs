@@ -21,7 +21,7 @@ use protos::wire::common::Consenter;
 use sdk::tls::{holds_for, names};
 
 pub use running::{Mismatch, RunningNode, RunningNodes};
-pub use settings::{NEW_VIEW_ADVICE, oversized_new_view};
+pub use settings::{NEW_VIEW_ADVICE, oversized_new_view, reduced_tolerance};
 
 /// The reason that a config update would harm the channel.
 #[derive(Debug, thiserror::Error)]

@@ -45,19 +45,25 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     if is_unprotected(new) && !is_unprotected(old) {
         warnings.push("BFT with fewer than four consenters cannot tolerate any faulty nodes".to_owned());
     }
-    let (before, after) = (tolerated_faults(old), tolerated_faults(new));
-    if after < before {
-        warnings.push(format!(
-            "fault tolerance will decrease: the channel will tolerate the failure of {after} of {} consenters, down \
-             from {before} of {}",
-            entries(new).len(),
-            entries(old).len()
-        ));
-    }
+    warnings.extend(reduced_tolerance(old, new));
     if old.orderer().is_bft() && new.orderer().is_bft() {
         warnings.extend(without_effect(old, new));
     }
     warnings
+}
+
+/// Returns a warning if `end` tolerates fewer failures than `start`. Pass the two ends of a plan, not those of a step:
+/// a replacement raises the tolerance only until it removes the old node.
+pub fn reduced_tolerance(start: &Bundle, end: &Bundle) -> Option<String> {
+    let (before, after) = (tolerated_faults(start), tolerated_faults(end));
+    (after < before).then(|| {
+        format!(
+            "fault tolerance will decrease: the channel will tolerate the failure of {after} of {} consenters, down \
+             from {before} of {}",
+            entries(end).len(),
+            entries(start).len()
+        )
+    })
 }
 
 fn tolerated_faults(config: &Bundle) -> usize {

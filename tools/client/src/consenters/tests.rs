@@ -14,7 +14,9 @@ use super::*;
 use crate::config_edit::EditError;
 use crate::config_edit::batch::{BatchChange, set_batch};
 use crate::config_edit::bft_consenter::{self, Enrolment, derive_block_validation, move_to_bft};
-use crate::config_edit::consenter::{TlsCertificates, TlsChange, add_consenter, replace_consenter};
+use crate::config_edit::consenter::{
+    TlsCertificates, TlsChange, add_consenter, remove_consenter, replace_consenter,
+};
 use crate::config_edit::options::set_options;
 use crate::config_edit::policy::set_policy;
 use crate::config_edit::settings::{CapabilityGroup, set_capabilities};
@@ -394,4 +396,19 @@ fn oversized_new_view_gets_a_warning_on_bft_only() {
     assert!(warnings("bft-four", 16).is_empty());
     assert!(warnings("bft-four", 17)[0].contains("about 102 MiB"));
     assert!(warnings("raft-three", 99).is_empty());
+}
+
+#[test]
+fn replacement_reduces_the_tolerance_only_in_its_last_step() {
+    let add = |old: &Bundle, node| edited(old, |config| add_consenter(config, &at(old, node), &tls(node)));
+    let start = add(&channel("raft-three"), 4);
+    let between = add(&start, 5);
+    let end = edited(&between, |config| remove_consenter(config, &at(&between, 1)));
+    assert_eq!(reduced_tolerance(&start, &between), None);
+    assert_eq!(reduced_tolerance(&start, &end), None);
+    let warning = reduced_tolerance(&between, &end).unwrap();
+    assert!(
+        warning.ends_with("1 of 4 consenters, down from 2 of 5"),
+        "{warning}"
+    );
 }
