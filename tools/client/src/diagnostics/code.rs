@@ -96,8 +96,10 @@ codes! {
         disk, certificate or clock status",
     /// The clocks of the machines are out of sync.
     ClockSkew => "check time synchronisation on both hosts: timedatectl, chronyc tracking",
-    /// Nodes run different versions.
+    /// Nodes run different versions of Ordain, or of Fabric.
     VersionSkew => "finish the upgrade, one node at a time",
+    /// Some nodes run Fabric, and others run Ordain.
+    MixedImplementations => "no action is needed; docs/operating/compatibility.md lists the differences",
     /// No node has the channel.
     ChannelMissing,
     /// Several nodes order the same solo channel.

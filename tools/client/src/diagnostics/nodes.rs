@@ -1,12 +1,12 @@
 //! Problems that nodes report, with advice, and differences between their clocks and versions.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use sdk::readiness::{Certificate, NodeState, Reason, ReasonCode};
 
 use super::code::CERTIFICATE_RENEWAL;
 use super::{Code, Finding, Severity};
-use crate::status::{ChannelStatus, ClusterStatus, NodeStatus};
+use crate::status::{ChannelStatus, ClusterStatus, Implementation, NodeStatus};
 
 const NOT_A_MEMBER: &str = "the channel does not accept this node's identity. If its organisation is not admitted yet, wait for the \
      admission; if it was removed, run ordain channel remove; otherwise check the node's enrolment certificate";
@@ -188,7 +188,8 @@ fn next_step(code: &ReasonCode) -> &'static str {
         }
         ReasonCode::NoLeader | ReasonCode::NoQuorum => {
             "start enough members to form a quorum; run ordain doctor to list the unreachable members. If all are \
-             running, check that they can reach each other at their addresses in the config"
+             running, check that they can reach each other at their addresses in the config. Fabric members can take \
+             two minutes to reconnect"
         }
         ReasonCode::Maintenance => {
             "finish the migration, or run ordain config maintenance off --channel NAME"
@@ -236,13 +237,24 @@ fn clocks(nodes: &[NodeStatus]) -> Option<Finding> {
     })
 }
 
+/// Only different versions of one implementation indicate an unfinished upgrade.
 fn versions(nodes: &[NodeStatus]) -> Option<Finding> {
-    let versions: BTreeSet<&str> = nodes.iter().filter_map(|node| node.version.as_deref()).collect();
-    (versions.len() > 1).then(|| {
-        let versions: Vec<&str> = versions.into_iter().collect();
-        let what = format!("the nodes run different versions: {}", versions.join(", "));
-        Finding::warning(Code::VersionSkew, "versions", what)
-    })
+    let mut groups = BTreeMap::<(Implementation, &str), Vec<&str>>::new();
+    for node in nodes {
+        if let Some(release) = node.implementation.zip(node.version.as_deref()) {
+            groups.entry(release).or_default().push(&node.node);
+        }
+    }
+    let describe = |((implementation, version), nodes): (&(Implementation, &str), &Vec<&str>)| {
+        let verb = if nodes.len() == 1 { "runs" } else { "run" };
+        format!("{} {verb} {implementation:?} {version}", nodes.join(", "))
+    };
+    let what = groups.iter().map(describe).collect::<Vec<_>>().join(", and ");
+    let implementations: Vec<_> = groups.keys().map(|(implementation, _)| implementation).collect();
+    if implementations.array_windows().any(|[one, next]| one == next) {
+        return Some(Finding::warning(Code::VersionSkew, "versions", what));
+    }
+    (groups.len() > 1).then(|| Finding::new(Severity::Ok, Code::MixedImplementations, "versions", what))
 }
 
 #[cfg(test)]
@@ -255,6 +267,7 @@ mod tests {
         NodeStatus {
             node: name.to_owned(),
             state: NodeState::Ready,
+            implementation: Some(Implementation::Ordain),
             version: Some("0.1.0".to_owned()),
             clock_ms: Some(clock_ms),
             ..NodeStatus::default()
@@ -354,6 +367,25 @@ mod tests {
             .iter()
             .find(|finding| finding.place == "versions")
             .unwrap();
-        assert_eq!(versions.what, "the nodes run different versions: 0.1.0, 0.2.0");
+        assert_eq!(versions.what, "a runs Ordain 0.1.0, and b runs Ordain 0.2.0");
+        assert_eq!(versions.severity, Severity::Warning);
+    }
+
+    #[test]
+    fn fabric_beside_ordain_is_only_a_note() {
+        let fabric = |name, version: &str| NodeStatus {
+            implementation: Some(Implementation::Fabric),
+            version: Some(version.to_owned()),
+            ..node(name, 0)
+        };
+        let mut nodes = vec![fabric("a", "v3.1.5"), node("b", 0), node("c", 0)];
+        let findings = findings_for(nodes.clone());
+        assert!(super::super::Diagnosis { findings }.is_healthy());
+        let note = versions(&nodes).unwrap();
+        assert_eq!(note.what, "a runs Fabric v3.1.5, and b, c run Ordain 0.1.0");
+        assert_eq!(versions(&nodes[1..]), None);
+
+        nodes.push(fabric("d", "v2.5.16"));
+        assert_eq!(versions(&nodes).unwrap().code, Code::VersionSkew);
     }
 }

@@ -61,6 +61,15 @@ pub enum Verdict {
     Unreachable,
 }
 
+/// The software that a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Implementation {
+    /// The operations listener has no `/readyz`.
+    Fabric,
+    /// The status comes from `/readyz`.
+    Ordain,
+}
+
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct NodeStatus {
@@ -68,9 +77,9 @@ pub struct NodeStatus {
     pub node: String,
     /// The node's state.
     pub state: NodeState,
-    /// Whether the status comes from `/readyz`, which only Ordain's nodes have.
+    /// The implementation, if the node's operations listener has responded.
     #[serde(skip)]
-    pub is_from_readyz: bool,
+    pub implementation: Option<Implementation>,
     /// The error message, if a request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

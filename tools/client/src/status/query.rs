@@ -9,7 +9,7 @@ use sdk::participation::{
 };
 use sdk::readiness::{ChannelReadiness, NodeState, Readiness, Reason, ReasonCode};
 
-use super::{ChannelStatus, NodeAccess, NodeStatus};
+use super::{ChannelStatus, Implementation, NodeAccess, NodeStatus};
 use crate::operations::{FailedCheck, OperationsClient};
 
 /// Time limit for all requests to a node.
@@ -92,6 +92,7 @@ async fn query_without_readyz(node: &NodeAccess, operations: &OperationsClient) 
     if status.version.is_none() {
         status.version = version(Some(operations)).await;
     }
+    status.implementation = Some(Implementation::Fabric);
     status.note = Some(NO_READYZ.to_owned());
     status.clock_ms = clock_ms(&health.time, asked, responded);
     status.reasons = health.failed_checks.iter().map(failed).collect();
@@ -113,7 +114,7 @@ fn from_readiness(node: &str, readiness: Readiness, asked: Timestamp, responded:
     NodeStatus {
         node: node.to_owned(),
         state: readiness.status,
-        is_from_readyz: true,
+        implementation: Some(Implementation::Ordain),
         error: None,
         note: None,
         version: Some(readiness.version),

@@ -332,6 +332,7 @@ async fn status_without_readyz_uses_health_and_channels() {
         (node.version.as_deref(), node.error.as_deref()),
         (Some("v3.1.0"), None)
     );
+    assert_eq!(node.implementation, Some(Implementation::Fabric));
     assert!(node.has("ch") && node.clock_ms.is_some(), "{node:?}");
     assert!(node.note.as_ref().unwrap().contains("Fabric"), "{node:?}");
 }

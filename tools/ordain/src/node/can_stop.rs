@@ -1,10 +1,11 @@
 //! `ordain node can-stop`
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::arguments::duration;
 use crate::nodes::NodesArgs;
-use crate::quorum::stop::{Obstacle, SmallChannels, obstacles};
+use crate::quorum::stop::{Cause, Obstacle, SmallChannels, obstacles};
 use crate::{Failure, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -61,16 +62,31 @@ impl Args {
     }
 }
 
-fn advice(obstacles: &[Obstacle]) -> &'static str {
-    if obstacles
-        .iter()
-        .all(|one| matches!(one, Obstacle::UnknownMembers { .. }))
-    {
-        return "check yourself that the other consenters are active and form a quorum, for example with ordain status on \
-                one that runs Ordain";
+/// Returns the next step for each kind of obstacle.
+fn advice(obstacles: &[Obstacle]) -> String {
+    let steps: BTreeSet<_> = obstacles.iter().map(next_step).collect();
+    Vec::from_iter(steps).join("; ")
+}
+
+fn next_step(obstacle: &Obstacle) -> &'static str {
+    const INTERRUPT: &str =
+        "pass --small-channels interrupt to accept an outage of the channels that tolerate no failure";
+    match obstacle {
+        Obstacle::UnknownChannels { .. } => {
+            "run ordain status to check the node. A dead or hung node never passes this check, so restart it without \
+             the check"
+        }
+        Obstacle::UnknownMembers { .. } => {
+            "check yourself that the other consenters are active and form a quorum, for example with ordain status on \
+             one that runs Ordain"
+        }
+        Obstacle::Solo { .. } => INTERRUPT,
+        Obstacle::Needed { cause, .. } => match cause {
+            Cause::UnavailableMembers => "run ordain status, and repair the unavailable members first",
+            Cause::SmallChannel => INTERRUPT,
+            Cause::TooManyStopping => "stop fewer nodes at a time",
+        },
     }
-    "run ordain status, and repair the unavailable members first. A dead or hung node never passes this check; restart \
-     it without the check"
 }
 
 fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>, Failure> {
@@ -83,4 +99,47 @@ fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>
     }
     listed.retain(|node| named.is_empty() || named.iter().any(|name| name == node));
     Ok(listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use client::status::NodeStatus;
+    use sdk::readiness::NodeState;
+
+    use super::*;
+    use crate::quorum::testing::{healthy, without_channels};
+
+    #[test]
+    fn advice_follows_from_the_cause() {
+        let with_dead_node = |count| {
+            let mut nodes = healthy("etcdraft", count);
+            nodes[1] = without_channels("o-1", NodeState::Unreachable);
+            nodes
+        };
+        let mut solo = healthy("etcdraft", 1);
+        solo[0].channels[0].report.info.consensus = None;
+        let steps = [
+            "--small-channels interrupt",
+            "repair",
+            "fewer nodes",
+            "dead or hung",
+        ];
+        let [interrupt, repair, fewer, restart] = steps;
+        let cases: [(Vec<NodeStatus>, &[&str], &[&str]); _] = [
+            (solo, &["o-0"], &[interrupt]),
+            (healthy("etcdraft", 1), &["o-0"], &[interrupt]),
+            (healthy("etcdraft", 2), &["o-0"], &[interrupt]),
+            (healthy("etcdraft", 3), &["o-0", "o-1"], &[fewer]),
+            (healthy("BFT", 4), &["o-0", "o-1"], &[fewer]),
+            (with_dead_node(2), &["o-0"], &[repair]),
+            (with_dead_node(3), &["o-0"], &[repair]),
+            (with_dead_node(3), &["o-1"], &[restart]),
+            (with_dead_node(3), &["o-0", "o-1"], &[repair, restart]),
+        ];
+        for (nodes, stopping, expected) in cases {
+            let advice = advice(&obstacles(&nodes, stopping, SmallChannels::Protect));
+            let given: Vec<_> = steps.into_iter().filter(|step| advice.contains(step)).collect();
+            assert_eq!(given, expected, "{stopping:?} of {}: {advice}", nodes.len());
+        }
+    }
 }

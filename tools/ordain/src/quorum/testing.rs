@@ -1,6 +1,6 @@
 //! Reports for tests. In a string of members, each digit is an ID, and member N has the address `o:N`.
 
-use client::status::{ChannelStatus, NodeStatus};
+use client::status::{ChannelStatus, Implementation, NodeStatus};
 use sdk::readiness::NodeState;
 use serde_json::json;
 
@@ -59,7 +59,7 @@ pub(crate) fn healthy(kind: &str, count: u64) -> Vec<NodeStatus> {
         let report = serde_json::from_value(report).unwrap();
         NodeStatus {
             channels: vec![ChannelStatus { lag: 0, report }],
-            is_from_readyz: true,
+            implementation: Some(Implementation::Ordain),
             ..without_channels(&format!("o-{}", id - 1), NodeState::Ready)
         }
     };

@@ -1,6 +1,6 @@
 //! Lists problems below the status tables, each with the nodes that report it and the next step.
 
-use client::diagnostics::{Severity, nodes};
+use client::diagnostics::{Code, Severity, nodes};
 use client::status::{ClusterStatus, NodeStatus};
 use input::escape;
 use sdk::readiness::Reason;
@@ -13,7 +13,7 @@ pub(super) enum Kind {
     Unreachable,
     NotReady,
     Warning,
-    /// A check that could not be completed, with the reason.
+    /// Information that needs no action, such as the reason that a check could not be completed.
     Note,
 }
 
@@ -71,9 +71,13 @@ pub(super) fn problems(status: &ClusterStatus) -> Vec<Problem<'_>> {
         }
     }
     let differences = nodes::differences(status).into_iter();
-    let differences = differences.filter(|finding| finding.severity != Severity::Ok);
+    let differences = differences.filter(|finding| finding.code != Code::Ok);
     found.extend(differences.map(|finding| Problem {
-        kind: Kind::Warning,
+        kind: if finding.severity == Severity::Ok {
+            Kind::Note
+        } else {
+            Kind::Warning
+        },
         channel: None,
         message: finding.what,
         next: finding.next,

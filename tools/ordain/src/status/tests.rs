@@ -1,3 +1,4 @@
+use client::status::Implementation;
 use sdk::readiness::{Certificate, ChannelReadiness, Disk, Reason, ReasonCode};
 
 use super::*;
@@ -94,7 +95,7 @@ mych     n1:7050  ready      leader     12      0    3     2 of 3
 mych     n2:7050  not ready  consenter  10      2    3     ? of 3
 
 not ready mych at n2:7050: an election is under way (no_leader)
-   next: start enough members to form a quorum; run ordain doctor to list the unreachable members. If all are running, check that they can reach each other at their addresses in the config
+   next: start enough members to form a quorum; run ordain doctor to list the unreachable members. If all are running, check that they can reach each other at their addresses in the config. Fabric members can take two minutes to reconnect
 unreachable n3:7050: connection refused
 
 not all reachable: 1 of 3 nodes ready
@@ -147,6 +148,27 @@ degraded: 2 of 2 nodes ready, 1 warning
     let text = show(&status, "", false);
     assert!(
         text.ends_with("\nall ready: 2 of 2 nodes ready, 1 warning\n"),
+        "{text}"
+    );
+}
+
+#[test]
+fn fabric_beside_ordain_is_shown_as_a_note() {
+    let running = |name, implementation| NodeStatus {
+        implementation: Some(implementation),
+        ..node(name, channel(info(1, 1, 1, &[1, 2, 3]), 0, None))
+    };
+    let status = ClusterStatus {
+        verdict: Verdict::Well,
+        nodes: vec![
+            running("n1", Implementation::Fabric),
+            running("n2", Implementation::Ordain),
+        ],
+        missing_channel: None,
+    };
+    let text = show(&status, "", false);
+    assert!(
+        text.contains("\nnote versions: n1 runs Fabric") && !text.contains("warning"),
         "{text}"
     );
 }

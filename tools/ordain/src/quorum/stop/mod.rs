@@ -1,6 +1,6 @@
 //! Decides whether every channel keeps its quorum while some nodes are stopped.
 
-use client::status::NodeStatus;
+use client::status::{Implementation, NodeStatus};
 use sdk::participation::{Consensus, Relation};
 use sdk::readiness::{ChannelReadiness, NodeState};
 
@@ -33,7 +33,35 @@ pub(crate) enum Obstacle {
         channel: String,
         node: String,
         shortfall: Shortfall,
+        cause: Cause,
     },
+}
+
+/// Why a channel would lose its quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    UnavailableMembers,
+    /// All members are available, but the channel tolerates no failure.
+    SmallChannel,
+    /// All members are available, but more of them would stop than the channel tolerates.
+    TooManyStopping,
+}
+
+impl Cause {
+    fn find(reports: &Reports, cluster: &Consensus) -> Self {
+        let all = members_without(reports, cluster, &[]);
+        if !reports.has_voter() || remains(reports, listed, &all, all.len()).is_err() {
+            Self::UnavailableMembers
+        } else if is_small(cluster) {
+            Self::SmallChannel
+        } else {
+            Self::TooManyStopping
+        }
+    }
+}
+
+fn is_small(cluster: &Consensus) -> bool {
+    cluster.members.len() == cluster.quorum()
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,15 +96,17 @@ pub(crate) fn obstacles(nodes: &[NodeStatus], stopping: &[&str], small: SmallCha
         for report in status.channels.iter().map(|channel| &channel.report) {
             let (channel, node) = (report.info.name.clone(), status.node.clone());
             if let Some(cluster) = membership(report) {
-                if let Err(shortfall) = check_stop(&reports_on(nodes, &channel), cluster, stopping, small) {
+                let reports = reports_on(nodes, &channel);
+                if let Err(shortfall) = check_stop(&reports, cluster, stopping, small) {
                     found.push(Obstacle::Needed {
                         channel,
                         node,
                         shortfall,
+                        cause: Cause::find(&reports, cluster),
                     });
                 }
             } else if report.ready && report.info.is_ordering() && small == SmallChannels::Protect {
-                found.push(if status.is_from_readyz {
+                found.push(if status.implementation == Some(Implementation::Ordain) {
                     Obstacle::Solo { channel, node }
                 } else {
                     Obstacle::UnknownMembers { channel, node }
@@ -97,7 +127,7 @@ fn check_stop(
     if !reports.has_voter() {
         return Err(Shortfall::new(cluster, 0));
     }
-    let is_interrupted = small == SmallChannels::Interrupt && cluster.members.len() == cluster.quorum();
+    let is_interrupted = small == SmallChannels::Interrupt && is_small(cluster);
     let kept = members_without(reports, cluster, if is_interrupted { &[] } else { stopping });
     remains(reports, listed, &kept, cluster.quorum())
         .map_err(|refusal| Shortfall::new(cluster, refusal.available()))

@@ -167,7 +167,7 @@ fn node_without_members_is_needed_or_cannot_be_checked() {
     nodes[0].channels[0].report.info.consensus = None;
     let cause = |nodes: &[NodeStatus]| obstacles(nodes, &["o-0"], SmallChannels::Protect).remove(0);
     assert!(matches!(cause(&nodes), Obstacle::Solo { .. }));
-    nodes[0].is_from_readyz = false;
+    nodes[0].implementation = Some(Implementation::Fabric);
     assert!(cause(&nodes).to_string().starts_with("cannot tell"));
 }
 
