@@ -93,6 +93,20 @@ fn assert_consenters(network: &mut Network, numbers: &[usize]) {
 }
 
 #[test]
+fn replacement_in_four_nodes_does_not_warn_about_tolerance() {
+    let mut network = Network::ordering(4, "");
+    let spare = Spare::start(&mut network);
+    spare.join(&mut network);
+    let replace = spare.command(&network, 4);
+    let planned = network.run(&format!("{replace} --output replace.plan"));
+    let submitted = network.run("ordain config submit replace.plan --yes");
+    assert_consenters(&mut network, &[1, 2, 3, 5]);
+    for printed in [planned, submitted] {
+        assert!(!printed.contains("fault tolerance will decrease"), "{printed}");
+    }
+}
+
+#[test]
 fn healthy_raft_node_is_removed_after_its_replacement_votes() {
     let mut network = Network::ordering(3, "");
     let spare = Spare::start(&mut network);

@@ -66,7 +66,8 @@ pub struct WrongHost {
 /// Checks the consenters in an update from `old` to `new`, and returns warnings.
 ///
 /// This check is stricter than a node's own validation: only a revocation may invalidate an unchanged entry. The TLS
-/// certificates of unchanged BFT entries are left to [`RunningNodes::check_update`].
+/// certificates of unchanged BFT entries are left to [`RunningNodes::check_update`]. The caller adds
+/// [`reduced_tolerance`], because that warning depends on the whole plan.
 pub fn check_update(old: &Bundle, new: &Bundle, now: SystemTime) -> Result<Vec<String>, UpdateError> {
     let mut warnings = Vec::new();
     for fault in consenters::check_update(old, new, now)? {

@@ -36,7 +36,7 @@ fn new_view_bytes(config: &Bundle) -> u64 {
     blocks.saturating_mul(orderer.batch_size.absolute_max_bytes.into())
 }
 
-/// Returns warnings about the settings that an update changes.
+/// Returns warnings about the settings that an update changes, except [`reduced_tolerance`].
 pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     let mut warnings = Vec::new();
     if new_view_bytes(new) > new_view_bytes(old) {
@@ -45,7 +45,6 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
     if is_unprotected(new) && !is_unprotected(old) {
         warnings.push("BFT with fewer than four consenters cannot tolerate any faulty nodes".to_owned());
     }
-    warnings.extend(reduced_tolerance(old, new));
     if old.orderer().is_bft() && new.orderer().is_bft() {
         warnings.extend(without_effect(old, new));
     }

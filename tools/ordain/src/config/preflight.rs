@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use client::config_update::UpdateEnvelope;
-use client::consenters::{RunningNodes, UpdateError, are_affected, check_update};
+use client::consenters::{RunningNodes, UpdateError, are_affected, check_update, reduced_tolerance};
 use client::lockout::{Impact, ineffective_revocation};
 use configtx::bundle::BundleError;
 use configtx::validator::consenters::{address, entries, quorum};
@@ -67,6 +67,10 @@ impl Preflight {
         warnings.extend(shares::key_warnings(Some(current), &new));
         warnings.extend(second_consenter_warning(current, &new));
         warnings.extend(kept_id_warning(current, &new));
+        // A plan compares its start with its end instead.
+        if matches!(usage, Usage::Single | Usage::Advisory) {
+            warnings.extend(reduced_tolerance(current, &new));
+        }
         warn_once(update.channel(), &warnings);
         let mut impact = Impact::new(current, &new, update, &access.identities(update));
         peers::check(current, &new, &mut impact);

@@ -23,6 +23,8 @@ pub(super) enum Usage {
     Single,
     /// The update must still fit once it is signed, because the earlier steps cannot be undone.
     PlanStep,
+    /// The step has its signatures, and no later step of its plan remains to be checked.
+    SignedStep,
     /// The update is only shown, or scripts expect the node's own response to it. A refusal is a warning, unless it
     /// comes from Ordain's additional checks, which a Fabric node would not run.
     Advisory,
@@ -32,7 +34,7 @@ pub(super) enum Usage {
 pub(super) fn check(current: &Bundle, update: &UpdateEnvelope, usage: Usage) -> Result<(), Failure> {
     let reserved = match usage {
         Usage::PlanStep => reserved_bytes(current, update)?,
-        Usage::Single | Usage::Advisory => 0,
+        Usage::Single | Usage::SignedStep | Usage::Advisory => 0,
     };
     let Err(refusal) = intake::preview(current, &update.data(), reserved, SystemTime::now()) else {
         return Ok(());

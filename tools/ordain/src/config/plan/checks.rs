@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::config_change::printable;
 use client::config_update::UpdateEnvelope;
+use client::consenters::reduced_tolerance;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use configtx::maintenance::{is_on, readers_path, writers_path};
@@ -71,7 +72,11 @@ impl Checks<'_> {
             }
             warn_once(&sequence.channel, &describe::warnings(&step.before, &step.after));
             let is_single = sequence.updates.len() == 1 && report.missing_signers().is_none();
-            let usage = if is_single { Usage::Single } else { Usage::PlanStep };
+            let usage = if is_single {
+                Usage::SignedStep
+            } else {
+                Usage::PlanStep
+            };
             let checked = Box::pin(self.step(step, update, usage, session)).await;
             if let Err(failure) = checked {
                 // A warning can name the cause, such as another member's claim to a leaving node.
@@ -93,6 +98,7 @@ impl Checks<'_> {
         }
         output::step(overview.join("\n"))?;
         warn_about_result(steps);
+        Box::pin(warn_about_tolerance(sequence, steps, session)).await?;
         if let [first, .., last] = steps {
             let warning = peers::plan_warning(&first.before, &last.after);
             warn_once(&sequence.channel, warning.as_slice());
@@ -165,6 +171,27 @@ impl Checks<'_> {
         .await?;
         votes::require_active(&session.file, step.transition(), self.wait_max).await
     }
+}
+
+/// A replacement adds a consenter and removes another, so a resumed plan also compares with its start.
+async fn warn_about_tolerance(
+    sequence: &Sequence,
+    steps: &[Step],
+    session: Option<&Session>,
+) -> Result<(), Failure> {
+    let (Some(first), Some(last)) = (steps.first(), steps.last()) else {
+        return Ok(());
+    };
+    let span = match session {
+        Some(session) => sequence.span(session, &first.before).await?,
+        None => None,
+    };
+    let start = span.as_ref().map_or(&first.before, |[start, _]| start);
+    warn_once(
+        &sequence.channel,
+        reduced_tolerance(start, &last.after).as_slice(),
+    );
+    Ok(())
 }
 
 fn warn_about_result(steps: &[Step]) {

@@ -13,7 +13,7 @@ use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
 use super::arrivals::Arrivals;
-use super::conditions::{After, Before, Options, conditions};
+use super::conditions::{After, Before, Kind, Options, conditions};
 use super::route::{Receipt, Route};
 use crate::config::preflight::{Preflight, new_config};
 use crate::config::replacement::{self, Successor};
@@ -65,10 +65,10 @@ impl Executor<'_> {
             before: current,
             after: &next,
         };
-        let usage = if self.options.returns_node_response {
-            Usage::Advisory
-        } else {
-            Usage::Single
+        let usage = match self.options.kind {
+            Kind::Single if self.options.returns_node_response => Usage::Advisory,
+            Kind::Single => Usage::Single,
+            Kind::Plan | Kind::Replacement(_) => Usage::SignedStep,
         };
         // The config and the nodes may have changed since the review.
         Box::pin(
