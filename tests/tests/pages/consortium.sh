@@ -139,7 +139,7 @@ replace_cas() {
     if ordain config replace-ca --apply ../truncated --yes --timeout 2s; then return 1; fi
     diff -r crypto/*/*/users/User1*/msp ../old-user
     (cd ../a && ordain config sign ../plan)
-    ordain config replace-ca --apply ../plan --yes
+    ordain config replace-ca --apply ../plan --yes --no-peers
     for node in 1 2; do
         on_node $node
         systemctl restart orderer

@@ -20,6 +20,7 @@ mod monitor;
 mod nodes;
 mod operations;
 mod peers;
+mod plans;
 mod recovery;
 mod relay;
 mod replacement;

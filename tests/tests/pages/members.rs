@@ -12,6 +12,7 @@ const ADMIT: &str = "Admit an organisation";
 const REMOVE: &str = "Remove an organisation";
 const CREATE: &str = "Create another channel";
 const REPLACE: &str = "Procedure";
+const STOPPED: &str = "If the command stops for the peers";
 
 fn consortium(page: &str, consensus: &str) -> Runbook {
     let mut book = Runbook::open(page, 7);
@@ -75,9 +76,10 @@ fn change_members(consensus: &str) {
         }
 
         follow_as(book, &[1], CREATE, 1);
-        book.run("refused 'signatures are missing' config submit $PLAN --yes");
         book.run("with_previous_hash > forged; refused 'not a copy' config sign forged");
-        follow_as(book, &[2, 4], SIGN, 0);
+        book.run("refused 'not a copy' config submit forged --yes");
+        // Member 4 joins without signing.
+        follow_as(book, &[2], SIGN, 0);
         follow_as(book, &[1], CREATE, 3);
         book.repeat(CREATE, 3);
         follow_as(book, &[2, 4], CREATE, 3);
@@ -98,6 +100,9 @@ fn change_members(consensus: &str) {
         book.repeat(REMOVE, 3);
         book.run("refused 'no member Org4MSP' config remove-member Org4MSP --dry-run");
         book.run("refused 'not a copy' config sign ../third.plan");
+        // A signer without a connection cannot check the copy.
+        book.run("(cd /; ordain config sign $ROOT/third.plan --sign-as Org1MSP=$(echo $ROOT/org1/crypto/*/*/users/Admin*/msp))");
+        book.run("refused 'not a copy' config submit ../third.plan --yes");
         book.run(
             "as_member 4; until ordain status --once 2>&1 | grep -q 'if it was removed'; do sleep 0.2; done",
         );
@@ -124,8 +129,10 @@ fn replace_ca(book: &mut Runbook) {
         book.run("refused 'still from an old CA' config replace-ca --finish --yes");
         follow_as(book, &[3, 2], REPLACE, 2);
         // A signer that submits the plan early must do no harm.
-        book.run("ordain config submit $PLAN --yes");
-        follow_as(book, &[1, 1], REPLACE, 3);
+        book.run("if ordain channel info | grep -q 'BFT member'; then refused 'must restart' config submit $PLAN --yes; fi");
+        book.run("ordain config submit $PLAN --yes --peers-restarted");
+        follow_as(book, &[1], STOPPED, 0);
+        follow_as(book, &[1], REPLACE, 3);
         for node in [1, 2] {
             book.run("refused 'still uses a certificate' config replace-ca --finish --yes");
             book.follow_on(&[node], REPLACE, 4);

@@ -206,7 +206,8 @@ copy_node() {
     select_node 1 "$(spare 1)"
     systemctl stop orderer
     cp orderer1/orderer.yaml ../original.yaml
-    ordain network add-node --address "$(spare 5)" --move "$NODE"
+    refused 'must restart' ordain network add-node --address "$(spare 5)" --move "$NODE"
+    ordain network add-node --address "$(spare 5)" --move "$NODE" --peers-restarted
     cp -r orderer1 orderer9
     cp ../original.yaml orderer1/orderer.yaml
     systemctl start orderer

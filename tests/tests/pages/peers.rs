@@ -123,13 +123,13 @@ fn bft_batch_interval_is_warned_of_like_a_batch_timeout() {
 }
 
 #[test]
-fn capability_that_no_peer_knows_gets_a_warning() {
+fn capability_that_no_peer_knows_is_a_lockout() {
     let mut network = Network::ordering(1, "");
     for name in ["V2_1", "v2_5", "V3_0"] {
-        network.assert_prints(
-            &format!("ordain config set-capability application V2_5 {name} --dry-run"),
-            &format!("Fabric 2.5 and 3.1 do not know the application capability {name}"),
-        );
+        let command = format!("ordain config set-capability application V2_5 {name}");
+        let cause = format!("Fabric 2.5 and 3.1 do not know the application capability {name}");
+        network.assert_fails(&format!("{command} --yes"), &cause);
+        network.assert_prints(&format!("{command} --dry-run --allow-lockout"), &cause);
     }
 }
 

@@ -217,13 +217,13 @@ revocations_outlast_plans_and_ca_replacement() {
     ordain config add-member "$MEMBER" --read-only --channel later --dry-run 2>&1 | grep 'can block'
 
     cp users/alice/tls/client.crt ../alice.old
-    ordain config replace-ca --yes
+    ordain config replace-ca --yes --no-peers
     cmp users/alice/tls/client.crt ../alice.old
     refused 'until you run ordain config replace-ca --finish' ordain config revoke bank --user bob --yes
     on_node 1
     systemctl restart orderer
     await_ready
-    ordain config replace-ca --finish --yes
+    ordain config replace-ca --finish --yes --no-peers
     ordain network export
     [ "$(grep -c 'X509 CRL' bank.json)" = 1 ]
 }
@@ -435,7 +435,7 @@ other_administrators_leave() {
     cp -a . ../copy
     (cd ../copy && ordain config revoke OrdererMSP --user frank --yes)
     lists_in_first_node frank
-    ordain config replace-ca OrdererMSP --yes
+    ordain config replace-ca OrdererMSP --yes --no-peers
     if lists_in_first_node frank; then return 1; fi
     lists_in_first_node grace
 

@@ -84,7 +84,7 @@ fn channels_can_be_created_after_ca_replacements() {
     for (arguments, channel) in [("OrdererMSP", "one"), ("Org1MSP --channels mychannel,one", "two")] {
         book.run(&format!(
             "systemctl restart orderer; {SETTLE}
-             ordain config replace-ca {arguments} --yes
+             ordain config replace-ca {arguments} --yes --no-peers
              systemctl restart orderer; {SETTLE}
              ordain config replace-ca {arguments} --finish --yes"
         ));

@@ -47,7 +47,7 @@ as 1 cp -r crypto/ordererOrganizations/org1.test/users/User1@org1.test/msp old-u
 as 1 tar -cf old-user.tar --remove-files old-user
 as 1 ordain config replace-ca --output ca.plan
 circulate ca.plan 1 2 4
-as 1 ordain config replace-ca --apply ca.plan --yes
+as 1 ordain config replace-ca --apply ca.plan --yes --no-peers
 for node in 1 2; do
     restart 1 $node
     healthy 1

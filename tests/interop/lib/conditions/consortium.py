@@ -58,7 +58,7 @@ class Consortium(Network):
         self.succeed_as(org, f"config replace-ca --output ../{org}.plan")
         for other in self.nodes.keys() - {org}:
             self.succeed_as(other, f"config sign ../{org}.plan")
-        self.succeed_as(org, f"config replace-ca --apply ../{org}.plan --yes")
+        self.succeed_as(org, f"config replace-ca --apply ../{org}.plan --yes --no-peers")
         self.restart(org)
         self.until(f"status --once -c ../org{org}/connection.json", 0, "all well")
         self.succeed_as(org, "config replace-ca --finish --yes")

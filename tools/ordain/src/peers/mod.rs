@@ -206,7 +206,7 @@ pub(crate) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
         }
         loss => impact.warnings.extend(loss.map(|loss| loss.to_string())),
     }
-    impact.warnings.extend(gateway::warning(current, new));
+    gateway::check(current, new, impact);
     let known = foreign_endpoints(current);
     for (name, endpoint) in foreign_endpoints(new).iter().filter(|one| !known.contains(one)) {
         impact.warnings.push(format!(

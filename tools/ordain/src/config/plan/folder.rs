@@ -25,12 +25,22 @@ after any of them. With ordain, run ordain config sign or ordain config submit o
 ";
 
 /// Returns the folder that belongs to the plan at `path`. A step in a folder has none of its own, and neither has a pipe.
-pub(super) fn of_plan(path: &Path) -> Option<PathBuf> {
+pub(super) fn of_plan(path: &Path) -> Result<Option<PathBuf>, Failure> {
     if path.is_dir() {
-        return Some(path.to_owned());
+        return Ok(Some(path.to_owned()));
     }
-    let is_plain_file = path.is_file() && !path.starts_with("/dev");
-    (is_plain_file && position(path).is_none()).then(|| path.with_added_extension("steps"))
+    if !path.is_file() || path.starts_with("/dev") || position(path).is_some() {
+        return Ok(None);
+    }
+    let folder = path.with_added_extension("steps");
+    if folder.symlink_metadata().is_ok_and(|found| !found.is_dir()) {
+        return Err(Failure::new(format!(
+            "{} is a link or a file, and not the plan's folder",
+            folder.display()
+        ))
+        .hint("delete it"));
+    }
+    Ok(Some(folder))
 }
 
 /// Returns the number and the total in a name such as `02-of-12-trade.pb`.

@@ -66,7 +66,7 @@ impl Plan {
         let Some(mut plan) = Self::parse(path, &content)? else {
             return Ok(Document::Other(content));
         };
-        if let (Self::Updates(sequences), Some(folder)) = (&mut plan, folder::of_plan(path)) {
+        if let (Self::Updates(sequences), Some(folder)) = (&mut plan, folder::of_plan(path)?) {
             folder::collect_signatures(&folder, sequences)?;
         }
         Ok(Document::Plan(plan))
@@ -124,7 +124,7 @@ impl Plan {
         if !(path.is_dir() && matches!(self, Self::Updates(_))) {
             file::write(path, &self.encode()?)?;
         }
-        if let Some(folder) = folder::of_plan(path) {
+        if let Some(folder) = folder::of_plan(path)? {
             match self {
                 Self::Updates(sequences) => folder::write_steps(&folder, sequences, review)?,
                 Self::NewChannel(channel) => folder::write_channel(&folder, channel)?,

@@ -278,8 +278,8 @@ impl NewChannel {
                     .hint("only the members submit this plan"),
             );
         }
-        // Signing has run this check, and the existing channel may have changed since.
-        if self.missing(&existing.config).contains(&plain(&operator)) {
+        // Members that have all signed accept the block, even if the existing channel has changed since.
+        if !self.missing(&existing.config).is_empty() {
             self.require_copy(&existing.config)?;
         }
         if !yes {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use client::lockout::Impact;
 use client::removal::tls_issuer;
 use configtx::identity::{Certificate, Msp, PublicKey};
 use configtx::validator::consenters::{address, entries};
@@ -11,6 +12,8 @@ use protos::wire::common::Consenter;
 
 use super::{Addresses, has};
 use crate::connect::is_same_address;
+
+const RESTART: &str = "all members must restart their Fabric peers";
 
 /// An address, and the keys of the TLS CAs that belong to it.
 #[derive(Clone, PartialEq)]
@@ -22,8 +25,9 @@ struct Node {
 /// The orderers of one config, as gateways see them.
 #[derive(Clone, Default)]
 pub(crate) struct Orderers {
-    /// The addresses that a starting gateway learns, with the CAs that it trusts there.
-    published: Vec<Node>,
+    published: Vec<String>,
+    /// What a starting gateway may learn: the published addresses, with the CAs that it trusts there.
+    gateways: Vec<Vec<Node>>,
     /// The addresses at which a node accepts envelopes, with the CAs that may have issued its certificate.
     serving: Vec<Node>,
     consenters: Vec<String>,
@@ -36,35 +40,35 @@ impl Orderers {
             return Self::default();
         }
         let (consenters, addresses) = (entries(config), Addresses::new(config));
-        let mut orderers = Self {
-            consenters: addresses.consenters,
-            is_bft: config.orderer().is_bft(),
-            ..Self::default()
+        let all = listing_msps(config, None);
+        let listing = |address: &str| listing_msps(config, Some(address).filter(|_| !addresses.is_global));
+        let nodes = |cas: &dyn Fn(&str) -> Vec<PublicKey>| -> Vec<_> {
+            let node = |address: &String| Node {
+                address: address.clone(),
+                cas: cas(address),
+            };
+            addresses.published.iter().map(node).collect()
         };
-        for published in addresses.published {
-            let msps = listing_msps(config, &published, addresses.is_global);
-            orderers.published.push(Node {
-                address: published.clone(),
-                cas: msps
-                    .iter()
-                    .flat_map(|msp| tls_cas(msp))
-                    .map(|ca| ca.public_key().clone())
-                    .collect(),
-            });
-            // The config does not show which node serves a proxy or a separate listener for clients.
-            if !has(&orderers.consenters, &published) {
-                orderers.serving.push(Node {
-                    address: published,
-                    cas: issuers(&consenters, &msps),
-                });
-            }
-        }
-        let all = listing_msps(config, "", true);
-        orderers.serving.extend(consenters.iter().map(|entry| Node {
+        // At global addresses, a gateway trusts only one organisation, which it picks at random.
+        let gateways = if addresses.is_global {
+            all.iter().map(|msp| nodes(&|_| ca_keys(&[*msp]))).collect()
+        } else {
+            vec![nodes(&|address| ca_keys(&listing(address)))]
+        };
+        // The config does not show which node serves a proxy or a separate listener for clients.
+        let mut serving = nodes(&|address| issuers(&consenters, &listing(address)));
+        serving.retain(|node| !has(&addresses.consenters, &node.address));
+        serving.extend(consenters.iter().map(|entry| Node {
             address: address(entry),
             cas: issuers(std::slice::from_ref(entry), &owning_msps(entry, &all)),
         }));
-        orderers
+        Self {
+            published: addresses.published,
+            gateways,
+            serving,
+            consenters: addresses.consenters,
+            is_bft: config.orderer().is_bft(),
+        }
     }
 
     /// Returns the orderers after the node at `address` has stopped there.
@@ -82,8 +86,14 @@ impl Orderers {
             || self.consenters.iter().any(|node| !has(&after.consenters, node))
     }
 
-    /// Whether a gateway that has started with these orderers can submit to `current`.
-    fn reaches(&self, current: &Self) -> bool {
+    /// Whether the change from `before` to `after` stops a gateway that has started with these orderers.
+    fn is_stopped_by(&self, before: &Self, after: &Self) -> bool {
+        let mut gateways = self.gateways.iter();
+        gateways.any(|known| self.reaches(known, before) && !self.reaches(known, after))
+    }
+
+    /// Whether one of `gateways` can submit to `current`.
+    fn reaches(&self, gateway: &[Node], current: &Self) -> bool {
         let is_usable = |known: &&Node| {
             let is_removed =
                 has(&self.consenters, &known.address) && !has(&current.consenters, &known.address);
@@ -95,18 +105,18 @@ impl Orderers {
         };
         // On BFT, the gateway derives its quorum from the number of addresses that it knows.
         let needed = if current.is_bft {
-            bft::quorum(self.published.len())
+            bft::quorum(gateway.len())
         } else {
             1
         };
-        self.published.iter().filter(is_usable).count() >= needed.max(1)
+        gateway.iter().filter(is_usable).count() >= needed.max(1)
     }
 }
 
-/// Returns the MSPs whose TLS CAs a gateway trusts at the published `address`.
-fn listing_msps<'a>(config: &'a Bundle, address: &str, is_global: bool) -> Vec<&'a Msp> {
+/// Returns the MSPs of the orderer organisations that list `endpoint`, or else of all.
+fn listing_msps<'a>(config: &'a Bundle, endpoint: Option<&str>) -> Vec<&'a Msp> {
     let organisations = config.orderer().organizations.values();
-    let listing = organisations.filter(|org| is_global || has(&org.endpoints, address));
+    let listing = organisations.filter(|org| endpoint.is_none_or(|endpoint| has(&org.endpoints, endpoint)));
     listing.filter_map(|org| config.msps().msp(&org.msp_id)).collect()
 }
 
@@ -120,6 +130,11 @@ fn tls_cas(msp: &Msp) -> impl Iterator<Item = &Arc<Certificate>> {
     msp.tls_roots().iter().chain(msp.tls_intermediates())
 }
 
+fn ca_keys(msps: &[&Msp]) -> Vec<PublicKey> {
+    let cas = msps.iter().flat_map(|msp| tls_cas(msp));
+    cas.map(|ca| ca.public_key().clone()).collect()
+}
+
 /// Returns the keys of the TLS CAs in `msps` that have certified `consenters`. If none has, any of them may have certified
 /// the running node: a solo config lists no consenter, and a BFT node can have a newer certificate than its entry.
 fn issuers(consenters: &[Consenter], msps: &[&Msp]) -> Vec<PublicKey> {
@@ -131,7 +146,7 @@ fn issuers(consenters: &[Consenter], msps: &[&Msp]) -> Vec<PublicKey> {
         cas.extend(msps.iter().filter_map(|msp| tls_issuer(msp, &certificate)));
     }
     if cas.is_empty() {
-        cas.extend(msps.iter().flat_map(|msp| tls_cas(msp)).map(Arc::as_ref));
+        return ca_keys(msps);
     }
     cas.into_iter().map(|ca| ca.public_key().clone()).collect()
 }
@@ -142,9 +157,9 @@ pub(crate) fn restarts(earlier: &[Orderers], configs: &[Orderers]) -> Vec<usize>
     let mut running: Vec<_> = earlier.iter().collect();
     let mut steps = Vec::new();
     for (index, (before, after)) in std::iter::zip(configs, configs.iter().skip(1)).enumerate() {
-        let fails = |start: &&Orderers| start.reaches(before) && !start.reaches(after);
-        // If even a restarted gateway would fail, only a restart afterwards helps, which `warning` demands.
-        if before.reaches(after) && running.iter().any(fails) {
+        let fails = |start: &Orderers| start.is_stopped_by(before, after);
+        // If even a restarted gateway would fail, only a restart afterwards helps, which `check` demands.
+        if !fails(before) && running.iter().copied().any(fails) {
             steps.push(index);
             running.clear();
         }
@@ -153,27 +168,53 @@ pub(crate) fn restarts(earlier: &[Orderers], configs: &[Orderers]) -> Vec<usize>
     steps
 }
 
-/// Describes the restarts that the update from `current` to `new` makes necessary afterwards.
-pub(super) fn warning(current: &Bundle, new: &Bundle) -> Option<String> {
+/// Adds the restarts that the update from `current` to `new` makes necessary afterwards to `impact`.
+pub(super) fn check(current: &Bundle, new: &Bundle, impact: &mut Impact) {
     let (before, after) = (Orderers::new(current), Orderers::new(new));
-    if before.reaches(&before) && !before.reaches(&after) {
-        return Some(
-            "all members must restart their Fabric peers as soon as the peers have this update, because their gateways \
-             cannot submit until then"
-                .to_owned(),
-        );
+    if before.is_stopped_by(&before, &after) {
+        // The rules for the deliver client cover an update that leaves no usable address.
+        let is_removed = |one: &String| has(&before.consenters, one) && !has(&after.consenters, one);
+        let is_curable = !after.published.iter().all(is_removed);
+        let is_avoidable = after.is_bft && before.is_bft && before.consenters == after.consenters;
+        if is_avoidable && after.consenters.len() > 1 {
+            impact.lockouts.push(
+                "peers' gateways would keep too few of their orderers for a quorum. First publish the new addresses or TLS \
+                 CAs beside the present ones, and have all members restart their peers"
+                    .to_owned(),
+            );
+        } else if is_curable {
+            impact.warnings.push(format!(
+                "{RESTART} as soon as the peers have this update, because their gateways cannot submit until then"
+            ));
+        }
+        return;
     }
-    let known: Vec<_> = before.published.iter().map(|node| node.address.clone()).collect();
-    let added = after.published.iter().filter(|node| !has(&known, &node.address));
-    let mut news: Vec<_> = added.map(|node| format!("address {}", node.address)).collect();
-    news.extend(msps_with_new_cas(current, new, &after).map(|msp_id| format!("TLS CA of {msp_id}")));
-    (!news.is_empty()).then(|| {
-        format!(
-            "all members must restart their Fabric peers after the update that adds the orderer {}, because gateways \
-             learn that only at a restart. They keep working for as long as the former addresses and certificates do",
-            news.join(" and the ")
-        )
-    })
+    let only_in = |one: &Orderers, other: &Orderers| -> Vec<_> {
+        let own = one
+            .published
+            .iter()
+            .filter(|address| !has(&other.published, address));
+        own.map(|address| format!("address {address}")).collect()
+    };
+    let (mut added, withdrawn) = (only_in(&after, &before), only_in(&before, &after));
+    added.extend(msps_with_new_cas(current, new, &after).map(|msp_id| format!("TLS CA of {msp_id}")));
+    if !added.is_empty() {
+        impact.warnings.push(format!(
+            "{RESTART} after the update that adds the orderer {}, because gateways learn that only at a restart",
+            added.join(" and the ")
+        ));
+    }
+    if !withdrawn.is_empty() {
+        let harm = if after.is_bft {
+            "count it as a failed node"
+        } else {
+            "keep sending transactions there, which can fail while any node runs at it"
+        };
+        impact.warnings.push(format!(
+            "{RESTART} after the update that withdraws the orderer {}. Until then, their gateways {harm}",
+            withdrawn.join(" and the ")
+        ));
+    }
 }
 
 /// Returns the organisations with published nodes that get another TLS CA. That includes a renewed CA, because a gateway's
