@@ -77,7 +77,7 @@ pub(super) async fn submit(
             returns_node_response: true,
             ..Options::default()
         },
-        arrivals: None,
+        arrivals: &[],
     };
     let print = |receipt: &Receipt| {
         receipt
@@ -85,7 +85,7 @@ pub(super) async fn submit(
             .iter()
             .try_for_each(|info| print_info(info, json))
     };
-    Box::pin(executor.run(&current, &update, print)).await.map(drop)
+    Box::pin(executor.run(&current, &update, print)).await
 }
 
 #[cfg(test)]

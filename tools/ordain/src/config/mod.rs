@@ -11,6 +11,7 @@
 //! | `edits` | the arguments of each task, and its edit |
 //! | `task` | the steps that all tasks share |
 //! | `preflight`, `verdict` | the checks of an update that all commands share, and the nodes' verdict among them |
+//! | `executor`, `route` | submits every update, with the conditions before and after it; its way to the channel |
 //! | `plan` | several updates, or a new channel, in one file |
 //! | `replace_ca` | replaces the CAs of an organisation |
 //! | `migrate` | the plans that change the consensus type |
@@ -36,6 +37,7 @@ mod bft_nodes;
 pub(super) mod creation;
 mod diff;
 mod edits;
+mod executor;
 mod explain;
 mod fetch;
 mod file;
@@ -56,6 +58,7 @@ mod review;
 mod revocation;
 mod revoke;
 mod rotate;
+mod route;
 mod show;
 mod sign;
 mod signers;
@@ -71,14 +74,14 @@ use crate::Failure;
 use crate::help::{self, SubcommandGroups as _};
 use edits::Task;
 
+pub(super) use executor::Executor;
+pub(super) use executor::conditions::Options;
 pub(super) use new_node::{AddOptions, NewNode};
-pub(super) use plan::conditions::Options;
-pub(super) use plan::executor::Executor;
 pub(super) use plan::new_channel::plan_channel;
-pub(super) use plan::route::{Receipt, Route};
 pub(super) use preflight::Preflight;
 pub(super) use renewal::write_renewal_updates;
 pub(super) use restarts::Restarts;
+pub(super) use route::{Receipt, Route};
 pub(super) use signers::SignAs;
 pub(super) use votes::check_move;
 

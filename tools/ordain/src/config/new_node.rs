@@ -10,9 +10,9 @@ use client::crypto::{ManifestOrg, OrgPaths};
 use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
+use super::executor::catch_up;
+use super::executor::conditions::Options;
 use super::file;
-use super::plan::conditions::Options;
-use super::plan::executor::catch_up;
 use super::preflight::Preflight;
 use super::restarts::Restarts;
 use super::show::ShowArgs;

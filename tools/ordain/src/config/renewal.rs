@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use client::config_edit::msp::set_msp;
 use client::msp_folder::MspFolder;
 
-use super::plan::conditions::Options;
+use super::executor::conditions::Options;
 use super::plan::sequence::Draft;
 use super::plan::updates;
 use super::preflight::Preflight;

@@ -7,8 +7,8 @@ use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 use sdk::connection::Address;
 
-use super::plan::route::Route;
 use super::preflight::Access;
+use super::route::Route;
 use crate::Failure;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;

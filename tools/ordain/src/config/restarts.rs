@@ -4,7 +4,7 @@ use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
 use protos::ConfigSeq;
 
-use super::plan::route::Route;
+use super::route::Route;
 use crate::lookup::history::{configs_on_node, recent_configs};
 use crate::lookup::session::Session;
 use crate::peers::gateway::{self, Orderers};

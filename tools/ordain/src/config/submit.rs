@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use client::config_update::UpdateEnvelope;
 
-use super::plan::conditions::Options;
+use super::executor::conditions::Options;
 use super::plan::{Document, Plan, Signers};
 use super::preflight::{Access, Preflight};
 use super::restarts::Restarts;

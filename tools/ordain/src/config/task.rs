@@ -9,12 +9,12 @@ use configtx::Bundle;
 use configtx::compute_update::{ComputeUpdateError, compute_update};
 use protos::wire::common::Config;
 
-use super::plan::conditions::Options;
-use super::plan::executor::Executor;
-use super::plan::route::{Receipt, Route};
+use super::executor::Executor;
+use super::executor::conditions::Options;
 use super::preflight::{self, Access, Preflight};
 use super::report::Report;
 use super::restarts::{self, Restarts};
+use super::route::{Receipt, Route};
 use super::show::ShowArgs;
 use super::signers::{self, SignAs};
 use super::{file, review, terminal};
@@ -167,13 +167,13 @@ impl Submission<'_> {
             preflight: self.preflight,
             restarts: self.restarts,
             options: self.options,
-            arrivals: None,
+            arrivals: &[],
         };
         let print = |receipt: &Receipt| {
             (report.submitted, report.ordered) = (true, receipt.ordered);
             self.show.finish(&report)
         };
-        Box::pin(executor.run(current, update, print)).await.map(drop)
+        Box::pin(executor.run(current, update, print)).await
     }
 }
 

@@ -7,10 +7,10 @@ use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
 use protos::wire::common::Consenter;
 
-use super::conditions::Kind;
 use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
+use crate::config::executor::conditions::Kind;
 use crate::config::replacement::new_address;
 use crate::connect::{is_own_node, is_same_address};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
@@ -18,7 +18,7 @@ use crate::lookup::session::Session;
 use crate::membership::Watch;
 
 #[derive(Default)]
-pub(crate) struct Arrivals {
+pub(super) struct Arrivals {
     nodes: Vec<Arrival>,
     /// The consenters that the steps remove, or move to another address.
     departed: Vec<Consenter>,
@@ -141,12 +141,10 @@ impl Arrivals {
         Ok(())
     }
 
-    /// A step that changes the consenters relies on the votes of the nodes of the earlier steps.
-    pub(super) async fn wait_before_step(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
-        for one in self.nodes.iter().filter(|one| one.is_in(current)) {
-            one.confirm(current, timeout).await?;
-        }
-        Ok(())
+    /// Returns the nodes that `current` already has, each with its former address if the operator has moved it.
+    pub(super) fn in_config(&self, current: &Bundle) -> Vec<(&Watch, Option<&str>)> {
+        let arrived = self.nodes.iter().filter(|one| one.is_in(current));
+        arrived.map(|one| (&one.node, one.own_former())).collect()
     }
 
     pub(super) async fn wait_for_votes(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {

@@ -9,9 +9,6 @@
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
-//! | `conditions` | what must hold before and after an update |
-//! | `executor` | submitting one step or a single update, and waiting for it |
-//! | `route` | the executor's way to the channel: a session, or admin listeners |
 //! | `arrivals` | the nodes that a plan adds or moves: joining them, and waiting for their votes |
 //! | `connections` | updating the operator's files after its nodes have changed |
 //! | `describe` | a step in one line |
@@ -21,12 +18,10 @@
 //! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
 //! | `new_channel` | the genesis block of another channel |
 
-pub(super) mod arrivals;
+mod arrivals;
 mod checks;
-pub(super) mod conditions;
 mod connections;
 mod describe;
-pub(super) mod executor;
 mod folder;
 mod format;
 mod listed_nodes;
@@ -35,7 +30,6 @@ pub(super) mod new_channel;
 mod nodes;
 mod planner;
 mod retirement;
-pub(super) mod route;
 pub(super) mod sequence;
 pub(super) mod update_member;
 pub(super) mod updates;

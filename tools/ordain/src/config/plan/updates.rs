@@ -10,16 +10,16 @@ use serde_json::{Value, json};
 
 use super::arrivals::Arrivals;
 use super::checks::{Checks, Reader, advise, observer, sender, uses_maintenance};
-use super::conditions::Options;
 use super::connections::Effect;
-use super::executor::{Executor, Outcome};
-use super::route::{Receipt, Route};
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
+use crate::config::executor::conditions::Options;
+use crate::config::executor::{Executor, Outcome};
 use crate::config::preflight::Preflight;
 use crate::config::report::Report;
 use crate::config::restarts::{self, Restarts};
 use crate::config::review::{self, Source};
+use crate::config::route::{Receipt, Route};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
 use crate::config::{maintenance, terminal};
@@ -392,14 +392,14 @@ impl<'a> Channel<'a> {
                 kind: self.arrivals.kind(),
                 ..Options::default()
             },
-            arrivals: Some(&self.arrivals),
+            arrivals: &self.arrivals.in_config(&current),
         };
         let record = |receipt: &Receipt| {
             self.reports[position].ordered = receipt.ordered;
             Ok(())
         };
         let outcome = executor
-            .run(&current, &self.sequence.updates[step.index], record)
+            .run_step(&current, &self.sequence.updates[step.index], record)
             .await?;
         if let (Outcome::Sent, Some(observer)) = (&outcome, observer) {
             let is_applied = async || self.open_after(step.index + 1, &observer).await;

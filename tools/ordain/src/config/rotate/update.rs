@@ -14,11 +14,11 @@ use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use super::node::{Channel, Node};
 use super::{Rotation, lag};
 use crate::Failure;
-use crate::config::plan::conditions::Options;
-use crate::config::plan::executor::Executor;
-use crate::config::plan::route::Route;
+use crate::config::executor::Executor;
+use crate::config::executor::conditions::Options;
 use crate::config::preflight::{Access, Preflight};
 use crate::config::report::Report;
+use crate::config::route::Route;
 use crate::config::{signers, task};
 use crate::connect::wait_for;
 use crate::lookup::session::Session;
@@ -110,7 +110,7 @@ impl Update {
             preflight: Preflight::default(),
             restarts: rotation.restarts,
             options: &Options::default(),
-            arrivals: None,
+            arrivals: &[],
         };
         Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(()))).await?;
         // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys

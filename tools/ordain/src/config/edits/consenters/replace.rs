@@ -9,7 +9,7 @@ use protos::wire::common::Config;
 use sdk::connection::Address;
 
 use super::{CertificateArgs, IdentityArgs, ProgressArgs};
-use crate::config::plan::conditions::Kind;
+use crate::config::executor::conditions::Kind;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::preflight;

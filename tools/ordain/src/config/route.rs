@@ -8,8 +8,8 @@ use configtx::validator::consenters::entries;
 use sdk::ConnectionFile;
 use sdk::participation::ChannelInfo;
 
+use super::preflight::Access;
 use crate::Failure;
-use crate::config::preflight::Access;
 use crate::connect::wait_for;
 use crate::lookup::channels::config_on_node;
 use crate::lookup::session::Session;
@@ -36,7 +36,7 @@ pub(crate) struct Receipt {
 }
 
 impl<'a> Route<'a> {
-    pub(in crate::config) fn access(self) -> Access<'a> {
+    pub(super) fn access(self) -> Access<'a> {
         match self {
             Self::Session(session, _) => Access::Session(session),
             Self::Listeners(listeners) => listeners.file.as_ref().map_or(Access::None, Access::File),
@@ -48,14 +48,14 @@ impl<'a> Route<'a> {
     }
 
     /// Returns the session, unless the command ends before the update is committed.
-    pub(in crate::config) fn waiting_session(self) -> Option<&'a Session> {
+    pub(super) fn waiting_session(self) -> Option<&'a Session> {
         match self {
             Self::Session(session, send) if !send.no_wait => Some(session),
             _ => None,
         }
     }
 
-    pub(in crate::config) fn timeout(self) -> Duration {
+    pub(super) fn timeout(self) -> Duration {
         match self {
             Self::Session(_, send) => send.wait_max,
             Self::Listeners(_) => LISTENERS_TIMEOUT,

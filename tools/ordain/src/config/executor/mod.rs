@@ -5,6 +5,8 @@
 //! preflight ─▶ conditions before ─▶ send ─▶ conditions after
 //! ```
 
+pub(super) mod conditions;
+
 use std::time::Duration;
 
 use client::config_update::UpdateEnvelope;
@@ -12,14 +14,13 @@ use configtx::Bundle;
 use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
-use super::arrivals::Arrivals;
-use super::conditions::{After, Before, Kind, Options, conditions};
+use self::conditions::{After, Before, Kind, Options, conditions};
+use super::preflight::{Preflight, new_config};
+use super::replacement::{self, Successor};
+use super::restarts::{History, Restarts};
 use super::route::{Receipt, Route};
-use crate::config::preflight::{Preflight, new_config};
-use crate::config::replacement::{self, Successor};
-use crate::config::restarts::{History, Restarts};
-use crate::config::verdict::Usage;
-use crate::config::{bft_nodes, votes};
+use super::verdict::Usage;
+use super::{bft_nodes, votes};
 use crate::connect::{is_same_address, wait_for};
 use crate::lookup::channels::listeners;
 use crate::lookup::session::Session;
@@ -32,15 +33,15 @@ pub(crate) struct Executor<'a> {
     pub(crate) preflight: Preflight,
     pub(crate) restarts: Restarts,
     pub(crate) options: &'a Options,
-    /// The nodes that a plan adds or moves.
-    pub(crate) arrivals: Option<&'a Arrivals>,
+    /// The nodes that a plan's earlier steps have added or moved, each with its former address.
+    pub(crate) arrivals: &'a [(&'a Watch, Option<&'a str>)],
 }
 
-pub(crate) enum Outcome {
+pub(super) enum Outcome {
     Sent,
     /// The step adds the consenter at this address, and only its admin listener shows whether it has caught up.
     LeftToOperator(String),
-    /// The peers must restart before this step of a plan, which can continue in its other channels.
+    /// The peers must restart before this step. A plan can continue in its other channels.
     AwaitsRestarts(Failure),
 }
 
@@ -53,8 +54,24 @@ struct Observed {
 }
 
 impl Executor<'_> {
-    /// Applies `update` to `current`. Calls `on_sent` as soon as it is submitted, because the later waits can fail.
+    /// Like [`run_step`](Self::run_step), for the only step.
     pub(crate) async fn run(
+        &self,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        on_sent: impl FnOnce(&Receipt) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        match Box::pin(self.run_step(current, update, on_sent)).await? {
+            Outcome::Sent => Ok(()),
+            Outcome::LeftToOperator(node) => Err(Failure::new(format!(
+                "the operator of {node} must submit this update"
+            ))),
+            Outcome::AwaitsRestarts(refusal) => Err(refusal),
+        }
+    }
+
+    /// Applies `update` to `current`. Calls `on_sent` as soon as it is submitted, because the later waits can fail.
+    pub(super) async fn run_step(
         &self,
         current: &Bundle,
         update: &UpdateEnvelope,
@@ -118,8 +135,8 @@ impl Executor<'_> {
                 }
             }
             (Before::Arrivals, ..) => {
-                if let Some(arrivals) = self.arrivals {
-                    arrivals.wait_before_step(before, timeout).await?;
+                for (node, former) in self.arrivals {
+                    node.confirm(*former, before, timeout).await?;
                 }
             }
             (Before::Replacement(node), _, Some(session)) => {
@@ -130,12 +147,7 @@ impl Executor<'_> {
                 let checked = self
                     .restarts
                     .require(History::Route(self.route), before, Orderers::new(after));
-                match checked.await {
-                    Err(refusal) if self.arrivals.is_some() => {
-                        return Ok(Some(Outcome::AwaitsRestarts(refusal)));
-                    }
-                    checked => checked?,
-                }
+                return Ok(checked.await.err().map(Outcome::AwaitsRestarts));
             }
             (Before::Independent, ..) => votes::require_enough_consenters(transition)?,
             (Before::Quorum(evidence), Some(file), _) => {
@@ -193,7 +205,7 @@ impl Executor<'_> {
 }
 
 /// Joins the operator's node to the session's channel, and waits until it has the blocks.
-pub(in crate::config) async fn catch_up(
+pub(super) async fn catch_up(
     session: &Session,
     node: &Address,
     admin: &AdminClient,
