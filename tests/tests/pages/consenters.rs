@@ -33,7 +33,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Starts the nodes created by `ordain network init`, without a channel.
-    fn new(count: usize, options: &str) -> Self {
+    pub(super) fn new(count: usize, options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder should be created");
         let nodes: Vec<_> = (0..count)
             .map(|_| format!("127.0.0.1:{}", ports::free()))

@@ -121,7 +121,12 @@ fn restart_is_confirmed_only_for_steps_that_were_applied_before() {
 
 #[test]
 fn solo_node_keeps_its_certificate_until_the_peers_restart() {
-    let mut network = Network::ordering(1, "--consensus solo");
+    let mut network = Network::new(1, "");
+    let node = network.nodes[0].clone();
+    network.run(&format!(
+        "ordain genesis --crypto crypto --node orderer1.example.com={node} --channel mychannel --output genesis.block
+         ordain channel join; order"
+    ));
     let replace = "ordain config replace-ca OrdererMSP --yes";
     network.run("cp orderer1/tls/server.crt old.crt");
     network.assert_fails(replace, "--peers-restarted");
