@@ -19,11 +19,12 @@ impl Network {
         self.wait_until_all_vote();
         let loaded = self.loaded_channels();
         self.check_commits();
+        self.check_gateway();
         self.check_refusals(&loaded);
         self.is_settled = true;
         self.check_proofs();
         self.check_doctor();
-        // An operator from Fabric creates channels with configtxgen.
+        // The peer cannot leave a channel while it runs.
         if self.fabric.is_none() {
             self.check_channel_creation();
         }

@@ -19,6 +19,7 @@
 //! | `commands` | the classification of all commands |
 //! | `operator` | the execution of a command: interruptions, refusals and a stopped node |
 //! | `connections` | the refreshes of connection files that the manual prescribes |
+//! | `restarts` | the restarts of peers that a command asks for |
 //! | `signing` | the signatures that a config update needs |
 //! | `snapshot` | the state that a refusal must not change |
 //! | `checks` | the outcomes that every procedure must have |
@@ -38,6 +39,7 @@ mod openssl;
 mod operator;
 mod procedures;
 mod regressions;
+mod restarts;
 mod run;
 mod seeds;
 mod shape;

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 
 use crate::commands;
 use crate::network::Network;
+use crate::restarts::STOPS_MAX;
 use crate::shell::{Job, Output};
 
 /// How long a condition may take, and how long a refused command is repeated, on a busy machine.
@@ -55,6 +56,11 @@ pub(crate) struct Tally {
 impl Network {
     /// Runs a command in a site's directory. See [`run_in`](Self::run_in).
     pub(crate) fn run(&mut self, site: usize, line: &str) -> Output {
+        let may_sign = line.starts_with("ordain config") && !line.starts_with("ordain config fetch");
+        assert!(
+            !(may_sign && self.has_only_fabric_tools(site)),
+            "site {site} has only Fabric's tools for: {line}"
+        );
         self.run_in(&self.sites[site].directory.clone(), line)
     }
 
@@ -172,10 +178,19 @@ impl Network {
         })
     }
 
-    /// Runs a command once.
+    /// Runs a command once, and continues it after each stop for a restart of the peers.
     pub(crate) fn execute(&mut self, directory: &Path, line: &str) -> Output {
-        let job = self.shell.start(directory, line, "");
-        self.finish(job)
+        let mut flag = "";
+        for _ in 0..STOPS_MAX {
+            let job = self.shell.start(directory, &format!("{line} {flag}"), "");
+            let output = self.finish(job);
+            let Some(confirmation) = self.restart_if_asked(&output) else {
+                return output;
+            };
+            assert_ne!(flag, "--no-peers", "{}", output.describe());
+            flag = confirmation;
+        }
+        panic!("{line} keeps asking for a restart of the peers");
     }
 
     fn finish(&mut self, mut job: Job) -> Output {
@@ -238,8 +253,11 @@ impl Network {
         indices[self.rng.random_range(0..indices.len())]
     }
 
+    /// Returns a member that runs `ordain config`.
     pub(crate) fn any_member(&mut self) -> usize {
-        self.any_of(&self.members())
+        let mut members = self.members();
+        members.retain(|site| !self.has_only_fabric_tools(*site));
+        self.any_of(&members)
     }
 
     /// Returns the name of a channel under load.

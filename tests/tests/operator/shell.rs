@@ -71,7 +71,7 @@ impl Shell {
             .unwrap_or_else(|error| panic!("cannot start {line}: {error}"));
         // A command that fails early does not read its input.
         let _ = child.stdin.take().expect("a pipe").write_all(input.as_bytes());
-        let heading = format!("{}$ {line}", directory.display());
+        let heading = format!("{}$ {}", directory.display(), line.trim_end());
         Job {
             heading: heading.replace(&format!("{}/", self.root.display()), "/"),
             started: Instant::now(),

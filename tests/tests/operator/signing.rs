@@ -27,7 +27,12 @@ impl Network {
 
     /// Runs `ordain config EDIT` with only the site's signatures.
     pub(crate) fn update_alone(&mut self, site: usize, channel: &str, edit: &str) {
-        self.run(site, &format!("ordain config {edit} --channel {channel} --yes"));
+        if !self.has_only_fabric_tools(site) {
+            self.run(site, &format!("ordain config {edit} --channel {channel} --yes"));
+        } else if let Some(file) = self.write_update(site, channel, edit) {
+            self.sign_with_fabric(&file, &[self.sites[site].orderers.clone()]);
+            self.submit(site, channel, &file);
+        }
     }
 
     pub(crate) fn has_one_signer(&self) -> bool {
@@ -36,19 +41,38 @@ impl Network {
 
     /// Returns the signed update or plan, or `None` if the edit changes nothing.
     pub(crate) fn propose(&mut self, site: usize, channel: &str, edit: &str) -> Option<String> {
-        let file = self.new_path("update");
-        self.run(
-            site,
-            &format!("ordain config {edit} --channel {channel} --output {file}"),
-        );
-        if !Path::new(&file).exists() {
-            return None;
-        }
-        self.sign_by_others(site, channel, &file);
+        let file = self.write_update(site, channel, edit)?;
+        self.sign_by_others(self.author_for(site), channel, &file);
         Some(file)
     }
 
+    fn write_update(&mut self, site: usize, channel: &str, edit: &str) -> Option<String> {
+        let file = self.new_path("update");
+        self.run(
+            self.author_for(site),
+            &format!("ordain config {edit} --channel {channel} --output {file}"),
+        );
+        Path::new(&file).exists().then_some(file)
+    }
+
     pub(crate) fn sign_by_others(&mut self, author: usize, channel: &str, file: &str) {
+        let Some(site) = self.site_with_fabric_tools() else {
+            return self.sign_with_ordain(author, channel, file);
+        };
+        let Site {
+            orderers, clients, ..
+        } = self.sites[site].clone();
+        // Each tool must keep the signatures of the other.
+        if self.rng.random() {
+            self.sign_with_fabric(file, &[orderers, clients]);
+            self.sign_with_ordain(author, channel, file);
+        } else {
+            self.sign_with_ordain(author, channel, file);
+            self.sign_with_fabric(file, &[orderers, clients]);
+        }
+    }
+
+    fn sign_with_ordain(&mut self, author: usize, channel: &str, file: &str) {
         let sign = format!("ordain config sign {file} --channel {channel}");
         let is_in_maintenance = self
             .channels
@@ -60,12 +84,13 @@ impl Network {
         } else {
             self.members_and_auditors()
         };
-        for site in sites.into_iter().filter(|site| *site != author) {
+        for site in self.cosigners(author, sites) {
             self.run(site, &sign);
         }
         if !only_orderers_read {
-            let separate = self.sites.iter().filter(|site| site.is_from_cryptogen());
-            let signers: Vec<_> = separate.map(|site| site.clients.sign_as()).collect();
+            let separate = (0..self.sites.len())
+                .filter(|site| self.sites[*site].is_from_cryptogen() && !self.has_only_fabric_tools(*site));
+            let signers: Vec<_> = separate.map(|site| self.sites[site].clients.sign_as()).collect();
             if !signers.is_empty() {
                 self.run(author, &format!("{sign} {}", signers.join(" ")));
             }
@@ -75,9 +100,19 @@ impl Network {
         }
     }
 
+    /// Beside an operator with Fabric's tools, only so many members sign that a majority needs its signature.
+    fn cosigners(&self, author: usize, mut sites: Vec<usize>) -> Vec<usize> {
+        let majority = sites.len() / 2 + 1;
+        sites.retain(|site| *site != author && !self.has_only_fabric_tools(*site));
+        if self.site_with_fabric_tools().is_some() {
+            sites.truncate(majority - 2);
+        }
+        sites
+    }
+
     pub(crate) fn submit(&mut self, site: usize, channel: &str, file: &str) {
         self.run(
-            site,
+            self.author_for(site),
             &format!("ordain config submit {file} --channel {channel} --yes"),
         );
     }

@@ -40,6 +40,15 @@ impl Network {
         snapshot
     }
 
+    /// Returns the number of each channel's newest config block on any node.
+    pub(crate) fn config_blocks(&self) -> BTreeMap<String, u64> {
+        let mut snapshot = Snapshot::default();
+        for admin in self.admins() {
+            self.runtime.block_on(snapshot.add_node(&admin));
+        }
+        snapshot.configs
+    }
+
     /// Waits until all running nodes have the same config of `channel`.
     pub(crate) fn wait_for_one_config(&mut self, channel: &str) {
         let channel = ChannelId::parse(channel).expect("a name");

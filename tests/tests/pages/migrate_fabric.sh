@@ -1,6 +1,7 @@
 # Creates a network of three Fabric nodes and a peer, with only Fabric's programs. ISSUER is `ca` or `cryptogen`.
 # Fabric CA's network has a Raft and a BFT channel. cryptogen's has two Raft channels with only global addresses.
-# Needs conventions.sh and peer.sh. Each of five nodes takes three addresses from NODES.
+# Another orderer organisation, which has only Fabric's programs, joins the first channel later.
+# Needs conventions.sh and peer.sh. Each of six nodes takes three addresses from NODES.
 PATH=$PATH:$ORDAIN_FABRIC_BIN:$ORDAIN_FABRIC_CA_BIN
 ORDAIN_PEER=$ORDAIN_FABRIC_BIN/peer
 MSP_ID=OrdererMSP CRYPTO=crypto-config SECRET=secret HOSTS=127.0.0.1
@@ -8,9 +9,13 @@ OWN=$PWD/$CRYPTO/ordererOrganizations/example.com
 ORG1=$PWD/$CRYPTO/peerOrganizations/org1.example.com
 APP_ADMIN=$ORG1/users/Admin@org1.example.com/msp
 ORG_MSP=$PWD/newcomer/peerOrganizations/org2.example.com/msp
+OTHER=$PWD/other/ordererOrganizations/other.example.com
+# The peer's gateway needs the discovery service.
+export CORE_PEER_DISCOVERY_ENABLED=true
 export FABRIC_CA_CLIENT_HOME=$PWD/ca-client FABRIC_CA_CLIENT_TLS_CERTFILES=$PWD/ca-servers.pem
 
 free_address() { echo "$NODES" | cut -d, -f"$1"; }
+PEER=$(free_address 22)
 
 on_node() {
     NAME=orderer$1
@@ -55,11 +60,11 @@ public_msp() {
 }
 
 issue_with_ca() {
-    CA=https://$(free_address 16) TLS_CA=https://$(free_address 17)
+    CA=https://$(free_address 19) TLS_CA=https://$(free_address 20)
     REGISTRAR=$PWD/orderer-ca/registrar TLS_REGISTRAR=$PWD/tls-ca/registrar
-    start_ca orderer-ca "$(free_address 16)"
-    start_ca tls-ca "$(free_address 17)"
-    start_ca org1-ca "$(free_address 18)"
+    start_ca orderer-ca "$(free_address 19)"
+    start_ca tls-ca "$(free_address 20)"
+    start_ca org1-ca "$(free_address 21)"
     public_msp "$OWN/msp" orderer-ca
     public_msp "$ORG1/msp" org1-ca
     for node in 1 2 3 4; do
@@ -73,7 +78,7 @@ issue_with_ca() {
     done
     enrol orderer-ca "$CA" operator admin "$PWD/admin/msp"
     enrol tls-ca "$TLS_CA" operator admin "$PWD/admin/tls" --enrollment.profile tls
-    enrol org1-ca "https://$(free_address 18)" operator admin "$APP_ADMIN"
+    enrol org1-ca "https://$(free_address 21)" operator admin "$APP_ADMIN"
     enable_node_ous admin/msp
     enable_node_ous "$APP_ADMIN"
 }
@@ -177,8 +182,10 @@ start_fabric_network() {
                 --client-cert admin/tls/client.crt --client-key admin/tls/client.key > join.log 2>&1; do sleep 0.2; done
         done
     done
-    start_peer "$(free_address 19)" Org1MSP "$APP_ADMIN" "$NODE_DIR/tls" mychannel.block
+    start_peer "$PEER" Org1MSP "$APP_ADMIN" "$NODE_DIR/tls" mychannel.block
     peer channel join -b another.block
+    # Only a restarted peer has a gateway that ignores later configs.
+    restart_peer
     echo 'PeerOrgs: [{Name: Org2, Domain: org2.example.com, EnableNodeOUs: true}]' > newcomer.yaml
     cryptogen generate --config newcomer.yaml --output newcomer
 }
@@ -214,6 +221,73 @@ rotate_with_restart() {
     done
     systemctl restart orderer
     wait $rotation || { cat rotate.log; return 1; }
+}
+
+# confirm_restarts COMMAND: restarts the peer whenever COMMAND stops for that, and repeats it.
+confirm_restarts() {
+    flag=''
+    until (eval "$(printf %s "$1") $flag") > confirmed.log 2>&1; do
+        cat confirmed.log
+        grep -q '^error.*must restart their Fabric peers before' confirmed.log || return 1
+        check_commits
+        restart_peer
+        flag=--peers-restarted
+    done
+    cat confirmed.log
+}
+
+on_other_node() {
+    on_node 6
+    NODE_DIR=$OTHER/orderers/orderer.other.example.com
+    DATA=$NODE_DIR/data
+}
+
+other_osnadmin() {
+    tls=$OTHER/users/Admin@other.example.com/tls
+    osnadmin channel "$@" -o "$(free_address 17)" --ca-file "$tls/ca.crt" --client-cert "$tls/client.crt" --client-key "$tls/client.key"
+}
+
+# as_other COMMAND: runs COMMAND with a `peer` that signs as the other organisation's administrator.
+as_other() {
+    (
+        export CORE_PEER_LOCALMSPID=OtherMSP CORE_PEER_MSPCONFIGPATH=$OTHER/users/Admin@other.example.com/msp
+        eval "$1"
+    )
+}
+
+# other_signs FILE...
+other_signs() {
+    for update; do
+        configtxlator proto_decode --type common.Envelope --input "$update" | grep write_set
+        as_other 'peer channel signconfigtx -f "$update"'
+    done
+}
+
+# Adds the other organisation and its Fabric node to mychannel. Each later change of the orderers needs its signature.
+admit_other_orderers() {
+    echo "OrdererOrgs: [{Name: Other, Domain: other.example.com, EnableNodeOUs: true, Specs: [{Hostname: orderer, SANS: [$HOSTS]}]}]" > other.yaml
+    cryptogen generate --config other.yaml --output other
+    ordain config set-endpoints $MSP_ID "$(free_address 1)" "$(free_address 4)" "$(free_address 7)" --yes
+    on_other_node
+    ordain config add-org orderer OtherMSP --org-msp "$OTHER/msp" --endpoint "$NODE" --yes
+    (MSP_ID=OtherMSP && write_settings)
+    start_fabric
+    ordain config fetch --block --format protobuf --output admitted.block
+    until other_osnadmin join --channelID mychannel --config-block admitted.block > join.log 2>&1; do sleep 0.2; done
+    until other_osnadmin list --channelID mychannel | grep -q '"status": "active"'; do sleep 0.2; done
+    ordain config add-consenter "$NODE" --tls-cert "$NODE_DIR/tls/server.crt" --output consenter.pb
+    other_signs consenter.pb
+    confirm_restarts 'ordain config submit consenter.pb --yes'
+    until other_osnadmin list --channelID mychannel | grep -q '"consensusRelation": "consenter"'; do sleep 0.2; done
+}
+
+# Creates a channel that the other organisation joins without signing anything.
+create_channel_with_other() {
+    ordain channel create third --plan third.plan
+    other_osnadmin join --channelID third --config-block third.plan.steps/third.block | grep 'Status: 201'
+    ordain config submit third.plan --yes
+    until echo hello | ordain broadcast --channel third > order.log 2>&1; do sleep 0.2; done
+    until other_osnadmin list --channelID third | grep -q '"height": [2-9]'; do sleep 0.2; done
 }
 
 "issue_with_$ISSUER"

@@ -30,10 +30,21 @@ ledger: {snapshots: {rootDir: $PEER_DIR/snapshots}}
 operations: {listenAddress: "127.0.0.1:0"}
 metrics: {provider: disabled}
 END
-    FABRIC_CFG_PATH=$PEER_DIR "$ORDAIN_PEER" node start > "$PEER_DIR/peer.log" 2>&1 &
+    launch_peer
+    peer channel join -b "$5"
+}
+
+launch_peer() {
+    : > "$PEER_DIR/peer.log"
+    FABRIC_CFG_PATH=$PEER_DIR "$ORDAIN_PEER" node start >> "$PEER_DIR/peer.log" 2>&1 &
     PEER_PID=$!
     await_peer_log 'Started peer'
-    peer channel join -b "$5"
+}
+
+restart_peer() {
+    kill "$PEER_PID"
+    wait "$PEER_PID"
+    launch_peer
 }
 
 await_peer_log() {

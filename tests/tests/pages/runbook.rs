@@ -104,8 +104,8 @@ impl Runbook {
     }
 
     /// Passes a step's command to the shell function `function`.
-    pub(crate) fn follow_within(&mut self, heading: &str, number: u32, function: &str) {
-        self.run_step(heading, number, |command| format!("{function} '{command}'"));
+    pub(crate) fn follow_within(&mut self, heading: &str, number: u32, function: &str) -> String {
+        self.run_step(heading, number, |command| format!("{function} '{command}'"))
     }
 
     /// Runs a step that must exit with `status`.

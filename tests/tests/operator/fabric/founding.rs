@@ -47,6 +47,8 @@ impl Network {
             self.start_load(channel);
         }
         self.check_commits();
+        self.restart_peer();
+        self.check_gateway();
         let mut nodes: Vec<_> = (0..shape.nodes).collect();
         nodes.shuffle(&mut self.rng);
         for node in nodes.into_iter().take(design.programs.taken_over) {
@@ -64,13 +66,7 @@ impl Network {
             fs::copy(&block, site.genesis(name)).expect("a genesis block");
         }
         for node in 0..self.nodes.len() {
-            let Node { site, admin, .. } = &self.nodes[node];
-            let tls = self.sites[*site].orderers.user_msp("Admin").with_file_name("tls");
-            let arguments = format!(
-                "channel join --channelID {name} --config-block {block} -o {admin} \
-                 --ca-file ca.crt --client-cert client.crt --client-key client.key"
-            );
-            self.run_fabric_tool(&tls, "osnadmin", &arguments);
+            self.join_with_osnadmin(node, name, &block);
         }
         self.join_peer(&block);
         self.add_channel(name, is_bft, BTreeMap::new());

@@ -6,12 +6,14 @@
 //! | `founding` | the genesis blocks, the start under Fabric, and the first takeovers |
 //! | `sites` | the files of an operator: cryptogen's folders, the nodes' settings and the connection file |
 //! | `volumes` | the takeover and the hand-back of one node |
-//! | `peer` | Fabric's peer, which follows every channel |
+//! | `tools` | the operator that has only Fabric's tools |
+//! | `peer` | Fabric's peer, which follows every channel, and its gateway |
 
 mod design;
 mod founding;
 mod peer;
 mod sites;
+mod tools;
 mod volumes;
 
 use std::collections::BTreeSet;

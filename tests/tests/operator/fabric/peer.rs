@@ -1,14 +1,19 @@
 //! Fabric's peer, which belongs to the first site and follows every channel.
+//!
+//! Once the peer has restarted after it joined a channel, its gateway keeps the orderers that it reads at its first Submit.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use sdk::connection_file::IdentityFiles;
 use serde_json::{Value, json};
+use tests::fixture::gateway::Application;
 use tests::fixture::process;
 
 use super::{Version, write_json};
-use crate::network::Network;
+use crate::load::Submission;
+use crate::network::{Network, Organisation};
 
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 const LINES_SHOWN: usize = 12;
@@ -17,6 +22,8 @@ pub(super) struct Peer {
     address: String,
     version: Version,
     process: process::Node,
+    /// Whether a command has asked for a restart after its step.
+    is_restart_due: bool,
 }
 
 impl Peer {
@@ -64,30 +71,96 @@ impl Network {
                     "FABRIC_LOGGING_SPEC",
                     "info:committer,validation,protoutils=fatal",
                 ),
+            is_restart_due: false,
         };
         peer.start();
         self.fabric().peer = Some(peer);
     }
 
-    pub(super) fn join_peer(&mut self, genesis: &str) {
-        let directory = self.root.join("peer");
-        let line = format!(
-            "env FABRIC_CFG_PATH=. CORE_PEER_MSPCONFIGPATH={} {} channel join --blockpath {genesis}",
-            self.sites[0].clients.user_msp("Admin").display(),
-            self.fabric().version.program("peer").display()
-        );
-        self.run_in(&directory, &line);
+    /// Returns the command line with which an organisation's administrator runs `peer`.
+    pub(super) fn peer_command(&mut self, organisation: &Organisation, arguments: &str) -> String {
+        let program = self.fabric().version.program("peer");
+        format!(
+            "env FABRIC_CFG_PATH={} CORE_PEER_LOCALMSPID={} CORE_PEER_MSPCONFIGPATH={} {} {arguments}",
+            self.root.join("peer").display(),
+            organisation.id,
+            organisation.user_msp("Admin").display(),
+            program.display()
+        )
+    }
+
+    pub(crate) fn join_peer(&mut self, genesis: &str) {
+        let owner = self.sites[0].clients.clone();
+        let line = self.peer_command(&owner, &format!("channel join --blockpath {genesis}"));
+        self.run_in(&self.root.join("peer"), &line);
     }
 
     pub(crate) fn upgrade_peer(&mut self) {
         let peer = self.fabric().peer.as_mut().expect("a peer");
         if peer.version == Version::V2 {
-            peer.process.terminate();
-            peer.process.wait_for_end(START_TIMEOUT);
             peer.version = Version::V3;
-            peer.start();
+            self.restart_peer();
             self.shell.note("the peer runs Fabric 3");
         }
+    }
+
+    /// Restarts the peer once it has the newest config of every channel.
+    pub(crate) fn restart_peer(&mut self) {
+        self.end_outage();
+        let configs = self.config_blocks();
+        self.until(|network| {
+            let peer = network.peer().expect("a peer");
+            let mut configs = configs.iter();
+            configs.try_for_each(|(channel, number)| peer.check_block(channel, *number))
+        });
+        self.shell.note("restart the peer");
+        let peer = self.fabric().peer.as_mut().expect("a peer");
+        peer.process.terminate();
+        peer.process.wait_for_end(START_TIMEOUT);
+        peer.start();
+        peer.is_restart_due = false;
+        // Applications continue immediately, which fixes the gateway's orderers. They may fail until the procedure ends.
+        for channel in self.loaded_channels() {
+            if let Err(error) = self.submit_through_gateway(channel) {
+                self.shell.note(&error);
+            }
+        }
+    }
+
+    pub(crate) fn restart_peer_after_procedure(&mut self) {
+        if let Some(peer) = self.fabric.as_mut().and_then(|fabric| fabric.peer.as_mut()) {
+            peer.is_restart_due = true;
+        }
+    }
+
+    /// Checks that an application can submit to every channel through the gateway of the peer, if there is one.
+    pub(crate) fn check_gateway(&mut self) {
+        let Some(peer) = self.peer() else {
+            return;
+        };
+        if peer.is_restart_due {
+            self.restart_peer();
+        }
+        for channel in self.loaded_channels() {
+            // The gateway redials a restarted node only after a delay.
+            self.until(|network| network.submit_through_gateway(channel));
+        }
+        self.shell.note("the gateway submits");
+    }
+
+    fn submit_through_gateway(&self, channel: usize) -> Result<(), String> {
+        let (channel, owner) = (&self.channels[channel], &self.sites[0].clients);
+        let application = Application {
+            peer: self.peer_address().to_owned(),
+            tls_ca: self.root.join("peer/tls/ca.crt"),
+            identity: IdentityFiles {
+                msp_id: owner.id.clone(),
+                msp: owner.user_msp("User1"),
+            },
+        };
+        let submission = Submission::begin(&channel.recorder);
+        self.runtime
+            .block_on(application.submit(&channel.name, &submission.data))
     }
 
     /// Waits until the peer, if there is one, has committed the newest envelope of the checks in every channel.
@@ -131,6 +204,8 @@ fn settings(directory: &Path, msp_id: &str, address: &str) -> Value {
                 "key": {"file": "tls/server.key"},
                 "rootcert": {"file": "tls/ca.crt"},
             },
+            "discovery": {"enabled": true},
+            "gateway": {"enabled": true},
             "gossip": {"orgLeader": true, "useLeaderElection": false},
             "deliveryclient": {"reConnectBackoffThreshold": "1s"},
             "handlers": {

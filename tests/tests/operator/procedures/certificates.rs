@@ -33,6 +33,10 @@ pub(super) fn replace_ca_of(network: &mut Network, site: usize) {
     } else {
         network.sites[site].clients.clone()
     };
+    replace_cas(network, site, &organisation);
+}
+
+pub(super) fn replace_cas(network: &mut Network, site: usize, organisation: &Organisation) {
     if network.sites[site].own_ca.is_some() {
         let ca = network.create_own_ca();
         network.run(site, "ordain crypto renew --csr");
@@ -56,7 +60,7 @@ pub(super) fn replace_ca_of(network: &mut Network, site: usize) {
         site,
         &format!("ordain config replace-ca --finish {} --yes", organisation.id),
     );
-    if organisation == network.sites[site].orderers {
+    if *organisation == network.sites[site].orderers {
         network.has_changed_founders = true;
         // A member without nodes trusts the TLS CAs that it knew at its last command.
         for auditor in network.sites_with(Role::Auditor) {
@@ -121,7 +125,7 @@ fn renew_ca(network: &mut Network) {
 }
 
 pub(super) fn rotate(network: &mut Network) {
-    let node = network.any_of(&network.ordain_nodes());
+    let node = network.ordain_node_of_an_author();
     new_key(network, node);
     let site = network.nodes[node].site;
     let command = format!("ordain config rotate {}", network.nodes[node].address);

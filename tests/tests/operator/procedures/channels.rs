@@ -13,7 +13,7 @@ use crate::network::{Channel, Network, SYSTEM_CHANNEL, certificate_in};
 use crate::shape::{Origin, Shape};
 
 /// Bounds the CPU time of the checks.
-const LOADED_CHANNELS_MAX: usize = 3;
+pub(super) const LOADED_CHANNELS_MAX: usize = 3;
 
 pub(super) const PROCEDURES: &[Procedure] = &[
     Procedure::new("create-channel", &["ordain channel create"], create)

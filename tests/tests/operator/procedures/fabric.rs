@@ -1,14 +1,18 @@
 //! The procedures of an operator from Fabric. Most are those of the other networks, with cryptogen's files.
 
+use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rand::RngExt as _;
 
+use super::channels::LOADED_CHANNELS_MAX;
 use super::{Procedure, certificates, config, members, nodes, organisations, users};
 use crate::fabric::Version;
 use crate::network::{FIRST_CHANNEL, Network, Program, certificate_in};
+use crate::restarts::STOPS_MAX;
 use crate::shape::Shape;
-use crate::shell::Output;
+use crate::shell::{Job, Output};
 
 const UPDATE_MEMBER: &[&str] = &["ordain config update-member"];
 
@@ -54,6 +58,11 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     .only_if(|shape| !can_grow(shape) && nodes::has_spare_node(shape)),
     Procedure::new("update-member-add", UPDATE_MEMBER, members::add).only_if(can_grow),
     Procedure::new("update-member-replace", UPDATE_MEMBER, members::replace),
+    Procedure::new("update-member-move", UPDATE_MEMBER, move_nodes).only_if(|shape| !is_mixed_bft(shape)),
+    Procedure::new("replace-ca", &["ordain config replace-ca"], replace_ca)
+        .only_if(|shape| !is_mixed_bft(shape)),
+    Procedure::new("create-channel", &["ordain channel create"], create_channel)
+        .only_if(|shape| shape.channels < LOADED_CHANNELS_MAX),
     Procedure::new("add-org", &["ordain config add-org"], add_org).rarely(),
     Procedure::new(
         "add-member",
@@ -72,6 +81,10 @@ fn can_grow(shape: &Shape) -> bool {
 
 fn has_ordain_node(shape: &Shape) -> bool {
     shape.programs().fabric < shape.nodes
+}
+
+fn is_mixed_bft(shape: &Shape) -> bool {
+    shape.has_bft && shape.programs().fabric > 0
 }
 
 fn take_over(network: &mut Network) {
@@ -160,7 +173,7 @@ fn back_up(network: &mut Network) {
 
 /// The new node runs and reaches the others, but a port forwarding to it is missing at first.
 fn add_unreachable(network: &mut Network) {
-    let sibling = network.any_of(&network.ordain_nodes());
+    let sibling = network.ordain_node_of_an_author();
     let site = network.nodes[sibling].site;
     let node = network.create_node(site);
     let public = network.nodes[node].address.clone();
@@ -208,6 +221,74 @@ fn listen_at(network: &mut Network, node: usize, address: &str) {
     network.start(node);
 }
 
+/// Returns a founder that runs `ordain config`, after taking over all its nodes.
+fn founder_with_only_ordain(network: &mut Network) -> usize {
+    let mut sites = network.members();
+    sites.retain(|site| network.sites[*site].is_from_cryptogen() && !network.has_only_fabric_tools(*site));
+    let site = network.any_of(&sites);
+    for node in network.nodes_of(site) {
+        if network.nodes[node].program == Program::Fabric {
+            network.take_over(node);
+        }
+    }
+    site
+}
+
+/// An operator moves all its nodes, one at a time. Only the ports change, so the certificates stay.
+fn move_nodes(network: &mut Network) {
+    let site = founder_with_only_ordain(network);
+    let path = network.sites[site].directory.join("connection.json");
+    for node in network.nodes_of(site) {
+        network.wait_until_all_vote();
+        let new = network.new_address();
+        listen_at(network, node, &new);
+        let old = std::mem::replace(&mut network.nodes[node].address, new.clone());
+        let file = fs::read_to_string(&path).expect("a connection file");
+        fs::write(&path, file.replace(&old, &new)).expect("a connection file");
+        network.has_changed_founders = true;
+        members::update_member(network, site, &format!("--add {new}"));
+        network.forget_retired_nodes();
+    }
+}
+
+fn replace_ca(network: &mut Network) {
+    let site = founder_with_only_ordain(network);
+    certificates::replace_cas(network, site, &network.sites[site].orderers.clone());
+}
+
+/// No other member signs the plan. The operator with Fabric's tools receives only the block.
+fn create_channel(network: &mut Network) {
+    let source = network.any_of(&network.loaded_channels());
+    let from = network.channels[source].name.clone();
+    let (name, plan) = (network.new_name("channel"), network.new_path("plan"));
+    network.run(
+        0,
+        &format!("ordain channel create {name} --from {from} --plan {plan}"),
+    );
+    let block = format!("{plan}.steps/{name}.block");
+    for site in network.members() {
+        if network.has_only_fabric_tools(site) {
+            for node in network.nodes_of(site) {
+                network.join_with_osnadmin(node, &name, &block);
+            }
+            fs::copy(&block, network.sites[site].genesis(&name)).expect("a genesis block");
+        } else {
+            network.submit(site, &from, &plan);
+        }
+    }
+    network.join_peer(&block);
+    let source = &network.channels[source];
+    let channel = network.add_channel(&name, source.is_bft, source.may_write.clone());
+    let without_endpoints = &mut network.fabric().channels_without_endpoints;
+    if without_endpoints.contains(&from) {
+        without_endpoints.insert(name);
+    }
+    network.wait_until_all_vote();
+    network.start_load(channel);
+    // Only a restarted peer has a gateway that ignores the channel's later configs.
+    network.restart_peer();
+}
+
 fn add_org(network: &mut Network) {
     let name = network.new_name("Partner");
     let directory = PathBuf::from(network.new_path("partner"));
@@ -227,7 +308,7 @@ fn migrate_to_bft(network: &mut Network) {
         }
     }
     network.needs_bft_cas = true;
-    let node = network.any_of(&network.ordain_nodes());
+    let node = network.ordain_node_of_an_author();
     for channel in network.loaded_channels() {
         migrate_channel(network, node, channel);
     }
@@ -250,12 +331,7 @@ fn migrate_channel(network: &mut Network, node: usize, channel: usize) {
     let fabric_nodes = network.nodes_with(Program::Fabric);
     if !fabric_nodes.is_empty() {
         let line = format!("ordain config submit {plan} --channel {name} --yes --timeout 2m");
-        let job = network.shell.start(&network.sites[site].directory, &line, "");
-        network.wait_for_info(node, &name, |info| {
-            info["consensus"]["type"]
-                .as_str()
-                .is_some_and(|kind| kind != "etcdraft")
-        });
+        let job = start_migration(network, node, &name, &line);
         for node in fabric_nodes {
             network.stop(node);
             network.start(node);
@@ -265,6 +341,35 @@ fn migrate_channel(network: &mut Network, node: usize, channel: usize) {
     network.submit(site, &name, &plan);
     network.channels[channel].is_bft = true;
     network.wait_until_all_vote();
+}
+
+/// Returns the running command once `node` has switched to BFT.
+fn start_migration(network: &mut Network, node: usize, channel: &str, line: &str) -> Job {
+    let directory = network.sites[network.nodes[node].site].directory.clone();
+    let mut flag = "";
+    for _ in 0..STOPS_MAX {
+        let mut job = network.shell.start(&directory, &format!("{line} {flag}"), "");
+        let has_switched = network.until(|network| {
+            let has_ended = job.ends_within(Duration::ZERO);
+            let switched = network.check_info(node, channel, |info| {
+                let kind = info["consensus"]["type"].as_str();
+                kind.is_some_and(|kind| kind != "etcdraft")
+            });
+            if has_ended {
+                Ok(switched.is_ok())
+            } else {
+                switched.map(|()| true)
+            }
+        });
+        if has_switched {
+            return job;
+        }
+        let output = job.finish();
+        network.shell.record(&output);
+        let confirmation = network.restart_if_asked(&output);
+        flag = confirmation.unwrap_or_else(|| panic!("the migration has failed: {}", output.describe()));
+    }
+    panic!("{line} keeps asking for a restart of the peers");
 }
 
 /// Fabric does not report its enrolment certificate.
@@ -293,8 +398,7 @@ fn warns_of_older_peers(output: &Output) -> bool {
 
 impl Network {
     pub(super) fn has_fabric_bft_members(&self) -> bool {
-        let shape = self.shape();
-        shape.has_bft && shape.programs().fabric > 0
+        is_mixed_bft(&self.shape())
     }
 
     /// On BFT, `new` gets the ID of `old`. Fabric sends to the old address until it restarts with the new config.

@@ -27,7 +27,7 @@ pub(super) fn add(network: &mut Network) {
 
 pub(super) fn replace(network: &mut Network) {
     let is_old_node_lost = network.rng.random_ratio(1, 3) && network.shape().tolerates_failure();
-    let old = network.any_node();
+    let old = network.any_of(&network.nodes_of_authors());
     let site = network.nodes[old].site;
     let new = network.create_node(site);
     if is_old_node_lost {

@@ -52,7 +52,7 @@ pub(super) fn replace_consenter(network: &mut Network) {
         if network.has_fabric_bft_members() {
             let file = network.propose(site, &channel, &edit).expect("the node is new");
             network.run(
-                site,
+                network.author_for(site),
                 &format!("ordain config submit {file} --channel {channel} --yes --no-wait"),
             );
         } else {
@@ -172,11 +172,16 @@ impl Network {
             return;
         }
         let block = self.config_block(channel);
-        let line = format!(
-            "ordain channel join --block {block} --admin {}",
-            self.nodes[node].admin
-        );
-        self.run(self.nodes[node].site, &line);
+        let site = self.nodes[node].site;
+        if self.has_only_fabric_tools(site) {
+            self.join_with_osnadmin(node, channel, &block);
+        } else {
+            let admin = &self.nodes[node].admin;
+            self.run(
+                site,
+                &format!("ordain channel join --block {block} --admin {admin}"),
+            );
+        }
         self.wait_until_follower(node, channel);
     }
 
@@ -189,20 +194,27 @@ impl Network {
 
     /// Waits until the output of `ordain channel info` for a node `is_expected`.
     pub(super) fn wait_for_info(&mut self, node: usize, channel: &str, is_expected: impl Fn(&Value) -> bool) {
-        let directory = self.sites[self.nodes[node].site].directory.clone();
+        self.until(|network| network.check_info(node, channel, &is_expected));
+    }
+
+    pub(super) fn check_info(
+        &self,
+        node: usize,
+        channel: &str,
+        is_expected: impl Fn(&Value) -> bool,
+    ) -> Result<(), String> {
+        let node = &self.nodes[node];
         // Without `-c`, the file applies only while it lists the node, which a plan may have removed.
         let line = format!(
             "ordain channel info {channel} -c connection.json --admin {} --json",
-            self.nodes[node].admin
+            node.admin
         );
-        self.until(|network| {
-            let output = network.shell.query(&directory, &line);
-            if is_expected(&output.json()?) {
-                Ok(())
-            } else {
-                Err(output.describe())
-            }
-        });
+        let output = self.shell.query(&self.sites[node.site].directory, &line);
+        if is_expected(&output.json()?) {
+            Ok(())
+        } else {
+            Err(output.describe())
+        }
     }
 
     /// Returns the arguments that describe a node as a consenter.

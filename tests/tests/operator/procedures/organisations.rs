@@ -91,7 +91,7 @@ pub(super) fn add_member(network: &mut Network) {
             .propose(author, &channel, &edit)
             .expect("the member is new");
         // The steps that add consenters need a majority that counts the new member.
-        if network.members().len() == 1 {
+        if network.members().len() == 1 || network.site_with_fabric_tools().is_some() {
             let block = network.config_block(&channel);
             network.run(
                 site,
