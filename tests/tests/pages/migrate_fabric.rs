@@ -115,7 +115,7 @@ fn try_and_tune(book: &mut Runbook) {
         "until ordain channel list -c connection.json --admin $ADMIN > list.log 2>&1; do sleep 0.2; done",
     );
     book.follow("Try it as a follower", 2);
-    book.run("until ordain channel info $CHANNEL -c connection.json --admin $ADMIN | grep -q 'height 2'; do sleep 0.2; done");
+    book.run("until ordain channel info $CHANNEL -c connection.json --admin $ADMIN | grep -qw \"height $(height $CHANNEL)\"; do sleep 0.2; done");
     book.run("orderer ledger verify; systemctl stop orderer");
 
     for node in 1..=3 {
