@@ -190,7 +190,6 @@ fn admit_and_go_back(book: &mut Runbook) {
     book.follow("Admit an organisation", 0);
     book.run("echo hello | ordain broadcast --msp-id Org2MSP --msp $ORG_MSP/../users/Admin*/msp");
     check_applications(book);
-    book.run("create_channel_with_other");
     for node in [2, 3] {
         book.run(&format!("on_node {node}"));
         book.follow("Hand back a node", 1);
@@ -198,4 +197,5 @@ fn admit_and_go_back(book: &mut Runbook) {
         book.run("start_fabric; until ordain status --once > status.log 2>&1; do sleep 0.5; done");
         check_applications(book);
     }
+    book.run("create_channel_with_other");
 }
