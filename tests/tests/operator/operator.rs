@@ -199,6 +199,7 @@ impl Network {
         }
         let output = job.finish();
         self.shell.record(&output);
+        self.heed_warnings(&output);
         output
     }
 

@@ -13,11 +13,15 @@ const UNPREPARED: &str = "must restart their Fabric peers as soon as";
 pub(crate) const STOPS_MAX: usize = 30;
 
 impl Network {
-    /// If a command has stopped for a restart, restarts the peer and returns the flag that lets the command continue.
-    pub(crate) fn restart_if_asked(&mut self, output: &Output) -> Option<&'static str> {
+    /// Schedules the restart that a command demands after its step.
+    pub(crate) fn heed_warnings(&mut self, output: &Output) {
         if output.stderr.contains(UNPREPARED) {
             self.restart_peer_after_procedure();
         }
+    }
+
+    /// If a command has stopped for a restart, restarts the peer and returns the flag that lets the command continue.
+    pub(crate) fn restart_if_asked(&mut self, output: &Output) -> Option<&'static str> {
         let mut errors = output
             .stderr
             .lines()

@@ -69,8 +69,7 @@ impl Network {
         let Ok(entries) = fs::read_dir(&folder) else {
             return vec![file.into()];
         };
-        let summary = fs::read_to_string(folder.join("summary.txt")).expect("a summary");
-        self.shell.note(&summary);
+        assert!(folder.join("summary.txt").exists(), "{file} has no summary");
         let mut steps: Vec<_> = entries.map(|entry| entry.expect("a file").path()).collect();
         steps.retain(|path| path.extension().is_some_and(|end| end == "pb"));
         if steps.len() == 1 && self.rng.random() {
