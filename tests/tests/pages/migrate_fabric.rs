@@ -73,7 +73,7 @@ fn fabric_pages_work_with_cryptogen() {
 
 /// The tests in `migrate.rs` run these sections.
 fn needs_no_fabric(heading: &str) -> bool {
-    ["If files were deleted", "Free the disk space"].contains(&heading)
+    ["Backup jobs", "If files were deleted", "Free the disk space"].contains(&heading)
 }
 
 fn open(issuer: &str) -> Runbook {
