@@ -79,10 +79,10 @@ impl<'a> Route<'a> {
         let mut receipt = Receipt::default();
         match self {
             Self::Session(session, send) => {
-                receipt.ordered = send.send(session, current.sequence(), update).await?
+                receipt.ordered = send.send(session, current.sequence(), update).await?;
             }
             Self::Listeners(listeners) => {
-                receipt.response = Some(listeners.send(current.orderer().is_bft()).await?)
+                receipt.response = Some(listeners.send(current.orderer().is_bft()).await?);
             }
         }
         Ok(receipt)

@@ -160,7 +160,7 @@ impl Executor<'_> {
                 bft_nodes::require_ready(file, session, before, after, *evidence).await?;
             }
             (Before::Successor, ..) => {
-                observed.successor = replacement::prepare(self.route, transition).await?
+                observed.successor = replacement::prepare(self.route, transition).await?;
             }
             // Without a connection file, `channel update` knows only one node.
             _ => {}

@@ -138,9 +138,7 @@ pub(super) fn write_channel(folder: &Path, channel: &NewChannel) -> Result<(), F
 }
 
 fn write_summary(folder: &Path, text: &str) -> Result<(), Failure> {
-    let lines = text
-        .lines()
-        .map(|line| input::escape::line(line).to_string() + "\n");
+    let lines = text.lines().map(|line| input::escape::line(line) + "\n");
     write_entry(folder, SUMMARY, lines.collect::<String>().as_bytes())
 }
 

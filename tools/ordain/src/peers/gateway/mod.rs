@@ -41,7 +41,7 @@ impl Orderers {
         }
         let (consenters, addresses) = (entries(config), Addresses::new(config));
         let all = listing_msps(config, None);
-        let listing = |address: &str| listing_msps(config, Some(address).filter(|_| !addresses.is_global));
+        let listing = |address: &str| listing_msps(config, (!addresses.is_global).then_some(address));
         let nodes = |cas: &dyn Fn(&str) -> Vec<PublicKey>| -> Vec<_> {
             let node = |address: &String| Node {
                 address: address.clone(),
