@@ -238,6 +238,8 @@ pub struct ClusterStatus {
     pub term: u64,
     /// The leader of the current term, if known.
     pub leader: Option<ConsenterId>,
+    /// Whether the leader is known to run Fabric. Only Raft members detect that.
+    pub is_led_by_fabric: bool,
     /// The members that participate: the leader hears them, and they can acknowledge the next entry. Includes the leader,
     /// and is empty while unknown.
     pub active: Vec<ConsenterId>,

@@ -175,6 +175,7 @@ impl Chain for FakeChain {
                 term: 4,
                 leader: None,
                 active: Vec::new(),
+                is_led_by_fabric: false,
                 answering: None,
                 trouble: Some("nobody leads".to_owned()),
             }),

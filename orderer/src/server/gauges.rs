@@ -329,6 +329,7 @@ mod tests {
             term: 4,
             leader: Some(ConsenterId(2)),
             active: Vec::new(),
+            is_led_by_fabric: false,
             answering: None,
             trouble: None,
         };

@@ -28,6 +28,8 @@ pub(super) struct Liveness {
 #[derive(Clone, Debug, Default)]
 struct Record {
     responded_at: Option<u64>,
+    /// The tick of the first state request since the last response.
+    asked_at: Option<u64>,
     /// The sequence in the last response.
     reported: u64,
     unanswered_probes: u32,
@@ -65,6 +67,24 @@ impl Liveness {
     pub(super) fn receive_state(&mut self, from: ConsenterId, sequence: u64, now: u64) {
         let record = self.members.entry(from).or_default();
         (record.responded_at, record.reported, record.unanswered_probes) = (Some(now), sequence, 0);
+        record.asked_at = None;
+    }
+
+    /// Forgets the unanswered requests, which were repeated only as often as the previous options required.
+    pub(super) fn restart_silence(&mut self) {
+        for record in self.members.values_mut() {
+            record.asked_at = None;
+        }
+    }
+
+    /// A member's silence starts with the first request that it leaves unanswered.
+    fn note_request(&mut self, at: u64, members: &Membership) {
+        for id in members.others() {
+            let record = self.members.entry(id).or_default();
+            if record.responded_at < Some(at) {
+                record.asked_at.get_or_insert(at);
+            }
+        }
     }
 
     /// This member stops being stalled with its next block, without waiting for a probe.
@@ -75,6 +95,9 @@ impl Liveness {
     /// Probes the members that have not responded or are behind. A probe counts only while the member's messages arrive,
     /// so the time for which a member was down does not count against it.
     pub(super) fn tick(&mut self, own: OwnState, votes: &Votes, members: &Membership, ctx: &mut Step<'_>) {
+        if let Some(at) = own.requested_at.filter(|at| at + 1 >= ctx.now) {
+            self.note_request(at, members);
+        }
         if !ctx.now.is_multiple_of(PROBE_TICKS) {
             return;
         }
@@ -94,10 +117,10 @@ impl Liveness {
         }
     }
 
-    /// The number of other members that have responded during or after `tick`.
-    pub(super) fn responses_since(&self, tick: u64) -> usize {
-        let records = self.members.values();
-        records.filter(|record| record.responded_at >= Some(tick)).count()
+    /// The number of other members that have left a request unanswered for at least `ticks`.
+    pub(super) fn silent_for(&self, ticks: u64, now: u64) -> usize {
+        let requests = self.members.values().filter_map(|record| record.asked_at);
+        requests.filter(|at| now - at >= ticks).count()
     }
 
     /// Whether `id` sends messages, but does not respond to this member's messages.

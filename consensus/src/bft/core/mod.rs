@@ -516,6 +516,7 @@ impl BftCore {
         self.new_view.reset();
         if restarts_view {
             ctx.counts.reconfigured += 1;
+            self.liveness.restart_silence();
             self.views.clear_decision();
             // A leader that stays must not gain time for pending requests by ordering config blocks.
             if self.snapshot().leader != old_leader {

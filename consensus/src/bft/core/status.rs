@@ -78,6 +78,7 @@ impl BftCore {
             quorum: self.members.config().quorum(),
             term: state.running,
             leader: state.is_in_view().then_some(state.leader),
+            is_led_by_fabric: false,
             answering: (!state.is_in_view()).then_some(active.len()),
             trouble: self.diagnose(active.len()),
             members: ids,
@@ -138,18 +139,17 @@ impl BftCore {
     /// Whether the members that do not respond to this one are a quorum. They may then follow a leader that this member
     /// does not know, even if it is between views or considers itself the leader.
     fn is_cut_off_from_quorum(&self) -> bool {
-        let silence = 2 * self.members.activity_ticks() + UNANSWERED_TICKS;
-        self.now.checked_sub(silence).is_some_and(|since| {
-            let responding = self.liveness.responses_since(since);
-            self.members.others().count() >= responding + self.members.config().quorum()
-        })
+        // The first request follows a fault within half a timeout.
+        let silence = 3 * self.members.activity_ticks() / 2 + UNANSWERED_TICKS;
+        self.liveness.silent_for(silence, self.now) >= self.members.config().quorum()
     }
 
     /// Whether this member must refuse envelopes. The leader alone cannot cause that, because it may be Byzantine, and
     /// other members would pass the envelopes on.
     pub fn is_unheard(&self) -> bool {
-        let since = self.now.saturating_sub(self.members.activity_ticks());
-        let lacks_quorum = self.liveness.responses_since(since) + 1 < self.members.config().quorum();
+        let config = self.members.config();
+        let silent = self.liveness.silent_for(self.members.activity_ticks(), self.now);
+        let lacks_quorum = config.members.len() < silent + config.quorum();
         (lacks_quorum && self.is_cut_off_from_leader()) || self.is_cut_off_from_quorum()
     }
 

@@ -92,8 +92,17 @@ struct OwnStanding {
     is_confirmed: bool,
     /// Until then: whether the transport lacks a connection to the leader.
     is_disconnected: bool,
-    /// Ticks for which the received lists have omitted this member.
+    /// Ticks for which the received lists have omitted this member without an excuse.
     omitted_ticks: u64,
+    /// The log write that this member's responses waited for at the last tick.
+    awaited_write: Option<u64>,
+    /// Before this tick, an omission may result from responses that this member has withheld.
+    excused_until: u64,
+}
+
+/// The time that a leader needs to replace an outdated list.
+fn replacement_ticks(view: View<'_>) -> u64 {
+    view.clock.election + u64::from(view.limits.stable_ticks)
 }
 
 impl ActiveList {
@@ -191,8 +200,7 @@ impl ActiveList {
         ctx: &mut StepContext<'_>,
     ) {
         if !view.node.leads() {
-            self.own.omitted_ticks += u64::from(self.omits(view.node.id()));
-            return;
+            return self.tick_follower(view);
         }
         let repeat_ticks = view.clock.to_ticks(REPEAT_INTERVAL);
         if self.is_due(Heard::by_leader(view, tracker), view) {
@@ -202,6 +210,15 @@ impl ActiveList {
         } else if self.now == self.sent && view.clock.now.is_multiple_of(repeat_ticks) {
             self.sent_to.retain(|id| !self.sent.contains(*id));
         }
+    }
+
+    /// All responses wait for the log, so a write that lasts a whole tick silences this member.
+    fn tick_follower(&mut self, view: View<'_>) {
+        let before = std::mem::replace(&mut self.own.awaited_write, view.log.awaited());
+        if before.is_some() && before == self.own.awaited_write {
+            self.own.excused_until = view.clock.now + 1 + replacement_ticks(view);
+        }
+        self.own.omitted_ticks += u64::from(self.is_unexcused(view));
     }
 
     /// Sends the seen members to all followers again, with the last stable list of active members. That list is empty
@@ -260,27 +277,33 @@ impl ActiveList {
     }
 
     /// Whether the leader reports that it receives nothing from `id`.
-    pub(super) fn omits(&self, id: ConsenterId) -> bool {
+    fn omits(&self, id: ConsenterId) -> bool {
         !self.received.active.is_empty() && !self.received.contains(id)
+    }
+
+    /// Whether the leader omits this member, although the member has not withheld its responses.
+    pub(super) fn is_unexcused(&self, view: View<'_>) -> bool {
+        self.omits(view.node.id()) && view.clock.now >= self.own.excused_until
     }
 
     /// Returns why this member does not participate. A list may predate the member's return, so an omission counts only
     /// once the leader has had time to replace that list.
     pub(super) fn absence(&self, view: View<'_>) -> Option<Absence> {
-        if self.own.omitted_ticks > view.clock.election + u64::from(view.limits.stable_ticks) {
+        if self.own.omitted_ticks > replacement_ticks(view) {
             Some(Absence::Unheard)
         } else if self.own.is_disconnected {
             Some(Absence::Disconnected)
         } else {
-            let is_stalled = self.received.stalled.contains(&view.node.id());
-            is_stalled.then_some(Absence::Stalled)
+            let own = view.node.id();
+            let is_excused = self.omits(own) && !self.is_unexcused(view);
+            (is_excused || self.received.stalled.contains(&own)).then_some(Absence::Stalled)
         }
     }
 
     /// Whether the leader may not hear this member, so that submissions must wait. The first lists after a start
     /// usually omit the member, and prove nothing.
     pub(super) fn is_in_doubt(&self, view: View<'_>) -> bool {
-        self.own.is_disconnected || (self.own.is_confirmed && self.omits(view.node.id()))
+        self.own.is_disconnected || (self.own.is_confirmed && self.is_unexcused(view))
     }
 
     /// The members that are known to participate. Members that the config has removed may still respond, or be in the

@@ -141,7 +141,7 @@ impl Eviction {
         active: &ActiveList,
         ctx: &mut StepContext<'_>,
     ) {
-        if !active.omits(view.node.id()) {
+        if !active.is_unexcused(view) {
             self.unheard = 0;
             return;
         }

@@ -209,12 +209,16 @@ impl Forwarder {
         takes_marks: bool,
         ctx: &mut StepContext<'_>,
     ) {
-        if takes_marks {
-            self.plain.remove(&to);
-        } else {
-            self.plain.insert(to);
-        }
+        self.set_takes_marks(to, takes_marks);
         self.retransmit(view, pending, to, ctx);
+    }
+
+    pub(super) fn set_takes_marks(&mut self, member: ConsenterId, takes_marks: bool) {
+        if takes_marks {
+            self.plain.remove(&member);
+        } else {
+            self.plain.insert(member);
+        }
     }
 
     pub(super) fn takes_marks(&self, member: ConsenterId) -> bool {

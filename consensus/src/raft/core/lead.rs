@@ -17,6 +17,7 @@ use super::block_queue::{BlockQueue, BuiltBlock};
 use super::config_facts::ConfigFacts;
 use super::context::{Clock, StepContext, View, view};
 use super::event::ActiveConfig;
+use super::forwarding::Forwarder;
 use super::member::Membership;
 use super::peer_tracker::PeerTracker;
 use super::pending::{Arrival, PendingQueue};
@@ -308,6 +309,7 @@ pub(super) struct Proposer<'a> {
     pub(super) node: &'a mut Node,
     pub(super) pending: &'a mut PendingQueue,
     pub(super) tracker: &'a mut PeerTracker,
+    pub(super) forwarding: &'a Forwarder,
     pub(super) clock: &'a Clock,
     pub(super) log: &'a LogWrites,
     pub(super) apply: &'a ApplyState,
@@ -514,7 +516,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// Transfers leadership to the active member with the longest log. Returns false after too many attempts.
+    /// Transfers leadership to an active member, at first to one that runs Ordain. Returns false after too many attempts.
     fn offer_leadership(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) -> bool {
         if self.leadership.transfers >= self.settings.limits.transfers
             || self.node.voters() == [self.node.id()]
@@ -527,7 +529,8 @@ impl Proposer<'_> {
         if leading.transfer_at.is_none_or(|at| now >= at + interval) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
-            if let Some(to) = self.tracker.next_offer(view!(self), ctx) {
+            let prefers = |id| self.leadership.transfers == 1 && self.forwarding.takes_marks(id);
+            if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
                 self.node.transfer(to);
             }
         }

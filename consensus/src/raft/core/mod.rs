@@ -152,6 +152,13 @@ impl RaftCore {
         self.active.check_connection(view!(self), is_connected)
     }
 
+    /// Records which peers run Ordain. A submit stream also reports that, but opens only when it is needed.
+    pub(crate) fn identify_peers(&mut self, runs_ordain: impl Fn(ConsenterId) -> bool) {
+        for id in self.tracker.ids() {
+            self.forwarding.set_takes_marks(id, runs_ordain(id));
+        }
+    }
+
     /// After a log loss, the core stops once the loss is persisted or a halt times out.
     fn handle_while_recording_loss(&mut self, event: &Event, ctx: &mut StepContext<'_>) {
         match event {
@@ -342,6 +349,7 @@ impl RaftCore {
             node: &mut self.node,
             pending: &mut self.pending,
             tracker: &mut self.tracker,
+            forwarding: &self.forwarding,
             clock: &self.clock,
             log: &self.log,
             apply: &self.apply,

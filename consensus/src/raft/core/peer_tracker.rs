@@ -37,6 +37,8 @@ pub(super) struct PeerTracker {
     reported_commit: BTreeMap<ConsenterId, u64>,
     /// On the leader: the progress of each member's log.
     progress: BTreeMap<ConsenterId, Progress>,
+    /// The commit index at the last two ticks, the older first.
+    recent_commits: [u64; 2],
     /// The last announced leader, and the tick at which it changed.
     leader: Option<ConsenterId>,
     leader_since: u64,
@@ -84,6 +86,7 @@ impl PeerTracker {
 
     /// Called on each tick. Gives an election timeout to each member that advances or has all committed entries.
     pub(super) fn track_progress(&mut self, view: View<'_>) {
+        self.recent_commits = [self.recent_commits[1], view.node.commit()];
         if !view.node.leads() {
             return;
         }
@@ -169,7 +172,7 @@ impl PeerTracker {
         self.ids().any(|peer| peer == id)
     }
 
-    fn ids(&self) -> impl Iterator<Item = ConsenterId> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = ConsenterId> {
         self.peers.iter().flatten().map(|peer| peer.id)
     }
 
@@ -219,8 +222,20 @@ impl PeerTracker {
         active
     }
 
-    /// Returns the best successor: a recently active member that is also in the new config.
-    pub(super) fn successor(&self, view: View<'_>) -> Option<ConsenterId> {
+    /// Whether a follower can take over without delay. It may lack the newest entries, because under load the faster
+    /// followers commit each entry before its acknowledgement arrives.
+    fn is_up_to_date(&self, view: View<'_>, id: ConsenterId) -> bool {
+        let since = view.clock.now.saturating_sub(2 * view.clock.heartbeat);
+        self.last_response.get(&id) >= Some(&since) && view.node.matched(id) >= self.recent_commits[0]
+    }
+
+    /// Returns the best successor: a recently active member that is also in the new config. A preferred member wins if
+    /// it is up to date, and otherwise the longest log.
+    pub(super) fn successor(
+        &self,
+        view: View<'_>,
+        prefers: impl Fn(ConsenterId) -> bool,
+    ) -> Option<ConsenterId> {
         let own = view.node.id();
         let active = self.recently_active(view);
         let fit = active
@@ -230,6 +245,7 @@ impl PeerTracker {
         let first = self.offered_to.unwrap_or(own).0.wrapping_add(1);
         fit.max_by_key(|id| {
             (
+                prefers(*id) && self.is_up_to_date(view, *id),
                 view.node.matched(*id),
                 std::cmp::Reverse(id.0.wrapping_sub(first)),
             )
@@ -237,8 +253,13 @@ impl PeerTracker {
     }
 
     /// Chooses and announces the member to which leadership is transferred next.
-    pub(super) fn next_offer(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Option<ConsenterId> {
-        let to = self.successor(view)?;
+    pub(super) fn next_offer(
+        &mut self,
+        view: View<'_>,
+        prefers: impl Fn(ConsenterId) -> bool,
+        ctx: &mut StepContext<'_>,
+    ) -> Option<ConsenterId> {
+        let to = self.successor(view, prefers)?;
         self.offered_to = Some(to);
         ctx.notice(Notice::TransferringLeadership { to });
         Some(to)

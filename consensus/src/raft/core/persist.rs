@@ -78,6 +78,11 @@ impl LogWrites {
         self.durable >= self.synced_by
     }
 
+    /// Returns the next write to finish, if messages must wait for the disk.
+    pub(super) fn awaited(&self) -> Option<u64> {
+        (!self.is_synced()).then_some(self.durable + 1)
+    }
+
     /// Assigns a number to a write and adds the newest hard state. The first write also replaces any log left by a
     /// former id.
     pub(super) fn issue(

@@ -62,7 +62,10 @@ impl RaftCore {
         if !is_idle || !is_quiet || !self.pending.is_empty() || self.node.transferee().is_some() {
             return;
         }
-        if self.node.leads() && self.tracker.successor(view!(self)).is_some() && self.halt.begin_transfer() {
+        if self.node.leads()
+            && self.tracker.successor(view!(self), |_| false).is_some()
+            && self.halt.begin_transfer()
+        {
             self.transfer_leadership(ctx);
             self.settle(ctx);
         } else {
@@ -75,7 +78,10 @@ impl RaftCore {
         if !self.node.leads() || self.node.transferee().is_some() {
             return;
         }
-        if let Some(to) = self.tracker.next_offer(view!(self), ctx) {
+        // Only Ordain deduplicates forwarded envelopes. A leader that keeps running has no preference, or two members
+        // with failing disks would pass leadership back and forth.
+        let prefers = |id| self.state == RunState::Halting && self.forwarding.takes_marks(id);
+        if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
             self.node.transfer(to);
         }
     }
@@ -86,7 +92,7 @@ impl RaftCore {
         if !self.node.leads() {
             return None;
         }
-        let to = self.tracker.successor(view!(self))?;
+        let to = self.tracker.successor(view!(self), |_| false)?;
         Some(Action::Send {
             to,
             kind: MessageKind::Append,

@@ -46,6 +46,7 @@ impl RaftCore {
             quorum: configtx::raft::quorum(self.members.ids().len()),
             term: self.node.term(),
             leader: self.node.leader(),
+            is_led_by_fabric: self.is_led_by_fabric(),
             active: self.active.members(view!(self), &self.tracker),
             answering: self
                 .node
@@ -67,6 +68,11 @@ impl RaftCore {
     /// Returns true if this member is the leader.
     pub fn leads(&self) -> bool {
         self.leadership.leads()
+    }
+
+    fn is_led_by_fabric(&self) -> bool {
+        let leader = self.node.leader();
+        leader.is_some_and(|leader| !self.forwarding.takes_marks(leader))
     }
 
     /// Whether readers should move to another node, because this member has lacked a leader for longer than a short
@@ -132,10 +138,7 @@ impl RaftCore {
         // A follower's envelopes need a second round trip.
         let in_flight_max = self.settings.appends_max * if self.leads() { 1 } else { 2 };
         // Another implementation gets a lost envelope again only after a long wait, during which it would occupy the pipeline.
-        let retransmits = self
-            .node
-            .leader()
-            .is_none_or(|leader| self.forwarding.takes_marks(leader));
+        let retransmits = !self.is_led_by_fabric();
         BacklogState {
             pending: count as u64,
             ordered: self.pending.end() - count as u64,
@@ -185,7 +188,8 @@ impl RaftCore {
 
     /// Whether an envelope that this member has not seen in a block is really missing, and not merely late.
     pub(super) fn is_in_touch_with_leader(&self) -> bool {
-        self.outsider_reason().is_none() && self.tracker.lag.blocks(view!(self)) == 0
+        let participates = self.outsider_reason().is_none() && self.active.absence(view!(self)).is_none();
+        participates && self.tracker.lag.blocks(view!(self)) == 0
     }
 
     /// Explains why this node's envelopes would not be ordered even though there is a leader.

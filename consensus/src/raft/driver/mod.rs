@@ -124,6 +124,7 @@ impl Driver {
     fn tick(&mut self) {
         self.unreachable.clear();
         self.io.saves.tick(self.timing.tick(), &self.io.backlog.open);
+        self.core.identify_peers(|id| self.io.transport.takes_marks(id));
         self.step(Event::Tick);
         if self.shared.take_transfer_request() {
             self.step(Event::TransferLeadership);

@@ -185,6 +185,7 @@ fn consensus_json(consensus: &ConsensusInfo) -> Consensus {
         kind: kind.clone(),
         id: cluster.id.0,
         leader: cluster.leader.map_or(0, |leader| leader.0),
+        is_led_by_fabric: cluster.is_led_by_fabric,
         term: cluster.term,
         members: numbers(&cluster.members),
         active: numbers(&cluster.active),

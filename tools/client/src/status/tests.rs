@@ -106,6 +106,7 @@ fn without_a_member() -> ChannelStatus {
         kind: "etcdraft".to_owned(),
         id: 1,
         leader: 2,
+        is_led_by_fabric: false,
         term: 3,
         members: vec![1, 2, 4],
         active: vec![1, 2],

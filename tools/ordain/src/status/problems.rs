@@ -3,6 +3,7 @@
 use client::diagnostics::{Code, Severity, nodes};
 use client::status::{ClusterStatus, NodeStatus};
 use input::escape;
+use sdk::participation::ChannelInfo;
 use sdk::readiness::Reason;
 
 use super::super::table::Color;
@@ -128,6 +129,7 @@ fn node_problems(node: &NodeStatus) -> Vec<Problem<'_>> {
                 .iter()
                 .map(|reason| of_reason(name, reason)),
         );
+        found.extend(fabric_leader(&channel.report.info).map(|note| problem(Kind::Note, name, note)));
     }
     found.extend(
         node.note
@@ -135,4 +137,12 @@ fn node_problems(node: &NodeStatus) -> Vec<Problem<'_>> {
             .map(|note| problem(Kind::Note, None, note.clone())),
     );
     found
+}
+
+fn fabric_leader(info: &ChannelInfo) -> Option<String> {
+    let consensus = info.consensus.as_ref()?;
+    consensus.is_led_by_fabric.then(|| {
+        let leader = consensus.name(consensus.leader);
+        format!("{leader} leads and runs Fabric, which does not deduplicate forwarded envelopes")
+    })
 }

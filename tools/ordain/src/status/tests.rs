@@ -104,6 +104,29 @@ not all reachable: 1 of 3 nodes ready
 }
 
 #[test]
+fn fabric_leader_is_one_note_and_a_json_field() {
+    let follower = |name, id| {
+        let mut info = info(12, id, 3, &[1, 2, 3]);
+        info.consensus.as_mut().unwrap().is_led_by_fabric = true;
+        node(name, channel(info, 0, None))
+    };
+    let status = ClusterStatus {
+        verdict: Verdict::Well,
+        nodes: vec![follower("n1:7050", 1), follower("n2:7050", 2)],
+        missing_channel: None,
+    };
+    let text = show(&status, "", false);
+    let end = "note mych at n1:7050, n2:7050: member 3 leads and runs Fabric, which does not deduplicate \
+               forwarded envelopes\n\nall well: 2 of 2 nodes ready\n";
+    assert!(text.ends_with(end), "{text}");
+    let json = serde_json::to_value(&status).unwrap();
+    assert_eq!(
+        json["nodes"][0]["channels"][0]["consensus"]["isLedByFabric"],
+        true
+    );
+}
+
+#[test]
 fn control_characters_from_a_node_are_escaped() {
     let reason = Some((ReasonCode::NoLeader, "CN=a\x1b[8m\nforged; next: b\x1b[8m"));
     let mut node = node("n1:7050", channel(info(10, 1, 0, &[]), 0, reason));

@@ -113,6 +113,9 @@ pub struct Consensus {
     pub id: u64,
     /// The leader's ID, or 0 if none is known.
     pub leader: u64,
+    /// Whether the leader of a Raft channel runs Fabric; omitted if it does not.
+    #[serde(rename = "isLedByFabric", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_led_by_fabric: bool,
     /// The Raft term or BFT view.
     pub term: u64,
     /// IDs of all members.

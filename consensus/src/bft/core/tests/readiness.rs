@@ -229,3 +229,31 @@ fn leader_that_ignores_one_member_does_not_make_it_leave_the_view() {
     assert_eq!(world.node(4).outcomes[&ticket], Ok(BlockNumber(1)));
     assert_eq!(world.core(4).status().leader, Some(ConsenterId(1)));
 }
+
+/// Members poll every half timeout, so the last response can be older than the new timeout allows.
+#[test]
+fn shorter_heartbeat_timeout_makes_no_member_refuse_envelopes() {
+    for loses_last_poll in [false, true] {
+        let mut world = World::running(1..=4);
+        let set_timeout = |world: &mut World, name, seconds| {
+            let mut next = config(1..=4);
+            next.heartbeat_timeout = std::time::Duration::from_secs(seconds);
+            world.next_config = Some(next);
+            world.submit(1, config_request(name));
+        };
+        set_timeout(&mut world, "long", 60);
+        world.ticks(20 * SECOND);
+        if loses_last_poll {
+            world.loses = |_, _, content| matches!(content, Content::StateTransferRequest(_));
+        }
+        world.ticks(35 * SECOND);
+        world.loses = |_, _, _| false;
+        set_timeout(&mut world, "short", 2);
+        for _ in 0..20 * SECOND {
+            world.run();
+            assert!((1..=4).all(|id| !world.core(id).is_unheard()));
+            world.ticks(1);
+        }
+        assert_eq!(world.core(4).members.activity_ticks(), 2 * SECOND);
+    }
+}

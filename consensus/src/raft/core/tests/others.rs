@@ -154,3 +154,68 @@ fn first_block_of_a_log_may_follow_older_blocks() {
     world.tick(3);
     assert_eq!([1, 2, 3].map(|id| world.names(id).len()), [2; 3]);
 }
+
+/// Returns a cluster, its leader, a follower that runs Ordain, and one that runs Fabric, for both choices of that member.
+fn mixed_clusters() -> [(World, u64, u64, u64); 2] {
+    [1, 2].map(|offset| {
+        let mut world = World::running(&[1, 2, 3]);
+        let leader = world.elect();
+        let fabric = (leader - 1 + offset) % 3 + 1;
+        for node in world.nodes.values_mut() {
+            node.core.as_mut().unwrap().identify_peers(|id| id.0 != fabric);
+        }
+        world.tick(ELECTION);
+        (world, leader, 6 - leader - fabric, fabric)
+    })
+}
+
+#[test]
+fn stopping_leader_prefers_a_successor_that_runs_ordain() {
+    for (mut world, leader, ordain, _) in mixed_clusters() {
+        // The acknowledgement of the last entry is still in flight.
+        world.nodes.get_mut(&ordain).unwrap().is_log_slow = true;
+        world.order_large(leader, "last", 10);
+        world.halt(leader);
+        world.nodes.get_mut(&ordain).unwrap().is_log_slow = false;
+        world.run();
+        assert!(world.core(ordain).leads());
+        assert!(!world.core(ordain).status().is_led_by_fabric);
+    }
+}
+
+#[test]
+fn leader_that_removes_itself_prefers_a_successor_that_runs_ordain() {
+    for (mut world, leader, ordain, _) in mixed_clusters() {
+        let rest: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        world.reconfigure(leader, consenters(&rest), "without the leader");
+        world.tick(3);
+        assert!(world.core(ordain).leads());
+    }
+}
+
+#[test]
+fn stopping_leader_skips_an_ordain_member_that_is_behind() {
+    for (mut world, leader, ordain, fabric) in mixed_clusters() {
+        world.cut.insert((leader, ordain));
+        world.order_large(leader, "missed", 10);
+        world.tick(2);
+        world.halt(leader);
+        world.cut.clear();
+        world.tick(1);
+        assert!(world.core(fabric).leads());
+        assert!(world.core(ordain).status().is_led_by_fabric);
+    }
+}
+
+#[test]
+fn leader_that_keeps_running_also_offers_leadership_to_fabric() {
+    for (mut world, leader, _, fabric) in mixed_clusters() {
+        let mut leaders = vec![leader];
+        for _ in 0..2 {
+            world.step(*leaders.last().unwrap(), Event::TransferLeadership);
+            world.tick(2);
+            leaders.push(world.elect());
+        }
+        assert!(leaders.contains(&fabric), "{leaders:?}");
+    }
+}

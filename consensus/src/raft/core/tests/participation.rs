@@ -269,3 +269,36 @@ fn overtaken_response_does_not_make_a_member_active() {
     world.run();
     assert!(!world.lists(leader, follower));
 }
+
+#[test]
+fn slow_log_write_of_any_length_causes_no_refusal() {
+    for ticks in 1..2 * DETECTION {
+        let (mut world, leader, follower) = settled();
+        world.nodes.get_mut(&follower).unwrap().is_log_slow = true;
+        world.order_large(leader, "slow", 10);
+        for tick in 0..ticks + DETECTION {
+            world.nodes.get_mut(&follower).unwrap().is_log_slow = tick < ticks;
+            world.tick(1);
+            assert_eq!(world.core(follower).intake(), Intake::Open, "{tick} of {ticks}");
+            let problem = world.core(follower).status().trouble;
+            assert!(world.lists(follower, follower) || problem.unwrap().contains("its disk"));
+        }
+        assert!(world.is_ready(follower));
+    }
+}
+
+#[test]
+fn unheard_member_refuses_envelopes_after_a_slow_log_write() {
+    let (mut world, leader, follower) = settled();
+    world.cut.insert((follower, leader));
+    world.nodes.get_mut(&follower).unwrap().is_log_slow = true;
+    world.order_large(leader, "slow", 10);
+    world.tick(DETECTION);
+    world.nodes.get_mut(&follower).unwrap().is_log_slow = false;
+    world.tick(DETECTION);
+    let intake = world.core(follower).intake();
+    assert!(
+        matches!(intake, Intake::NoLeader { known_lost: true, .. }),
+        "{intake:?}"
+    );
+}

@@ -35,6 +35,7 @@ pub(in crate::server::operations) fn member(
         term: 4,
         leader: leader.map(ConsenterId),
         active: ids(active),
+        is_led_by_fabric: false,
         answering: leader.is_none().then_some(active.len()),
         trouble: problem.map(str::to_owned),
     };
