@@ -88,7 +88,7 @@ impl World<Bft> {
 
     /// Waits until all pools are empty. A settled cluster can still have forwarded requests for which no client waits, and
     /// their timeouts replace leaders without any alarm.
-    fn drain_pools(&mut self) -> SimResult {
+    pub(super) fn drain_pools(&mut self) -> SimResult {
         let deadline = self.now + Bft::SETTLE_TIMEOUT;
         let has_requests = |world: &Self| {
             let mut members = (0..NODES).filter_map(|node| world.member_of(node));

@@ -114,6 +114,23 @@ impl World<Bft> {
         self.check_participation(&members, Micros::millis(2 * timeout) + DETECTION_PROBES)
     }
 
+    /// Changes to Fabric's heartbeat timeout, and then to a tuned one.
+    fn stay_connected(&mut self) -> SimResult {
+        self.drain_pools()?;
+        if !self.has_stable_leaders() || self.protocol.options.has_small_batches {
+            return Ok(());
+        }
+        let members = self.newest_rules().members.iter();
+        let members: Vec<_> = members.map(|member| member.key.node).collect();
+        let timeouts = [60_000, self.rng.between(2_000, 4_000)];
+        self.check_availability(
+            &members,
+            timeouts,
+            Micros::secs(40),
+            Self::request_heartbeat_timeout,
+        )
+    }
+
     fn count_byzantine(&self, members: &[MemberEntry]) -> usize {
         members
             .iter()
@@ -368,6 +385,7 @@ impl Protocol for Bft {
         world.settle("after fresh envelopes")?;
         world.bound_pauses_after_false_alarms()?;
         world.check_lasting_fault()?;
+        world.stay_connected()?;
         world.check_ledgers()
     }
 }

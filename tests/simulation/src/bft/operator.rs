@@ -1,12 +1,13 @@
 //! Config updates.
 
+use client::config_edit::options::set_options;
 use configtx::bft::faulty_max;
 
 use super::config::{MemberEntry, set_members, set_settings};
 use super::keys::{GENERATIONS, Key};
 use super::options::draw_settings;
 use super::{Bft, NODES};
-use crate::kernel::{Material, SimResult, World};
+use crate::kernel::{Material, SimResult, World, violation};
 
 impl World<Bft> {
     /// Computes an update from one node's config, and submits it to that node or to all nodes. Each node wraps the
@@ -38,6 +39,19 @@ impl World<Bft> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn request_heartbeat_timeout(&mut self, node: usize, millis: u64) -> SimResult {
+        let run = self.run_of(node).ok_or("the leader is down")?;
+        let current = self.state(run).rules().bundle().config().clone();
+        let change = ("LeaderHeartbeatTimeout".to_owned(), format!("{millis}ms"));
+        let config = set_options(current.clone(), &[change]).map_err(violation)?;
+        self.updates += 1;
+        let update = Material::get().update(&current, &config, self.updates);
+        let submission = self
+            .state(run)
+            .propose(&update.ok_or("the config is unchanged")?)?;
+        self.submit(run, submission).map(drop)
     }
 
     /// Adds a node, removes a member or replaces a key, provided that at least four members remain and at most f of them

@@ -17,6 +17,7 @@ const SMALLEST_RATE: u64 = 40;
 const NO_REMOVAL: u64 = 24 * 3_600_000;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct BftOptions {
     /// The number of Byzantine members. The rest of the fault budget f is available for members that have lost data.
     pub(super) byzantine: usize,
@@ -24,6 +25,8 @@ pub(super) struct BftOptions {
     /// the time. Faults that keep changing cancel each other's effects.
     pub(super) is_steady: bool,
     pub(super) settings: Settings,
+    /// No config block fits into a batch.
+    pub(super) has_small_batches: bool,
     /// Minimum and maximum time to validate a proposal.
     pub(super) validation: (Micros, Micros),
     /// The kinds of data loss. Empty in seeds without data loss.
@@ -89,6 +92,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         let interval = Micros(fault_duration.0 / rng.pick(&[4, 4, 12]));
         faults.push((Fault::Protocol(BftFault::LoseData), Some(interval)));
     }
+    let slow_syncs = Rng::new(rng.fork().next_u64()).maybe_interval(150, 2_000, 8_000);
+    faults.push((Fault::SlowSync, slow_syncs.filter(|_| !is_fault_free)));
     let prunes = faults
         .iter()
         .any(|fault| matches!(fault, (Fault::Protocol(BftFault::Prune), Some(_))));
@@ -96,6 +101,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         byzantine,
         is_steady,
         settings,
+        has_small_batches,
         validation,
         wipes,
         history: draw_history(rng, prunes),

@@ -51,6 +51,7 @@ impl<P: Protocol> World<P> {
         self.trace.events += 1;
         self.trace.record((self.now.0, run));
         let actions = P::step(self, run, event)?;
+        self.check_connected(run)?;
         self.trace.record(actions.len());
         self.execute_all(run, actions)?;
         self.poll_saver(run)
@@ -169,7 +170,9 @@ impl<P: Protocol> World<P> {
 
     /// Runs `task` after the latency of a disk sync.
     pub fn schedule_sync(&mut self, run: Run, task: fn(&mut Self, Run) -> SimResult) {
-        let delay = self.rng.duration(self.nodes[run.node].sync);
+        let node = &mut self.nodes[run.node];
+        let slow = node.slow_sync.take_if(|_| self.rng.chance(700));
+        let delay = slow.unwrap_or_else(|| self.rng.duration(node.sync));
         self.schedule_for(run, delay, task);
     }
 

@@ -22,6 +22,8 @@ pub enum Fault<F> {
     /// A process shuts down gracefully and restarts.
     Halt,
     SlowDisk,
+    /// A single sync of the log or the ledger takes up to several seconds.
+    SlowSync,
     Protocol(F),
 }
 
@@ -58,6 +60,7 @@ impl<P: Protocol> World<P> {
             Fault::Pause => self.pause(run.node),
             Fault::Halt => self.halt(run)?,
             Fault::SlowDisk => self.slow_down_disk(run.node),
+            Fault::SlowSync => self.delay_one_sync(run.node),
             Fault::Protocol(fault) => P::inject(self, run, fault)?,
         }
         Ok(())
@@ -94,6 +97,13 @@ impl<P: Protocol> World<P> {
             }
             Ok(())
         });
+    }
+
+    pub(super) fn delay_one_sync(&mut self, node: usize) {
+        let longest = self.rng.pick(&[2_000, 8_000]);
+        let latency = self.rng.millis(200, longest);
+        self.nodes[node].slow_sync = Some(latency);
+        self.log(node, || format!("will have a sync of {latency:?}"));
     }
 
     /// Kills the node's process, if it has one.
@@ -223,6 +233,7 @@ impl<P: Protocol> World<P> {
     pub(super) fn heal_node(&mut self, node: usize) {
         self.nodes[node].disk.heal();
         self.nodes[node].sync = HEALTHY_SYNC;
+        self.nodes[node].slow_sync = None;
         self.nodes[node].is_held_down = false;
         self.resume(node);
         P::on_heal(self, node);

@@ -12,6 +12,7 @@
 //! | `runner` | the phases of one seed: faults, a healthy quorum, healing, final checks |
 //! | `quorum` | liveness while only a quorum is healthy |
 //! | `participation` | the truth of "ready" and "active" while one member has a lasting fault |
+//! | `availability` | no refusal by connected members, while timeouts change and single syncs are slow |
 //! | `world`, `node` | the cluster's state and the event loop |
 //! | `rng`, `clock`, `options` | random numbers, simulated time, parameters drawn from the seed |
 //! | `driver` | steps a core, writes its log, and sends its messages |
@@ -22,6 +23,7 @@
 //! | [`trace`] | the hash of a simulation, and its readable lines |
 
 mod atomic_file;
+mod availability;
 mod clock;
 mod driver;
 mod faults;

@@ -27,6 +27,8 @@ pub struct Node<P: Protocol> {
     pub tick: Micros,
     /// Minimum and maximum latency of a disk sync.
     pub(super) sync: (Micros, Micros),
+    /// The latency of one of the next syncs.
+    pub(super) slow_sync: Option<Micros>,
     pub(super) paused_until: Option<Micros>,
     pub is_byzantine: bool,
     /// The other nodes refuse its requests for blocks, as they do if its clock is wrong.
@@ -48,6 +50,7 @@ impl<P: Protocol> Node<P> {
             runs: 0,
             tick: Micros(tick / 1000 * (1000 + rng.between(0, drift)) - tick * drift / 2000),
             sync: options.sync,
+            slow_sync: None,
             paused_until: None,
             is_byzantine: false,
             cannot_fetch: false,

@@ -12,7 +12,7 @@ use super::{Material, Micros, Protocol, RESERVED_ENVELOPES, SimResult, World};
 
 const POLL_INTERVAL: Micros = Micros::millis(100);
 /// Submissions are repeated, because they may expire or be lost with a leader.
-const POLLS_PER_SUBMISSION: u64 = 30;
+pub(super) const POLLS_PER_SUBMISSION: u64 = 30;
 /// The envelopes that are ordered while the faulty member is away.
 const MISSED_ENVELOPES: Range<usize> = RESERVED_ENVELOPES.start + 10..RESERVED_ENVELOPES.start + 17;
 const LAST_ENVELOPE: usize = MISSED_ENVELOPES.end;
@@ -90,6 +90,10 @@ impl<P: Protocol> World<P> {
         self.end_partition(partition);
         self.nodes[faulty].cannot_fetch = false;
         self.settle("after a lasting fault")?;
+        self.await_all_active(members)
+    }
+
+    pub(super) fn await_all_active(&mut self, members: &[usize]) -> SimResult {
         self.await_true("healthy members are not all ready and active", |world, _| {
             let is_complete = |node: &usize| world.is_ready(*node) && world.reports_all_active(*node);
             Ok(members.iter().all(is_complete))
@@ -144,7 +148,7 @@ impl<P: Protocol> World<P> {
         Ok(())
     }
 
-    fn order_through(&mut self, nodes: &[usize], envelope: usize, failure: &str) -> SimResult {
+    pub(super) fn order_through(&mut self, nodes: &[usize], envelope: usize, failure: &str) -> SimResult {
         self.await_true(failure, |world, polls| {
             let bytes = &Material::get().envelopes[envelope];
             let is_ordered = world.invariants.no_fork.is_written_by(nodes, bytes);
@@ -158,7 +162,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Returns the leader once all `nodes` follow one of the `candidates`.
-    fn await_leader(&mut self, nodes: &[usize], candidates: &[usize]) -> SimResult<usize> {
+    pub(super) fn await_leader(&mut self, nodes: &[usize], candidates: &[usize]) -> SimResult<usize> {
         let mut found = None;
         self.await_true("there is no leader", |world, _| {
             let leader_of = |node: usize| world.status_of(node)?.leader;
@@ -173,7 +177,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Polls `is_done`, which also receives the number of earlier polls.
-    fn await_true(
+    pub(super) fn await_true(
         &mut self,
         failure: &str,
         mut is_done: impl FnMut(&mut Self, u64) -> SimResult<bool>,

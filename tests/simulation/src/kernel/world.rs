@@ -36,6 +36,8 @@ pub struct World<P: Protocol> {
     pub in_fault_phase: bool,
     /// The healthy nodes during the quorum phase. Empty in all other phases.
     pub quorum: Vec<usize>,
+    /// The nodes that must not refuse envelopes, because their links are known to work.
+    pub(super) connected: Vec<usize>,
     /// The node that most recently lost durable data.
     pub wiped: Option<usize>,
     /// How many distinct envelopes clients have used.
@@ -84,6 +86,7 @@ impl<P: Protocol> World<P> {
             nodes,
             in_fault_phase: true,
             quorum: Vec::new(),
+            connected: Vec::new(),
             wiped: None,
             envelopes: 0,
             updates: 0,

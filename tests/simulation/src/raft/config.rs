@@ -119,6 +119,10 @@ pub fn core_config(rules: &Rules, certificate: &Bytes) -> Result<Option<ActiveCo
     }))
 }
 
+pub(super) fn election_ticks(rules: &Rules) -> Result<u32, String> {
+    Ok(read(rules)?.options.election_ticks)
+}
+
 fn read(rules: &Rules) -> Result<RaftMetadata, String> {
     let metadata = &rules.bundle().orderer().consensus_type.metadata;
     RaftMetadata::read(metadata, Severity::Commit).map_err(violation)

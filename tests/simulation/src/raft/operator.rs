@@ -6,11 +6,12 @@ use client::config_edit::consenter::{
     ReplacementStep, TlsCertificates, TlsChange, add_consenter, remove_consenter, replace_consenter,
     replacement_steps, rotate_certificates,
 };
+use client::config_edit::options::set_options;
 use consensus::Submission;
 use protos::wire::common::Config;
 use protos::wire::etcdraft::Consenter;
 
-use super::config::{consenters, nodes_of};
+use super::config::{consenters, election_ticks, nodes_of};
 use super::node::ProcessState;
 use super::{NODES, Raft};
 use crate::kernel::material::address;
@@ -32,6 +33,7 @@ pub(super) struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     BatchSize,
+    ElectionTicks(u32),
     Add(usize),
     Remove(usize),
     RotateCertificate(usize),
@@ -47,7 +49,10 @@ impl Change {
         match self {
             Self::Add(node) => members.push(node),
             Self::Remove(node) => members.retain(|member| *member != node),
-            Self::BatchSize | Self::RotateCertificate(_) | Self::Overwrite { .. } => {}
+            Self::BatchSize
+            | Self::ElectionTicks(_)
+            | Self::RotateCertificate(_)
+            | Self::Overwrite { .. } => {}
         }
         members
     }
@@ -67,6 +72,9 @@ impl World<Raft> {
         let members = self.members();
         let node = self.rng.index(NODES);
         let change = match (self.rng.index(4), members.contains(&node)) {
+            (0, _) if self.protocol.options.changes_timeouts => {
+                Change::ElectionTicks(self.rng.between_u32(3, 10))
+            }
             _ if !self.options.membership => Change::BatchSize,
             (1, false) if self.may_request(Change::Add(node), &members) => Change::Add(node),
             (2, true) if self.may_request(Change::Remove(node), &members) => Change::Remove(node),
@@ -264,6 +272,9 @@ impl World<Raft> {
                 };
                 set_batch(config, &change)
             }
+            Change::ElectionTicks(ticks) => {
+                set_options(config, &[("ElectionTick".to_owned(), ticks.to_string())])
+            }
             Change::Add(node) => {
                 let (client, server) = (tls[node][0].clone(), tls[node][0].clone());
                 add_consenter(config, &address(node), &TlsCertificates { client, server })
@@ -294,6 +305,10 @@ impl World<Raft> {
     pub(super) fn newest_consenters(&self) -> SimResult<Vec<Consenter>> {
         self.most_advanced()
             .map_or(Ok(Vec::new()), |state| consenters(state.checks.rules()))
+    }
+
+    pub(super) fn newest_election_ticks(&self) -> SimResult<u32> {
+        election_ticks(self.most_advanced().ok_or("all nodes are down")?.checks.rules())
     }
 
     /// Returns the nodes that the newest config lists.

@@ -27,6 +27,7 @@ const WIPES: [Wipe; 7] = [
 ];
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct RaftOptions {
     pub(super) channel: ChannelOptions,
     /// Mean interval between multi-step operations.
@@ -45,6 +46,8 @@ pub(super) struct RaftOptions {
     pub(super) ledger_stalls: u64,
     /// Envelopes and Raft messages reach the size limits.
     pub(super) has_tight_limits: bool,
+    /// Config updates during the fault phase also change the election timeout.
+    pub(super) changes_timeouts: bool,
     /// Members notice that a process has died.
     pub(super) detects_crashes: bool,
     /// Mean interval between false reports that the leader is lost.
@@ -63,6 +66,7 @@ pub(super) struct Scenarios {
     pub(super) remove_member: bool,
     pub(super) restart_members: bool,
     pub(super) lasting_fault: bool,
+    pub(super) stay_connected: bool,
     pub(super) change_type: bool,
     /// Runs unless the consensus type changes.
     pub(super) force_recovery: bool,
@@ -128,10 +132,14 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         remove_member: membership && rng.chance(500),
         restart_members: false,
         lasting_fault: false,
+        stay_connected: false,
         change_type: rng.chance(300),
         force_recovery: false,
         verify_as_client: rng.chance(200),
     };
+    let mut timing = Rng::new(rng.fork().next_u64());
+    faults.push((Fault::SlowSync, timing.maybe_interval(150, 2_000, 8_000)));
+    scenarios.stay_connected = timing.chance(700);
     let common = Options {
         members,
         fault_duration,
@@ -158,6 +166,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     scenarios.restart_members = side.chance(400);
     scenarios.lasting_fault = side.chance(500);
     let raft = RaftOptions {
+        changes_timeouts: timing.chance(250),
         detects_crashes,
         false_alarms,
         cut_when_idle,

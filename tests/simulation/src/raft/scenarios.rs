@@ -5,6 +5,7 @@ use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use configtx::encode::encode_config_envelope;
 use configtx::validator::propose_config_update;
+use consensus::raft::Limits;
 use consensus::{Submission, SubmissionKind};
 use orderer::processor::Rules;
 use prost::Message as _;
@@ -43,7 +44,7 @@ impl World<Raft> {
         }
         let scenarios = self.protocol.options.scenarios;
         if scenarios.lasting_fault {
-            self.check_participation(&self.members(), self.detection_time())?;
+            self.check_participation(&self.members(), self.detection_time()?)?;
         }
         if scenarios.add_member {
             self.rely_on_new_member()?;
@@ -56,6 +57,9 @@ impl World<Raft> {
         if scenarios.restart_members {
             self.restart_with_pending_envelopes()?;
         }
+        if scenarios.stay_connected {
+            self.stay_connected()?;
+        }
         if scenarios.change_type {
             self.change_consensus_type()?;
         } else if scenarios.force_recovery {
@@ -65,17 +69,34 @@ impl World<Raft> {
     }
 
     /// How long members may take to learn that one of them does not participate (`docs/operating/cluster.md`).
-    fn detection_time(&self) -> Micros {
+    fn detection_time(&self) -> SimResult<Micros> {
         let options = &self.protocol.options;
         let raft = &options.channel.raft;
-        let ticks = 3 * raft.election_tick + 2 * (options.limits.stable_ticks + raft.heartbeat_tick);
+        let ticks =
+            3 * self.newest_election_ticks()? + 2 * (options.limits.stable_ticks + raft.heartbeat_tick);
         let slowest = self
             .nodes
             .iter()
             .map(|node| node.tick.0)
             .max()
             .unwrap_or_default();
-        Micros(u64::from(ticks) * slowest)
+        Ok(Micros(u64::from(ticks) * slowest))
+    }
+
+    /// A member that reaches the limit `held_readies` drops all messages, so it is not connected.
+    fn stay_connected(&mut self) -> SimResult {
+        if self.protocol.options.limits.held_readies < Limits::default().held_readies {
+            return Ok(());
+        }
+        // Lists from before the last restart may still be in flight.
+        self.run_until(self.now + self.detection_time()?)?;
+        let timeouts = [self.rng.between_u32(11, 40), self.rng.between_u32(3, 10)];
+        self.check_availability(
+            &self.members(),
+            timeouts,
+            Micros::secs(2),
+            |world, node, ticks| world.request_through_any(Change::ElectionTicks(ticks), &[node]),
+        )
     }
 
     /// Every member must accept a fresh envelope. Before that, a member may detect that its log is lost and be
