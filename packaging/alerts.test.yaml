@@ -142,3 +142,18 @@ tests:
             exp_annotations:
               summary: The archive of a lacks 1234567 pruned blocks of channel trade
               runbook: runbooks.md#archiveincomplete
+
+  - name: a published node only follows for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'ordain_channel_published_without_vote{channel="trade", instance="a"}', values: "1x9 0x10" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: PublishedWithoutVote }
+      - eval_time: 8m
+        alertname: PublishedWithoutVote
+        exp_alerts:
+          - exp_labels: { severity: warning, channel: trade, instance: a }
+            exp_annotations:
+              summary: a is a published endpoint of channel trade but does not vote
+              runbook: troubleshoot.md#publishedwithoutvote
+      - { eval_time: 12m, alertname: PublishedWithoutVote }

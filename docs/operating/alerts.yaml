@@ -94,6 +94,14 @@ groups:
           summary: "{{ $labels.instance }} is a member of channel {{ $labels.channel }} but is not ordering"
           runbook: troubleshoot.md#notordering
 
+      - alert: PublishedWithoutVote
+        expr: ordain_channel_published_without_vote == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is a published endpoint of channel {{ $labels.channel }} but does not vote"
+          runbook: troubleshoot.md#publishedwithoutvote
+
       - alert: RemovalUnfinished
         expr: participation_status == 3
         for: 10m

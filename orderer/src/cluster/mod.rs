@@ -68,6 +68,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use client::diagnostics::channel::new_key_advice;
+use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::transport::MessageKind;
 use consensus::{Member, Transport};
@@ -83,7 +85,7 @@ use tokio::sync::watch;
 use crate::config::General;
 use crate::metrics::Metrics;
 use crate::tls::roots::{self, Roots};
-use crate::tls::{OwnPair, OwnPairs, TlsError};
+use crate::tls::{OwnPair, OwnPairs, TlsError, files};
 use client_tls::ClientTls;
 use dial::Target;
 use directory::Directory;
@@ -141,6 +143,8 @@ pub struct Cluster {
     client_pair: Option<Arc<OwnPair>>,
     /// The server certificate and port for incoming cluster calls; `None` without TLS.
     served: Option<(Arc<OwnPair>, u16)>,
+    /// The certificate that names this node's hosts for clients, and their port.
+    for_clients: Option<(Arc<OwnPair>, u16)>,
     /// The public key of `served`.
     own_key: Mutex<Option<TlsKey>>,
     root_cas: Vec<PathBuf>,
@@ -186,6 +190,12 @@ impl Cluster {
             missing_setting: general.missing_cluster_setting(),
             client_pair: own.client.clone(),
             served: own.for_orderers().cloned().zip(Some(port)),
+            for_clients: own
+                .general
+                .as_ref()
+                .or(own.for_orderers())
+                .cloned()
+                .zip(Some(general.listen.port)),
             own_key: Mutex::new(own_key),
             root_cas: settings.root_cas.clone(),
             time_shift: settings.handshake_time_shift,
@@ -239,14 +249,20 @@ impl Cluster {
             return None;
         }
         let member = self.at_own_address(members)?;
-        let certificate = self.served.as_ref()?.0.certificate();
-        let address = member.address();
+        let pair = &self.served.as_ref()?.0;
+        let (certificate, address) = (pair.certificate(), member.address());
+        let on_disk = files::certificates(&pair.files().certificate).unwrap_or_default();
+        let on_disk = on_disk.first().and_then(|der| TlsKey::from_der(der).ok());
+        let advice = if on_disk.is_some() && on_disk == TlsKey::from_pem(&member.server_tls_cert).ok() {
+            new_key_advice(&address)
+        } else {
+            key_mismatch_advice(&address, members.len())
+        };
         Some(format!(
             "the channel's config has a different TLS certificate for {address}, which appears to be this \
-             node, so the node runs only as a follower: expected {}, this node has {}{NEXT}{}",
+             node, so the node runs only as a follower: expected {}, this node has {}{NEXT}{advice}",
             describe_pem(&member.server_tls_cert),
             describe(&certificate),
-            key_mismatch_advice(&address, members.len())
         ))
     }
 
@@ -257,6 +273,27 @@ impl Cluster {
         let matches_address =
             |member: &&Member| member.port == *port && holds_for(&certificate, &member.host);
         members.iter().find(matches_address)
+    }
+
+    /// Returns whether `config` publishes an endpoint of this node. A config does not name the node behind an endpoint,
+    /// and a proxy can change the port. The certificate therefore decides, unless a consenter uses the same host.
+    pub fn is_published(&self, config: &Bundle, msp_id: &str) -> bool {
+        let Some((pair, port)) = &self.for_clients else {
+            return false;
+        };
+        let (certificate, roster) = (pair.certificate(), config.roster());
+        let entries = roster.entries().iter();
+        let in_use: Vec<_> = entries
+            .flat_map(|entry| entry.address.iter().chain(&entry.endpoint))
+            .collect();
+        roster.sources().iter().any(|endpoint| {
+            let (host, owners) = (endpoint.address.host(), &endpoint.msp_ids);
+            let is_wildcard = || holds_for(&certificate, &format!("x{host}"));
+            (owners.is_empty() || owners.iter().any(|owner| owner == msp_id))
+                && holds_for(&certificate, host)
+                && (in_use.iter().all(|address| address.host() != host)
+                    || (endpoint.address.port() == *port && !is_wildcard()))
+        })
     }
 
     /// Returns the peers in `channel` that have dialled this node at `address`, and are still connected.

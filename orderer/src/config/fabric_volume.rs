@@ -19,6 +19,8 @@ pub(crate) const OWN_FOLDER: &str = "_ordain";
 pub(crate) const OWNED_BLOCKS: &str = "chains/_ordain";
 /// A false channel that Fabric fails to open. It sorts first, and Fabric prints its name.
 pub(crate) const FENCE: &str = "chains/!Ordain-owns-this-directory--hand-it-back-first";
+/// Exists while a hand-back moves the files of a native volume below Fabric's directories.
+pub(crate) const MOVE_MARKER: &str = "_ordain.moving";
 
 /// Fabric's directories. The node's own directories are below them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +33,26 @@ pub struct FabricVolume {
     pub(crate) conversion: Option<Conversion>,
     /// The version that will run after a hand-back.
     pub(crate) version: Option<FabricVersion>,
+    /// Whether Ordain had created the volume, and its files were directly in these directories, when the settings were
+    /// read.
+    pub(crate) is_native: bool,
+    /// The directories of the log and the checkpoints on a native volume.
+    pub(crate) native_logs: [PathBuf; 2],
+}
+
+impl FabricVolume {
+    /// Moves the directories in `config` below Fabric's.
+    pub(crate) fn share(&self, config: &mut Config) {
+        config.ledger.location = self.location.join(OWN_FOLDER);
+        config.consensus.wal_dir = self.wal_dir.join(OWN_FOLDER).join("wal");
+        config.consensus.snap_dir = self.snap_dir.join(OWN_FOLDER).join("snapshot");
+    }
+}
+
+/// Whether Ordain keeps its files below Fabric's directories in this volume.
+pub(crate) fn is_shared(location: &Path) -> bool {
+    let names = [OWN_FOLDER, FENCE, MOVE_MARKER];
+    names.iter().any(|name| location.join(name).exists())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,25 +123,23 @@ pub(super) fn select_layout(
 ) -> Result<(), ConfigError> {
     // Fabric's default is the working directory.
     let folder = |key| Path::new(".").join(values.text(key));
+    let location = &config.ledger.location;
+    let is_shared = is_shared(location);
     let volume = FabricVolume {
-        location: config.ledger.location.clone(),
+        location: location.clone(),
         wal_dir: folder("Consensus.WALDir"),
         snap_dir: folder("Consensus.SnapDir"),
         conversion: variable(environment, CONVERSION_VARIABLE)?,
         version: variable(environment, VERSION_VARIABLE)?,
+        is_native: !is_shared && has_own_data(location),
+        native_logs: [&config.consensus.wal_dir, &config.consensus.snap_dir].map(PathBuf::clone),
     };
-    let is_shared = [OWN_FOLDER, FENCE]
-        .iter()
-        .any(|name| volume.location.join(name).exists());
     match volume.conversion {
-        _ if is_shared => {}
-        None => return Ok(()),
-        Some(_) if has_own_data(&volume.location) => return Err(ConfigError::NotFabric(volume.location)),
-        Some(_) => {}
+        None if !is_shared => return Ok(()),
+        Some(Conversion::TakeOver) if volume.is_native => return Ok(()),
+        _ if volume.is_native => {}
+        _ => volume.share(config),
     }
-    config.ledger.location = volume.location.join(OWN_FOLDER);
-    config.consensus.wal_dir = volume.wal_dir.join(OWN_FOLDER).join("wal");
-    config.consensus.snap_dir = volume.snap_dir.join(OWN_FOLDER).join("snapshot");
     config.fabric = Some(volume);
     if config.ledger.retain.is_some() && config.ledger.archive.is_none() {
         config.warnings.push(

@@ -69,12 +69,6 @@ pub enum ConfigError {
         value: String,
         expected: &'static str,
     },
-    #[error(
-        "cannot take over or hand back {}, because Ordain created it. Unset {}, or correct FileLedger.Location",
-        .0.display(),
-        fabric_volume::CONVERSION_VARIABLE
-    )]
-    NotFabric(PathBuf),
 }
 
 fn joined(paths: &[PathBuf]) -> String {
@@ -91,7 +85,7 @@ pub struct Config {
     /// Section `FileLedger`.
     pub ledger: FileLedger,
     pub consensus: Consensus,
-    /// Set if the directories in `ledger` and `consensus` are below a Fabric orderer's directories.
+    /// Set if the directories in `ledger` and `consensus` are below a Fabric orderer's, or if a hand-back will move them there.
     pub fabric: Option<FabricVolume>,
     pub admin: Admin,
     pub operations: Operations,

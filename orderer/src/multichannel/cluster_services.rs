@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::block_source::NoSource;
 use consensus::transport::NoopTransport;
@@ -32,6 +33,16 @@ pub trait ClusterServices: Send + Sync {
     /// Returns advice for the case where no member matches this node, but one has its address with a different key.
     fn key_mismatch_hint(&self, _members: &[Member]) -> Option<String> {
         None
+    }
+
+    /// Returns whether one of `members` has this node's address, regardless of its keys.
+    fn has_own_address(&self, _members: &[Member]) -> bool {
+        false
+    }
+
+    /// Returns whether `config` directs peers and clients to this node, which belongs to `msp_id`.
+    fn is_published(&self, _config: &Bundle, _msp_id: &str) -> bool {
+        false
     }
 
     /// Returns the consenters of `channel` that are connected to this node at `address`.

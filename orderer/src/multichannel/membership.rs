@@ -71,6 +71,13 @@ impl NodeContext {
         members.iter().position(is_self)
     }
 
+    /// Returns whether a consenter in `config` has this node's key or its address. A node that replaces a consenter has
+    /// only the address.
+    pub(super) fn is_listed(&self, config: &Bundle) -> bool {
+        let members = self.members(config).ok().flatten().unwrap_or_default();
+        self.cluster.has_own_address(&members) || matches!(self.own_index(&members), Ok(Some(_)))
+    }
+
     /// Returns advice for the case where no member matches this node, but one has its address with a different TLS key.
     pub(super) fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         let by_tls = members.iter().all(|member| member.identity.is_none());

@@ -15,10 +15,14 @@ use tokio::sync::watch;
 
 use super::damaged_blocks::DamagedBlocks;
 use super::descriptors::read_retrying;
+use super::manager::is_expensive;
 use super::node_context::NodeContext;
 use super::refused::{self, RefusedConfig};
 use super::retention::ChannelRetention;
 use crate::processor::Rules;
+
+/// How many configs a follower searches for an entry of its own, each in at most about 20 ms.
+const PAST_CONFIGS_MAX: usize = 64;
 
 /// One channel's current config and blocks.
 #[derive(Debug)]
@@ -28,6 +32,8 @@ pub struct View {
     rule_changes: watch::Sender<()>,
     /// Whether this node signs blocks under `rules`.
     may_sign: AtomicBool,
+    /// Whether the current or an earlier config is known to list this node as a consenter.
+    was_listed: AtomicBool,
     reader: BlockReader,
     heights: watch::Receiver<Height>,
     /// Each Deliver request holds a clone.
@@ -109,6 +115,7 @@ impl View {
         reader.on_corruption(Box::new(move |block| found.add(block)));
         Ok(Self {
             may_sign: node.may_sign(rules.bundle()).into(),
+            was_listed: node.is_listed(rules.bundle()).into(),
             rules: ArcSwap::from_pointee(rules),
             rule_changes: watch::Sender::new(()),
             heights: watch_heights(&reader, last_block.clone()),
@@ -129,6 +136,9 @@ impl View {
     pub(super) fn set_rules(&self, rules: Arc<Rules>, node: &NodeContext) {
         self.may_sign
             .store(node.may_sign(rules.bundle()), Ordering::Relaxed);
+        if !self.was_listed() && node.is_listed(rules.bundle()) {
+            self.was_listed.store(true, Ordering::Relaxed);
+        }
         self.rules.store(rules);
         self.rule_changes.send_replace(());
     }
@@ -136,6 +146,23 @@ impl View {
     /// Subscribes to changes of the [`rules`](Self::rules).
     pub fn rule_changes(&self) -> watch::Receiver<()> {
         self.rule_changes.subscribe()
+    }
+
+    /// Whether this node is or was a consenter. Covers the configs from before this view only after
+    /// [`search_past_configs`](Self::search_past_configs).
+    pub(super) fn was_listed(&self) -> bool {
+        self.was_listed.load(Ordering::Relaxed)
+    }
+
+    /// Performs blocking I/O.
+    pub(super) fn search_past_configs(&self, node: &NodeContext) {
+        let blocks = newest_configs(&self.reader).take(PAST_CONFIGS_MAX);
+        let mut configs = blocks
+            .filter(|block| !is_expensive(block))
+            .filter_map(|block| Bundle::from_block(&block).ok());
+        if !self.was_listed() && configs.any(|config| node.is_listed(&config)) {
+            self.was_listed.store(true, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn may_sign(&self) -> bool {
@@ -230,14 +257,17 @@ fn current_config(reader: &BlockReader, number: BlockNumber) -> Result<Bundle, C
     }
 }
 
-/// Returns the config blocks that [`View::open`] reads, as far as they are readable.
+/// Returns the config blocks from the newest one backwards, as far as they are readable. [`View::open`] reads two.
 pub(super) fn newest_configs(reader: &BlockReader) -> impl Iterator<Item = Block> {
-    let config_at = |number| block::last_config(&read_block(reader, number).ok()?).ok();
+    let config_at = |number| {
+        let config = block::last_config(&read_block(reader, number).ok()?).ok();
+        config.filter(|config| *config <= number)
+    };
     let newest = reader.height().tip().and_then(config_at);
-    let previous = newest.and_then(|newest| config_at(BlockNumber(newest.0.checked_sub(1)?)));
-    [newest, previous]
-        .into_iter()
-        .filter_map(|number| read_block(reader, number?).ok())
+    std::iter::successors(newest, move |later| {
+        config_at(BlockNumber(later.0.checked_sub(1)?))
+    })
+    .filter_map(|number| read_block(reader, number).ok())
 }
 
 fn read_block(reader: &BlockReader, number: BlockNumber) -> Result<Block, ChannelError> {

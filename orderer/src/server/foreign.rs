@@ -10,9 +10,10 @@ use ledger::foreign::entries;
 
 use super::ownership::{Owner, OwnerError};
 use crate::config::Config;
+use crate::config::fabric_volume::is_shared;
 
 /// The first entry created in Ordain's Raft log folder.
-const OWN_LOG: &str = ".raft-engine";
+pub(crate) const OWN_LOG: &str = ".raft-engine";
 /// File suffixes of Fabric's Raft log and snapshots.
 const LOG_SUFFIX: &str = ".wal";
 const SNAPSHOT_SUFFIX: &str = ".snap";
@@ -26,6 +27,10 @@ pub enum ForeignError {
     Data(#[from] FactoryError),
     #[error(transparent)]
     Owner(#[from] OwnerError),
+    #[error("{} has no data; check FileLedger.Location, and that the volume is mounted", .0.display())]
+    Empty(PathBuf),
+    #[error("a hand-back of {} has begun since the settings were read; try again when it has ended", .0.display())]
+    Moved(PathBuf),
     #[error("cannot read Consensus.WALDir or Consensus.SnapDir: {0}; check their owner and permissions")]
     Unreadable(#[source] io::Error),
     /// The Raft log folder or the checkpoint folder contains a Fabric file.
@@ -46,8 +51,13 @@ pub(crate) fn check_owner(config: &Config) -> Result<(), ForeignError> {
         Some(fabric) if fabric.owner()? == Owner::Fabric => {
             let location = fabric.location.clone();
             let file = ledger::foreign::find(&location).ok().flatten();
-            let file = file.unwrap_or_else(|| fabric.owner_file());
-            Err(FactoryError::Foreign { location, file }.into())
+            match file.or_else(|| Some(fabric.owner_file()).filter(|file| file.exists())) {
+                Some(file) => Err(FactoryError::Foreign { location, file }.into()),
+                None => Err(ForeignError::Empty(location)),
+            }
+        }
+        None if is_shared(&config.ledger.location) => {
+            Err(ForeignError::Moved(config.ledger.location.clone()))
         }
         _ => Ok(()),
     }

@@ -141,6 +141,9 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.identity_refused, &[])
         .set_flag(channel.identity_refusal().is_some());
+    counted
+        .member(&families.ordain.channels.published_without_vote, &[])
+        .set_flag(channel.is_published_without_vote());
     sample_retention(counted, families, channel, info);
     let cluster = match &*channel.role() {
         ChannelRole::Chain { chain, .. } => {

@@ -15,7 +15,9 @@ use input::advice::NEXT;
 use ledger::disk::RealDisk;
 use sdk::atomic_file::{AtomicFile, sync_parent};
 
-use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume, OWN_FOLDER, OWNED_BLOCKS};
+use crate::config::fabric_volume::{
+    FENCE, FabricVersion, FabricVolume, MOVE_MARKER, OWN_FOLDER, OWNED_BLOCKS, is_shared,
+};
 
 /// Fabric expects a file with this name.
 const FENCE_CONTENT: &str = "blockfile_000000";
@@ -52,6 +54,8 @@ pub enum OwnerError {
          copy{NEXT}mount the current volumes, or see docs/operating/recover.md#a-lost-disk", .0.display()
     )]
     Restored(PathBuf),
+    #[error("a hand-back of {} was interrupted{NEXT}repeat it, or start the node", .0.display())]
+    Moving(PathBuf),
 }
 
 impl FabricVolume {
@@ -60,6 +64,12 @@ impl FabricVolume {
     }
 
     pub(crate) fn owner(&self) -> Result<Owner, OwnerError> {
+        if self.is_native && !is_shared(&self.location) {
+            return Ok(Owner::Ordain { previous: None });
+        }
+        if self.location.join(MOVE_MARKER).exists() {
+            return Err(OwnerError::Moving(self.location.clone()));
+        }
         let (path, fence) = (self.owner_file(), self.location.join(FENCE));
         let text = match input::file::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -107,13 +117,18 @@ impl FabricVolume {
         AtomicFile::create(&self.owner_file(), "~", 0o600)?.write(text.as_bytes())
     }
 
-    /// Atomic and durable.
+    /// Atomic and durable. Succeeds if the fence exists.
     pub(crate) fn install_fence(&self) -> io::Result<()> {
-        let content = self.spare_fence().join(FENCE_CONTENT);
-        RealDisk::open(&content)?;
-        fs::write(content.join("README"), FENCE_README)?;
-        RealDisk::open(&self.location.join("chains"))?;
-        rename(&self.spare_fence(), &self.location.join(FENCE))?;
+        let fence = self.location.join(FENCE);
+        if fence.join(FENCE_CONTENT).is_dir() {
+            sync_parent(&fence)?;
+        } else {
+            let content = self.spare_fence().join(FENCE_CONTENT);
+            RealDisk::open(&content)?;
+            fs::write(content.join("README"), FENCE_README)?;
+            RealDisk::open(&self.location.join("chains"))?;
+            rename(&self.spare_fence(), &fence)?;
+        }
         RealDisk::open(&self.log_marker()).map(drop)
     }
 
@@ -129,7 +144,7 @@ impl FabricVolume {
     }
 
     /// Exists only while the fence does. It protects Ordain's log on a separate volume from an outdated owner record.
-    fn log_marker(&self) -> PathBuf {
+    pub(crate) fn log_marker(&self) -> PathBuf {
         self.wal_dir.join(OWN_FOLDER).join("fenced")
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::{BlockSource, Member, Transport};
 use futures::FutureExt as _;
@@ -38,6 +39,14 @@ impl ClusterServices for PeerNetwork {
 
     fn key_mismatch_hint(&self, members: &[Member]) -> Option<String> {
         self.cluster.key_mismatch_hint(members)
+    }
+
+    fn has_own_address(&self, members: &[Member]) -> bool {
+        self.cluster.at_own_address(members).is_some()
+    }
+
+    fn is_published(&self, config: &Bundle, msp_id: &str) -> bool {
+        self.cluster.is_published(config, msp_id)
     }
 
     fn reached_by(&self, channel: &ChannelId, address: &str) -> Vec<ConsenterId> {

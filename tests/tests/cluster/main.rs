@@ -10,6 +10,7 @@
 //! | `faults` | killed and paused leaders and followers, whole-cluster crashes, envelopes in flight during a crash |
 //! | `quorum` | quorum loss: reports to clients, operators and the log, and automatic recovery |
 //! | `membership` | adding and removing nodes, certificate rotation, a node that misses its own removal |
+//! | `followers` | responses and reports of nodes that only follow at a published endpoint |
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
 //! | `cutting` | blocks that do not wait for the batch timeout |
@@ -71,6 +72,7 @@ mod cutting;
 mod failing_disk;
 mod failover;
 mod faults;
+mod followers;
 mod hung_disk;
 mod idempotent;
 mod links;
@@ -194,6 +196,9 @@ fn main() -> ExitCode {
         membership::one_node_grows_to_two_and_to_three,
         migration::raft_to_bft_under_load_loses_no_committed_envelope,
         migration::ordering_resumes_after_restarts_around_bft_migration,
+        followers::former_consenter_stays_unavailable_after_restart_and_replacement,
+        followers::doctor_advises_activating_a_key_that_the_config_lists,
+        followers::published_follower_that_never_voted_keeps_fabrics_response,
         wiped::wiped_node_does_not_vote_until_repaired,
         wiped::node_without_log_does_not_vote_until_repaired,
         wiped::wiped_member_catches_up_with_readded_leader,

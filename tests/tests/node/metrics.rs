@@ -160,6 +160,7 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
         "ordain_channel_quarantined",
         "ordain_channel_damaged",
         "ordain_channel_identity_refused",
+        "ordain_channel_published_without_vote",
         "ordain_ledger_first_block",
         "ordain_ledger_archived_height",
         "ordain_ledger_archive_missing_blocks",

@@ -8,6 +8,7 @@ use std::process::Command;
 use tests::fixture::cluster::Cluster;
 
 use crate::index::index_files;
+use crate::native::{order_and_compare, sole_member};
 use crate::nodes::{
     FENCE, assert_ledger_tool, copy_folder, extend_known_chain, fabric_chain, fabric_files, files_below,
     start_without_variable, take_over, truncate,
@@ -18,6 +19,7 @@ use crate::stored::{order_in_both_channels, sole_node};
 const CALLS_MIN: usize = 80;
 const APPEND_CALLS_MIN: usize = 60;
 const MOVE_CALLS_MIN: usize = 6;
+const NATIVE_MOVE_CALLS_MIN: usize = 30;
 const OWN_BLOCKS: &str = "_ordain/chains";
 const PUBLISHED_BLOCKS: &str = "chains/_ordain";
 
@@ -207,6 +209,65 @@ async fn interrupt_each_move(kind: &str) {
             break;
         }
     }
+}
+
+/// Interrupts the hand-back of a volume that Ordain has created, until the fault comes after the move. The other cases
+/// cover the later steps. A repetition must give Fabric the same files, and a node must find its blocks and its log.
+async fn interrupt_each_native_move(kind: &str) {
+    let (mut cluster, known) = sole_member(|_| ()).await;
+    cluster.stop(&[0]);
+    let (library, member) = (build_library(&cluster), &cluster.members[0]);
+    let [folder, data, backup] = [
+        member.folder().to_owned(),
+        member.data_folder(),
+        cluster.folder().join("backup"),
+    ];
+    copy_folder(&folder, &backup);
+    let restore = |cluster: &Cluster| {
+        fs::remove_dir_all(&folder).expect("a folder");
+        copy_folder(&backup, &folder);
+        assert_ledger_tool(cluster, &["accept-copy"], 0, "");
+    };
+    restore(&cluster);
+    assert_ledger_tool(&cluster, &["hand-back"], 0, "handed back");
+    let (returned, mut moving) = (fabric_files(&cluster), 0);
+    for at in 1.. {
+        restore(&cluster);
+        let mut process = cluster.orderer_command(0, &["ledger", "hand-back"]);
+        process.env("LD_PRELOAD", &library).env("FAULT", kind);
+        let output = process
+            .env("FAULT_AT", at.to_string())
+            .output()
+            .expect("orderer runs");
+        assert_ne!(output.status.code(), Some(101), "at call {at}: {output:?}");
+        let is_moving = data.join("_ordain.moving").exists();
+        let is_moved = !is_moving && data.join("_ordain").exists();
+        let is_in_place = data.join("chains/fixture").exists();
+        assert!(is_in_place || data.join(FENCE).exists(), "at call {at}");
+        moving += usize::from(is_moving);
+        if is_moving && moving % 2 == 0 {
+            start_without_variable(&mut cluster, 0).await.expect("a start");
+            order_and_compare(&cluster, &[0], &mut known.clone()).await;
+            cluster.stop(&[0]);
+        } else {
+            assert_ledger_tool(&cluster, &["hand-back"], 0, "handed back");
+            assert!(fabric_files(&cluster) == returned, "at call {at}");
+        }
+        // The command ignores some faults before the move.
+        if is_moved && moving > 0 {
+            assert!(moving > NATIVE_MOVE_CALLS_MIN, "only {moving} calls");
+            eprintln!("{kind}: interrupted at {at} calls, {moving} of them in the move");
+            break;
+        }
+    }
+}
+
+pub(crate) async fn crash_in_the_hand_back_of_a_native_volume_loses_nothing() {
+    interrupt_each_native_move("crash").await;
+}
+
+pub(crate) async fn full_disk_in_the_hand_back_of_a_native_volume_loses_nothing() {
+    interrupt_each_native_move("full disk").await;
 }
 
 pub(crate) async fn crash_while_moving_older_blocks_loses_nothing() {

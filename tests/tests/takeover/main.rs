@@ -8,6 +8,8 @@
 //! | `index` | when a hand-back keeps Fabric's block index |
 //! | `way_back` | states that a hand-back must accept, and the snapshot that it writes |
 //! | `dry_run` | the dry run of a hand-back |
+//! | `native` | volumes that Ordain has created |
+//! | `recovery` | the recovery procedures on nodes that keep the takeover's variable |
 //! | `refusals` | volumes that must not be converted |
 //! | `interruptions` | a crash or a full disk at each write of both conversions |
 //! | `random` | random round trips with Fabric |
@@ -19,8 +21,10 @@ mod changes;
 mod dry_run;
 mod index;
 mod interruptions;
+mod native;
 mod nodes;
 mod random;
+mod recovery;
 mod refusals;
 mod stored;
 mod way_back;
@@ -68,6 +72,14 @@ fn main() -> ExitCode {
         refusals::hand_back_needs_a_version_that_runs_all_channels,
         refusals::hand_back_after_a_crash_finds_saved_envelopes_in_blocks,
         refusals::hand_back_discards_accepted_envelopes_only_on_request,
+        native::volume_is_handed_back_from_each_layout_of_the_logs,
+        native::refused_hand_back_moves_nothing,
+        recovery::lost_disk_is_restored_from_a_backup,
+        recovery::lost_ledger_volume_keeps_the_log_and_the_vote,
+        recovery::lost_log_is_replaced_under_a_new_id,
+        recovery::all_members_are_restored_from_a_backup,
+        interruptions::crash_in_the_hand_back_of_a_native_volume_loses_nothing,
+        interruptions::full_disk_in_the_hand_back_of_a_native_volume_loses_nothing,
         interruptions::crash_at_each_write_loses_nothing,
         interruptions::full_disk_at_each_write_loses_nothing,
         interruptions::crash_while_moving_older_blocks_loses_nothing,
@@ -79,6 +91,10 @@ fn main() -> ExitCode {
     ];
     let fabric = cases![
         stored::new_volumes_vote_after_round_trips,
+        native::raft_members_vote_under_fabric_2,
+        native::raft_members_vote_under_fabric_3,
+        native::bft_members_vote_under_fabric_3,
+        recovery::recovered_members_vote_under_fabric_3,
         random::raft_with_fabric_2,
         random::raft_with_fabric_3,
         random::bft_with_fabric_3,

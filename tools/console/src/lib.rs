@@ -58,6 +58,8 @@ use channels::Channels;
 use guard::Guard;
 use source::Source;
 
+pub use view::envelope::validation_code;
+
 /// Maximum number of connections, enough for a few dozen browsers. Each uses up to six.
 const CONNECTIONS_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use protos::BlockNumber;
 use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
-use sdk::deliver::{DeliverError, DeliverService};
+use sdk::deliver::{DeliverError, DeliverService, Position, Seek};
 use serde::Serialize;
 use tokio::time::timeout;
 use transaction_index::{
@@ -15,6 +16,7 @@ use transaction_index::{
 };
 
 use super::connect::{ConnectedOrderer, ReadArgs, Wait, choose, lenient_client};
+use super::lookup::LOOKUP_TIMEOUT;
 use super::{Failure, output};
 
 /// How long a silent node may delay the result that an id is missing.
@@ -25,6 +27,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 ///
 /// The first run builds a local index of the channel, which may take several minutes; later runs update it. The index
 /// is safe to delete and is shared with `ordain console`. Block hashes can be searched too.
+///
+/// A block also contains the Fabric transactions that peers reject. With --peer, the result includes the validation code.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
@@ -51,6 +55,9 @@ struct SearchHit {
     block: u64,
     /// Zero-based index of the envelope in the block, or `None` if the id is a block hash.
     envelope: Option<u32>,
+    /// Such as `VALID` or `MVCC_READ_CONFLICT`. Only a peer has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    validation_code: Option<String>,
 }
 
 impl Args {
@@ -64,14 +71,49 @@ impl Args {
                 .await??;
         }
         let Location { block, envelope } = location;
-        if self.json {
-            return output::json(&SearchHit { block, envelope });
+        let validation_code = match envelope {
+            Some(index) if service == DeliverService::Peer => {
+                read_validation_code(&file, block, index).await?
+            }
+            _ => None,
+        };
+        let suffix = validation_code
+            .as_ref()
+            .map_or_default(|code| format!(": {code}"));
+        match envelope {
+            _ if self.json => output::json(&SearchHit {
+                block,
+                envelope,
+                validation_code,
+            })?,
+            Some(envelope) => output::line(format!("block {block}, envelope {envelope}{suffix}"))?,
+            None => output::line(format!("block {block}"))?,
         }
-        output::line(match envelope {
-            Some(envelope) => format!("block {block}, envelope {envelope}"),
-            None => format!("block {block}"),
-        })
+        if envelope.is_some() && suffix.is_empty() {
+            cli::note!(
+                "note: only peers know whether a Fabric transaction is valid; --peer prints its validation code"
+            );
+        }
+        Ok(())
     }
+}
+
+/// Asks the first peer that has the block.
+async fn read_validation_code(
+    file: &ConnectionFile,
+    block: u64,
+    index: u32,
+) -> Result<Option<String>, Failure> {
+    let source = BlockSource::new(&file.targets()?, file.signer()?, DeliverService::Peer);
+    let mut read = Err(Failure::new("no peer specified"));
+    for node in source.nodes_from(0) {
+        let seek = Seek::one(Position::Number(BlockNumber(block)));
+        read = async { Ok(source.reader(node).await?.one(seek, LOOKUP_TIMEOUT).await?) }.await;
+        if read.is_ok() {
+            break;
+        }
+    }
+    Ok(ordain_console::validation_code(&read?.decode()?, index as usize))
 }
 
 /// Returns the position that one node reports for `id`, without verifying it.

@@ -324,3 +324,48 @@ async fn raw_broadcast_refuses_config_envelopes_in_every_mode() {
     }
     assert_eq!(succeed(folder, "broadcast --raw data.pb").trim(), "data.pb");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn find_prints_the_validation_code_only_from_a_peer() {
+    let network = Network::start().await;
+    let (mut chain, tx_id) = (network.raft.clone(), "ab".repeat(32));
+    let header = ChannelHeader {
+        r#type: HeaderType::EndorserTransaction as i32,
+        channel_id: SignedChain::CHANNEL.to_owned(),
+        tx_id: tx_id.clone(),
+        ..ChannelHeader::default()
+    };
+    let header = Header {
+        channel_header: header.encode_to_vec().into(),
+        ..Header::default()
+    };
+    let payload = Payload {
+        header: Some(header),
+        ..Payload::default()
+    };
+    let envelope = Envelope {
+        payload: payload.encode_to_vec().into(),
+        ..Envelope::default()
+    };
+    chain.append(envelope.encode_to_vec().into());
+    let mut block = chain.blocks[1].decode().unwrap();
+    block.metadata.as_mut().unwrap().metadata[2] = vec![11].into();
+    chain.blocks[1] = SealedBlock::seal(&block).unwrap();
+    network.serve(&chain.blocks, &chain.blocks);
+
+    let (folder, find) = (
+        network.folder.path(),
+        format!("find {tx_id} -c connection.json --cache cache"),
+    );
+    let at_peer = format!("{find} --peer {}", network.addresses[0]);
+    assert_eq!(
+        succeed(folder, &at_peer),
+        "block 1, envelope 0: MVCC_READ_CONFLICT\n"
+    );
+    let found: serde_json::Value =
+        serde_json::from_str(&succeed(folder, &format!("{at_peer} --json"))).unwrap();
+    assert_eq!(found["validation_code"], "MVCC_READ_CONFLICT");
+    let at_orderer = ordain(folder, &find);
+    assert_eq!(at_orderer.stdout, b"block 1, envelope 0\n");
+    assert!(stderr(&at_orderer).contains("only peers know"));
+}

@@ -165,6 +165,8 @@ string_enum! {
         RetentionStalled = "retention_stalled",
         /// A consenter that is not voting.
         NotTakingPart = "not_taking_part",
+        /// The channel publishes the endpoint of a node that is not a consenter.
+        PublishedWithoutVote = "published_without_vote",
         /// There is no leader, though a majority may be up.
         NoLeader = "no_leader",
         /// Too few members are up to elect a leader.

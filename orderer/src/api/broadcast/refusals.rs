@@ -38,12 +38,18 @@ impl Refusals {
             status,
             info,
             channel,
+            tx_id,
             ..
         } = refusal;
         let status = status.as_str_name();
+        let id = if tx_id.is_empty() {
+            String::new()
+        } else {
+            format!(" (transaction {tx_id})")
+        };
         tracing::warn!(
             target: LOGGER,
-            "rejected an envelope for channel '{channel}' from {client} with {status}: {info}{more}"
+            "rejected an envelope for channel '{channel}' from {client} with {status}: {info}{id}{more}"
         );
     }
 
@@ -71,6 +77,7 @@ mod tests {
             info: "as asked".to_owned(),
             channel: channel.to_owned(),
             kind: MessageType::default(),
+            tx_id: String::new(),
             reason: "as_asked",
         }
     }

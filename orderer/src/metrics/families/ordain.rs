@@ -46,6 +46,7 @@ pub struct ChannelFamilies {
     pub damaged: Family<Gauge>,
     /// Whether the channel does not accept this node's MSP id or certificate.
     pub identity_refused: Family<Gauge>,
+    pub published_without_vote: Family<Gauge>,
     pub first_block: Family<Gauge>,
     pub archived_height: Family<Gauge>,
     pub archive_missing: Family<Gauge>,
@@ -96,6 +97,11 @@ impl ChannelFamilies {
             damaged: registry.gauges(
                 "ordain.channel_damaged",
                 "1 while a block of the channel cannot be read on this node, else 0.",
+                CHANNEL,
+            ),
+            published_without_vote: registry.gauges(
+                "ordain.channel_published_without_vote",
+                "1 while this node only follows the channel, although the config publishes its endpoint.",
                 CHANNEL,
             ),
             identity_refused: registry.gauges(

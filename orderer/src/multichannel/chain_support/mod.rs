@@ -21,7 +21,7 @@ use consensus::{Chain, Member};
 use input::advice::NEXT;
 use ledger::{BlockReader, BlockStore};
 use parking_lot::Mutex;
-use protos::status::NOT_SERVED;
+use protos::status::{CHAIN_NOT_STARTED, NOT_SERVED};
 use protos::{ChannelId, Height};
 use sdk::participation::IDENTITY_REFUSED;
 
@@ -225,6 +225,16 @@ impl ChainSupport {
         })
     }
 
+    /// Whether this node only follows the channel, although the config publishes its endpoint. With a system channel,
+    /// that is normal for a node that is not a consenter.
+    pub(crate) fn is_published_without_vote(&self) -> bool {
+        let node = &self.node;
+        let is_published =
+            |config: Arc<configtx::Bundle>| node.cluster.is_published(&config, node.identity.msp_id());
+        matches!(&*self.role(), ChannelRole::Follower { reason, .. } if reason.is_some() || !node.system.exists())
+            && self.newest_config().is_some_and(is_published)
+    }
+
     /// Returns the consenters of the current config, in order; `None` if the consensus type has no members.
     pub fn members(&self) -> Option<Vec<Member>> {
         let rules = self.view.as_ref()?.rules();
@@ -299,7 +309,15 @@ impl ChainSupport {
             (ChannelRole::Follower { reason: None, .. }, _) if self.node.system.exists() => {
                 unavailable(format!("channel {} {NOT_SERVED}", self.channel))
             }
-            // This error makes clients try another node.
+            // A gateway tries another node only after this status, and the prefix means to clients that the envelope was
+            // not accepted. A node that is onboarding has yet to read the configs that may have listed it.
+            (ChannelRole::Follower { reason: None, .. }, Some(view))
+                if view.was_listed() || (self.is_onboarding() && self.is_published_without_vote()) =>
+            {
+                unavailable(format!(
+                    "{CHAIN_NOT_STARTED}: this node follows the channel, but is not a consenter"
+                ))
+            }
             (ChannelRole::Follower { reason: None, .. }, _) => Err(ProcessError::UnknownChannel),
             _ => unavailable(format!("channel is {}", self.health.get())),
         }

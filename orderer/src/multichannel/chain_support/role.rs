@@ -325,6 +325,7 @@ impl RoleSupervisor {
             NextRole::FromConfig | NextRole::Confirmed => self.prepare_chain(&**consenter, consensus_type)?,
         };
         if let PreparedRole::Follower(_) = role {
+            self.ledger.view().search_past_configs(node);
             let channel = &self.support.channel;
             let prepared = match NewestBlock::read(self.ledger.reader()) {
                 Ok(newest) => consenter.before_following_from(channel, &newest.block),

@@ -23,6 +23,7 @@ struct Candidate {
     channel: ChannelId,
     chain: Arc<dyn Chain>,
     kind: MessageType,
+    tx_id: String,
     prepared: UnverifiedEnvelope,
 }
 
@@ -147,20 +148,22 @@ impl Manager {
     /// Runs all checks except signature verification.
     fn prepare(&self, channels: &Channels, envelope: Bytes, now: SystemTime) -> Result<Candidate, Refusal> {
         let opened = IdempotentRequest::open(envelope)
-            .map_err(|error| refuse("", MessageType::default(), &ProcessError::Unreadable(error)))?;
+            .map_err(|error| refuse("", MessageType::default(), "", &ProcessError::Unreadable(error)))?;
         let kind = MessageType::from_header_type(opened.channel_header.r#type);
+        let tx_id = transaction_id(&opened);
         let (channel, chain, rules) = match self.find(channels, &opened.channel_header.channel_id) {
             Ok(found) => found,
-            Err(error) => return Err(refuse(&opened.channel_header.channel_id, kind, &error)),
+            Err(error) => return Err(refuse(&opened.channel_header.channel_id, kind, &tx_id, &error)),
         };
         match rules.prepare(opened, now) {
             Ok(prepared) => Ok(Candidate {
                 channel,
                 chain,
                 kind,
+                tx_id,
                 prepared,
             }),
-            Err(error) => Err(refuse(channel.as_str(), kind, &error)),
+            Err(error) => Err(refuse(channel.as_str(), kind, &tx_id, &error)),
         }
     }
 
@@ -220,13 +223,15 @@ impl Manager {
     fn creation_verdict(&self, request: &Opened, now: SystemTime) -> Result<CheckedEnvelope, Refusal> {
         let header = &request.channel_header;
         let kind = MessageType::from_header_type(header.r#type);
+        let tx_id = transaction_id(request);
         let checked = self.check_open().and_then(|()| self.check_creation(request, now));
         let (channel, chain, submission) =
-            checked.map_err(|error| refuse(&header.channel_id, kind, &error))?;
+            checked.map_err(|error| refuse(&header.channel_id, kind, &tx_id, &error))?;
         Ok(CheckedEnvelope {
             channel,
             chain,
             kind,
+            tx_id,
             submission,
         })
     }
@@ -241,16 +246,18 @@ impl Manager {
             channel,
             chain,
             kind,
+            tx_id,
             prepared,
         } = candidate;
         let submission = prepared
             .verdict(verified)
             .and_then(|verdict| self.submission(&*chain, verdict, now))
-            .map_err(|error| refuse(channel.as_str(), kind, &error))?;
+            .map_err(|error| refuse(channel.as_str(), kind, &tx_id, &error))?;
         Ok(CheckedEnvelope {
             channel,
             chain,
             kind,
+            tx_id,
             submission,
         })
     }
@@ -266,12 +273,17 @@ fn sender(signer: Option<&AnyIdentity>) -> Sender {
 
 type OrderingChannel = (ChannelId, Arc<dyn Chain>, Arc<Rules>);
 
-fn refuse(channel: &str, kind: MessageType, error: &ProcessError) -> Refusal {
+fn transaction_id(opened: &Opened) -> String {
+    Excerpt::name(&opened.channel_header.tx_id).into()
+}
+
+fn refuse(channel: &str, kind: MessageType, tx_id: &str, error: &ProcessError) -> Refusal {
     Refusal {
         status: error.status(),
         info: Excerpt::message(error).into(),
         channel: Excerpt::name(channel).into(),
         kind,
+        tx_id: tx_id.to_owned(),
         reason: error.reason(),
     }
 }

@@ -24,6 +24,8 @@ pub struct Enqueued {
     /// The message type in the envelope headers.
     pub kind: MessageType,
     pub count: usize,
+    /// The transaction ID of each envelope, for the log.
+    pub tx_ids: Vec<String>,
     /// Each ticket resolves when its envelope is durable or lost.
     pub tickets: Tickets,
     /// Counts envelopes that receive a SUCCESS response.
@@ -69,6 +71,7 @@ struct Accepted {
     channel: ChannelId,
     chain: Arc<dyn Chain>,
     kind: MessageType,
+    tx_ids: Vec<String>,
     submissions: Vec<Submission>,
 }
 
@@ -80,6 +83,7 @@ impl Accepted {
             channel: first.channel,
             chain: first.chain,
             kind: first.kind,
+            tx_ids: vec![first.tx_id],
             submissions,
         }
     }
@@ -142,6 +146,7 @@ impl Intake {
             channel,
             chain,
             kind,
+            tx_ids,
             mut submissions,
         } = match accepted {
             Ok(accepted) => accepted,
@@ -160,7 +165,7 @@ impl Intake {
             Ok(tickets) => tickets,
             Err(error) => {
                 self.count_not_enqueued(&channel, &*chain, count);
-                let refusal = Refusal::unavailable(&channel, kind, error.reason(), &error);
+                let refusal = Refusal::unavailable(&channel, kind, &tx_ids[0], error.reason(), &error);
                 self.trace_refused(trace, &refusal);
                 return Err(refusal);
             }
@@ -180,6 +185,7 @@ impl Intake {
             channel,
             kind,
             count,
+            tx_ids,
             tickets,
             processed: counted.processed,
             traced,
@@ -203,7 +209,7 @@ impl Intake {
         let verdict = self.node.config_turns.run(&channel, sender, bytes, check).await;
         verdict.unwrap_or_else(|error| {
             let kind = MessageType::from_header_type(HeaderType::ConfigUpdate as i32);
-            Err(Refusal::unavailable(&channel, kind, "unavailable", &error))
+            Err(Refusal::unavailable(&channel, kind, "", "unavailable", &error))
         })
     }
 
@@ -295,6 +301,7 @@ fn runs(outcomes: Vec<Outcome>, traces: Vec<(usize, EnvelopeTrace)>) -> Vec<Run>
             (Outcome::Decided(Ok(next)), Some(Run::Accepted(last, None)))
                 if Arc::ptr_eq(&last.chain, &next.chain) && last.kind == next.kind && trace.is_none() =>
             {
+                last.tx_ids.push(next.tx_id);
                 last.submissions.push(next.submission);
             }
             (Outcome::Decided(Ok(next)), _) => runs.push(Run::Accepted(Accepted::new(next, count), trace)),

@@ -95,6 +95,8 @@ pub struct CheckedEnvelope {
     pub chain: Arc<dyn Chain>,
     /// The message type in the envelope header.
     pub kind: MessageType,
+    /// The transaction ID in the envelope header, for the log.
+    pub tx_id: String,
     /// The submission for the chain to order.
     pub submission: Submission,
 }
@@ -108,6 +110,8 @@ pub struct Refusal {
     pub channel: String,
     /// The message type in the envelope header, if the header can be decoded.
     pub kind: MessageType,
+    /// The transaction ID in the envelope header; empty if it is unknown.
+    pub tx_id: String,
     /// The metric label.
     pub reason: &'static str,
 }
@@ -117,6 +121,7 @@ impl Refusal {
     pub fn unavailable(
         channel: &ChannelId,
         kind: MessageType,
+        tx_id: &str,
         reason: &'static str,
         error: &dyn std::fmt::Display,
     ) -> Self {
@@ -125,6 +130,7 @@ impl Refusal {
             info: Excerpt::message(error).into(),
             channel: channel.to_string(),
             kind,
+            tx_id: tx_id.to_owned(),
             reason,
         }
     }

@@ -245,6 +245,7 @@ mod tests {
             info: String::from_utf8_lossy(message).into_owned(),
             channel: String::new(),
             kind: MessageType::default(),
+            tx_id: String::new(),
             reason: "as_asked",
         }
     }

@@ -51,6 +51,11 @@ pub(super) fn cost(block: &Block) -> usize {
     highest_cost(&read.config).max(signatures * SIGNATURE_COST)
 }
 
+/// Whether startup should not wait for this config block to be read.
+pub(in crate::multichannel) fn is_expensive(block: &Block) -> bool {
+    cost(block) > COST_MAX
+}
+
 impl Manager {
     /// During startup, exchanges a channel with expensive configs for a placeholder.
     pub(super) fn defer_if_expensive(

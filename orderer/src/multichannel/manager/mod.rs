@@ -43,6 +43,7 @@ use crate::cluster::Receivers;
 use crate::processor::Rules;
 use crate::processor::verify_pool::panic_text;
 
+pub(super) use expensive::is_expensive;
 pub use join::JoinedChannel;
 pub use start::OpenError;
 pub(crate) use start::retry_while_locked;

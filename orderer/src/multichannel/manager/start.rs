@@ -84,6 +84,7 @@ impl StoredChannel {
             Self::Join(file) => file.block.as_ref().map_or(0, expensive::cost),
             Self::Ledger(_) => 0,
             Self::Store(_, store) => newest_configs(&store.reader())
+                .take(2)
                 .map(|block| expensive::cost(&block))
                 .max()
                 .unwrap_or(0),

@@ -238,6 +238,7 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
             maintenance: view
                 .map(|view| configtx::maintenance::stops_clients(view.rules().bundle().orderer())),
             identity_refusal: channel.identity_refusal(),
+            is_published_without_vote: channel.is_published_without_vote(),
             damaged: view.and_then(|view| view.damaged_blocks().report()),
             info: participation.channel(name)?,
         })

@@ -288,6 +288,7 @@ fn folders(config: &Config) -> Vec<Finding> {
         Err(ForeignError::Data(_)) if is_converted => findings.push(ok(
             "Fabric owns the volume; check its channels with orderer ledger take-over --dry-run",
         )),
+        Err(ForeignError::Empty(_)) if is_converted => {}
         Err(error) => findings.push(problem(Code::ForeignData, error.to_string())),
         Ok(()) => {}
     }

@@ -54,6 +54,13 @@ impl FolderLock {
 impl FolderArguments {
     /// Reads the settings as the node does, with `ORDERER_*` variables.
     pub(super) fn resolve(&self) -> Result<Folder, Failure> {
+        let folder = self.resolve_unchecked()?;
+        folder.config.as_ref().map(foreign::check_owner).transpose()?;
+        Ok(folder)
+    }
+
+    /// Like [`resolve`](Self::resolve), but also accepts a volume that Ordain does not own.
+    pub(super) fn resolve_unchecked(&self) -> Result<Folder, Failure> {
         if let Some(location) = &self.location {
             let is_taken_over = location.join(FENCE).exists();
             return Ok(Folder {
@@ -71,7 +78,6 @@ impl FolderArguments {
             }
             error => Failure::new(error),
         })?;
-        foreign::check_owner(&config)?;
         Ok(Folder::from_config(config))
     }
 }

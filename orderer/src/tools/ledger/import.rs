@@ -9,6 +9,7 @@ use cli::Failure;
 use indicatif::ProgressBar;
 use protos::SealedBlock;
 
+use super::conversion::claim_if_empty;
 use super::fabric::{self, FabricArguments};
 use super::folder::{FolderArguments, format_throughput};
 use super::members::{MemberArguments, OwnKey, describe};
@@ -17,6 +18,7 @@ use super::overlap::Overlap;
 use super::records::{Records, RecordsError};
 use super::staging::{ImportReport, print_report, refused, take};
 use super::{damaged, progress};
+use crate::server::foreign;
 
 pub(super) const AFTER_HELP: &str = "\
 Imports files created by `orderer ledger export` or `ordain backup`, or the block files of a Fabric orderer. The files
@@ -72,7 +74,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.fabric.is_wanted() && (members.others_run || arguments.fabric.names_channels()) {
         return Err(Failure::new("--others-run and --channel require --fabric"));
     }
-    let folder = arguments.folder.resolve()?;
+    let folder = arguments.folder.resolve_unchecked()?;
+    if let Some(config) = folder.config.as_ref().filter(|_| !members.dry_run) {
+        claim_if_empty(config)?;
+        foreign::check_owner(config)?;
+    }
     if arguments.fabric.is_wanted() {
         return fabric::run(&arguments.fabric, members, &folder, arguments.json);
     }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use configtx::consensus_metadata::{Consenters, consenters_of};
 use configtx::identity::Certificate;
-use configtx::validator::consenters::{address, entries, identity_faults};
+use configtx::validator::consenters::{address, entries, has_same_key, identity_faults};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -66,6 +66,11 @@ pub async fn findings(
         for report in dialled.iter_mut().filter(|report| report.address == address) {
             report.add_wrong_identity(&what);
         }
+    }
+    for (report, entry) in std::iter::zip(&mut dialled, entries(config)) {
+        let on_disk = nodes.of(&entry).and_then(|node| node.keys()?.tls.as_ref());
+        report.awaits_key |=
+            on_disk.is_some_and(|tls| has_same_key(tls.server.as_bytes(), &entry.server_tls_cert));
     }
     let failed = dialled.iter().filter(|entry| !entry.is_good);
     let failed: Vec<_> = failed.map(|entry| entry.address.clone()).collect();
@@ -153,6 +158,8 @@ struct ConsenterReport {
     is_good: bool,
     /// The public key differs from the one in the config.
     other_key: Option<String>,
+    /// The config's certificate is in the node's files, or is newer than the one that the node presents.
+    awaits_key: bool,
     findings: Vec<Finding>,
 }
 
@@ -166,15 +173,27 @@ impl ConsenterReport {
             .push(Finding::problem(Code::ConsenterIdentityMismatch, &self.location, what).with_next(next));
     }
 
-    /// The advice for a different key depends on whether the channel can order a config update.
+    /// The advice for a different key depends on which side has changed, and on whether the channel can order a config update.
     fn findings(self, can_order: bool) -> Vec<Finding> {
         let mut findings = self.findings;
         if let Some(what) = self.other_key {
-            let next = key_mismatch_advice(&self.address, can_order);
+            let next = if self.awaits_key {
+                new_key_advice(&self.address)
+            } else {
+                key_mismatch_advice(&self.address, can_order)
+            };
             findings.push(Finding::problem(Code::ConsenterKeyMismatch, self.location, what).with_next(next));
         }
         findings
     }
+}
+
+/// Returns the advice for a node that still uses its old key, although the config lists the new one.
+pub fn new_key_advice(address: &str) -> String {
+    format!(
+        "activate the key that the config lists: with its files installed on the node, run ordain config rotate \
+         {address}, or restart the node"
+    )
 }
 
 fn key_mismatch_advice(address: &str, can_order: bool) -> String {
@@ -214,6 +233,7 @@ async fn check_consenter(
         address: text.clone(),
         is_good: false,
         other_key: None,
+        awaits_key: false,
     };
     let address: Address = match text.parse() {
         Ok(address) => address,
@@ -237,6 +257,12 @@ async fn check_consenter(
                     super::certificates::findings(presented.as_slice(), reported, now);
             }
             consenter_report.other_key = has_pinned_key.then(|| other_key(consenter, &shown)).flatten();
+            let certificates = (
+                Certificate::from_pem(&consenter.server_tls_cert),
+                Certificate::from_der(&shown.certificate),
+            );
+            consenter_report.awaits_key =
+                matches!(certificates, (Ok(listed), Ok(shown)) if listed.valid_from() > shown.valid_from());
             check_certificate(&location, &shown, fault)
         }
         Err(error) => vec![unreached(&location, &error).due_to(&[text])],

@@ -181,6 +181,10 @@ fn next_step(code: &ReasonCode) -> &'static str {
              address. If the node's data was lost, do the same for a BFT channel; for a Raft channel, see \
              docs/operating/recover.md#a-lost-disk. With a system channel, see docs/operating/system-channel.md#add-a-node"
         }
+        ReasonCode::PublishedWithoutVote => {
+            "finish the recovery or the change of keys, add the node to the consenters, or withdraw its endpoint: \
+             docs/operating/nodes.md#gateways-and-followers"
+        }
         ReasonCode::NotTakingPart => {
             "remove the node from the channel's consenters and add it again: ordain config remove-consenter HOST:PORT, then \
              ordain config add-consenter HOST:PORT --tls-cert FILE (docs/operating/recover.md#a-lost-raft-log); if there is \

@@ -83,6 +83,12 @@ impl Verdicts {
     }
 }
 
+/// Returns the name of the validation code that a peer has stored in `block` for the envelope at `index`.
+pub fn validation_code(block: &Block, index: usize) -> Option<String> {
+    let Verdicts(codes) = Verdicts::from_block(block, DeliverService::Peer);
+    codes.get(index).copied().map(transaction::code_name)
+}
+
 impl EnvelopeLine {
     /// `config` is the config before the block.
     pub(crate) fn from_entry(

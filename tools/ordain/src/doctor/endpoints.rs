@@ -64,7 +64,7 @@ async fn fault(endpoint: &str, file: &ConnectionFile, config: &Bundle) -> Option
     let role = role_by_deliver(&target, &file.signer().ok()?).await;
     matches!(role, Role::Follower(_)).then(|| {
         "the node only follows the channel or has not joined it, so peers get no blocks there, and their gateways fail \
-         transactions"
+         transactions unless it runs Ordain and was a consenter"
             .to_owned()
     })
 }

@@ -31,6 +31,7 @@ impl Stream {
         mut copies: Enqueued,
         sink: &ReplySink,
     ) -> Result<(), ClientGone> {
+        let mut tx_ids = copies.tx_ids.iter();
         while let Some(first) = copies.tickets.next().await {
             if let Some(traced) = copies.traced.take() {
                 traced.finish_with(Some(&first));
@@ -38,12 +39,14 @@ impl Stream {
             let (mut ready, mut messages, mut count) = (Some(first), BytesMut::new(), 0);
             while let Some(outcome) = ready {
                 let placement = copies.tickets.placement();
+                let tx_id = tx_ids.next().map_or("", String::as_str);
                 match (&outcome, placement) {
                     (Ok(_), _) => copies.processed.inc(),
                     (Err(_), Some(Placement::Stale(_) | Placement::Behind(_) | Placement::Unsupported)) => {}
                     (Err(error), _) => self.log(&Refusal::unavailable(
                         &copies.channel,
                         copies.kind,
+                        tx_id,
                         loss_reason(error),
                         error,
                     )),

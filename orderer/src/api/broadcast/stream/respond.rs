@@ -68,6 +68,7 @@ impl Stream {
             channel,
             kind,
             count,
+            tx_ids,
             tickets,
             processed,
             traced,
@@ -76,7 +77,9 @@ impl Stream {
         if let Some(traced) = traced {
             traced.finish_later(tickets);
         }
-        Ok(lost?.map(|error| Refusal::unavailable(&channel, kind, loss_reason(&error), &error)))
+        Ok(lost?.map(|(index, error)| {
+            Refusal::unavailable(&channel, kind, &tx_ids[index], loss_reason(&error), &error)
+        }))
     }
 
     pub(super) fn log(&self, refusal: &Refusal) {
@@ -102,18 +105,19 @@ pub(super) fn loss_reason(error: &TicketError) -> &'static str {
     }
 }
 
-/// Sends SUCCESS for each envelope once it is durable, batching ready responses. Stops at the first lost envelope.
+/// Sends SUCCESS for each envelope once it is durable, batching ready responses. Stops at the first lost envelope, and
+/// returns its index.
 async fn send_successes(
     tickets: &Tickets,
     count: usize,
     processed: &Counter,
     sink: &ReplySink,
-) -> Result<Option<TicketError>, ClientGone> {
+) -> Result<Option<(usize, TicketError)>, ClientGone> {
     let mut sent = 0;
     while sent < count {
         let ready = match tickets.acknowledged(sent).await {
             Ok(ready) => ready,
-            Err(error) => return Ok(Some(error)),
+            Err(error) => return Ok(Some((sent, error))),
         };
         processed.add(u64::try_from(ready).unwrap_or(u64::MAX));
         sink.send_messages(reply::successes(ready), ready).await?;

@@ -140,6 +140,7 @@ impl FakeChecker {
                 info: "as asked".to_owned(),
                 channel: "ch".to_owned(),
                 kind: MessageType::default(),
+                tx_id: String::new(),
                 reason: "as_asked",
             });
         }
@@ -150,6 +151,7 @@ impl FakeChecker {
             needs_save: false,
         };
         Ok(CheckedEnvelope {
+            tx_id: String::new(),
             channel: protos::ChannelId::parse("ch").unwrap(),
             chain: self.0.clone(),
             kind: MessageType::from_header_type(3),

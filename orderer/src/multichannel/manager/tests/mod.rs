@@ -51,6 +51,7 @@ async fn submit(manager: &Manager, message: Bytes) -> Result<Ticket, Refusal> {
         info: error.to_string(),
         channel: channel.to_string(),
         kind,
+        tx_id: String::new(),
         reason: "not_taken",
     })
 }

@@ -103,6 +103,8 @@ pub struct ChannelFacts {
     pub maintenance: Option<bool>,
     /// Why the channel does not accept this node's identity.
     pub identity_refusal: Option<String>,
+    /// Whether the node only follows the channel, although the config publishes its endpoint.
+    pub is_published_without_vote: bool,
     /// The first block that cannot be read here.
     pub damaged: Option<String>,
 }
@@ -306,6 +308,7 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         newest_hash,
         maintenance,
         identity_refusal,
+        is_published_without_vote,
         damaged,
     } = facts;
     let mut reasons = match health {
@@ -337,6 +340,10 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
             .filter(|_| !is_reported)
             .map(|text| Reason::blocking(ReasonCode::Behind, text)),
     );
+    if is_published_without_vote && !is_reported {
+        let text = "the channel publishes this node's endpoint, but the node is not a consenter, so it serves no clients";
+        reasons.push(Reason::warning(ReasonCode::PublishedWithoutVote, text));
+    }
     reasons.extend(identity_refusal.map(|text| Reason::blocking(ReasonCode::IdentityRefused, text)));
     // The channel still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(ReasonCode::DamagedBlock, text)));

@@ -57,6 +57,7 @@ pub(in crate::server::operations) fn member(
         newest_hash: None,
         maintenance: None,
         identity_refusal: None,
+        is_published_without_vote: false,
         damaged: None,
     }
 }

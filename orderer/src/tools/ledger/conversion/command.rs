@@ -108,14 +108,15 @@ fn run(
     let mut environment = environment();
     environment.insert(CONVERSION_VARIABLE.to_owned(), conversion.to_owned());
     let config = read_settings(file, &environment)?;
-    let fabric = config
-        .fabric
-        .as_ref()
-        .filter(|fabric| fabric.location.join(CHAINS).is_dir());
-    let fabric = fabric.ok_or_else(|| {
-        Failure::new("FileLedger.Location is not a data directory: it has no `chains` subdirectory")
-            .hint("use the node's orderer.yaml and its ORDERER_* variables")
-    })?;
+    let Some(fabric) = &config.fabric else {
+        let location = &config.ledger.location;
+        output::step(format!("Ordain already owns {}", location.display()))?;
+        return output::summary(&json!({"location": location, "owner": "ordain"}));
+    };
+    if !fabric.location.join(CHAINS).is_dir() {
+        let what = "FileLedger.Location is not a data directory: it has no `chains` subdirectory";
+        return Err(Failure::new(what).hint("use the node's orderer.yaml and its ORDERER_* variables"));
+    }
     file_modes::restrict_to_owner();
     convert(&Converter::new(&config, fabric, Caller::Command))?;
     let owner = if fabric.owner()? == Owner::Fabric {

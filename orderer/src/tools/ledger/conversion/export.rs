@@ -42,7 +42,7 @@ impl BlockExport {
         recorded: Option<FabricPosition>,
     ) -> Result<Self, Failure> {
         let mut export = Self {
-            folder: chain_folder(&converter.fabric.location, &ledger.name),
+            folder: chain_folder(&converter.fabric_data(), &ledger.name),
             ledger,
             height,
             start: Start::EmptyFolder,

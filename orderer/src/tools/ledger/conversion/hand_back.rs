@@ -12,7 +12,7 @@ use super::export::BlockExport;
 use super::plan::{ChannelPlan, Options, Plan};
 use super::volume::{INDEX, LOCK, at, check_writable, copy_joins};
 use super::{Converter, in_channel};
-use crate::config::fabric_volume::{FENCE, FabricVersion};
+use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume};
 use crate::server::ownership::{Owner, remove_folder, rename};
 use crate::tools::ledger::fabric_data::{CHAINS, JOINS, REMOVALS, chain_folder};
 use crate::tools::ledger::folder::{Folder, entries};
@@ -32,7 +32,21 @@ impl Converter<'_> {
         discards_envelopes: bool,
     ) -> Result<(), Failure> {
         let location = &self.fabric.location;
+        if self.fabric.is_native {
+            self.begin_move(Options {
+                target,
+                discards_envelopes,
+            })
+            .map_err(|failure| self.failed("hand back", failure))?;
+            let fabric = FabricVolume {
+                is_native: false,
+                ..self.fabric.clone()
+            };
+            let config = self.shared_config();
+            return Converter::new(&config, &fabric, self.caller).hand_back(target, discards_envelopes);
+        }
         let mut release = || {
+            self.finish_move()?;
             if self.fabric.owner()? == Owner::Fabric && !self.fabric.owner_file().exists() {
                 return self.check_never_taken_over();
             }
@@ -94,6 +108,9 @@ impl Converter<'_> {
             ));
             return Ok(());
         }
+        if self.fabric.is_native {
+            self.check_move()?;
+        }
         let is_running = Folder::from_config(self.config.clone()).try_lock()?.is_running();
         let ledgers = (!is_running).then(|| self.open_ledgers()).transpose()?;
         let plan = self.plan(ledgers.as_ref(), options)?;
@@ -112,7 +129,7 @@ impl Converter<'_> {
     }
 
     /// A hand-back fails at the first path that it cannot change, when the node has already stopped.
-    fn check_write_access(&self, plan: &Plan) -> Result<(), Failure> {
+    pub(super) fn check_write_access(&self, plan: &Plan) -> Result<(), Failure> {
         let (location, fabric) = (&self.fabric.location, self.fabric);
         let mut paths = vec![location.clone(), self.config.ledger.location.clone()];
         paths.extend([CHAINS, FENCE, INDEX, LOCK, PENDING, JOINS, REMOVALS].map(|name| location.join(name)));

@@ -61,6 +61,11 @@ impl Converter<'_> {
         self.fabric.location.join(INDEX).join(ENTRY_POINT).is_file()
     }
 
+    /// Durably clears the record of Fabric's files, which no longer exist.
+    pub(super) fn forget_positions(&self) -> Result<(), Failure> {
+        write_file(&self.fabric.positions_file(), &[])
+    }
+
     /// Durable. Releases Fabric's `lock`, because NFS cannot delete the folder of an open file.
     pub(super) fn delete_index(&self, lock: Option<File>) -> Result<(), Failure> {
         let index = self.fabric.location.join(INDEX);

@@ -7,6 +7,7 @@
 //! | `conditions` | whether the other program would start with the settings |
 //! | `plan` | what a hand-back would change, and whether it can |
 //! | `import`, `export` | one channel's blocks |
+//! | `native` | gives a volume that Ordain has created the shared layout |
 //! | `own_blocks` | moves Ordain's blocks into Fabric's `chains`, and out again |
 //! | `own_ledger` | reads Ordain's blocks, also beside a running node |
 //! | `index` | whether Fabric's block index stays valid, and its deletion |
@@ -22,6 +23,7 @@ mod export;
 mod hand_back;
 mod import;
 mod index;
+mod native;
 mod own_blocks;
 mod own_ledger;
 mod plan;
@@ -29,6 +31,7 @@ mod take_over;
 mod volume;
 
 use std::cell::Cell;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use cli::{Failure, output};
@@ -36,7 +39,7 @@ use protos::ChannelId;
 
 use crate::LOGGER;
 use crate::config::Config;
-use crate::config::fabric_volume::{Conversion, FabricVolume};
+use crate::config::fabric_volume::{Conversion, FabricVolume, OWN_FOLDER};
 
 pub(super) use command::{HandBackArguments, TakeOverArguments};
 
@@ -49,10 +52,21 @@ pub(crate) fn at_startup(config: &Config) -> Result<(), Failure> {
         return Ok(());
     };
     let converter = Converter::new(config, fabric, Caller::Node);
+    converter.finish_move()?;
     match fabric.conversion {
         None => converter.publish_blocks(),
         Some(Conversion::TakeOver) => converter.take_over(),
         Some(Conversion::HandBack) => converter.hand_back(fabric.version, false),
+    }
+}
+
+/// Takes over a volume without channels if the settings request a takeover, so that an import can fill it.
+pub(super) fn claim_if_empty(config: &Config) -> Result<(), Failure> {
+    match &config.fabric {
+        Some(fabric) if fabric.conversion == Some(Conversion::TakeOver) => {
+            Converter::new(config, fabric, Caller::Import).claim_if_empty()
+        }
+        _ => Ok(()),
     }
 }
 
@@ -61,6 +75,8 @@ enum Caller {
     /// A starting node, which has already opened its operations listener.
     Node,
     Command,
+    /// `orderer ledger import`, which opens no listener, and has its own output.
+    Import,
 }
 
 struct Converter<'a> {
@@ -81,18 +97,34 @@ impl<'a> Converter<'a> {
         }
     }
 
+    /// Returns the settings with Ordain's directories below Fabric's.
+    fn shared_config(&self) -> Config {
+        let mut config = self.config.clone();
+        self.fabric.share(&mut config);
+        config
+    }
+
+    /// Returns the directory with Fabric's blocks. A native volume has none yet, so the result does not exist.
+    fn fabric_data(&self) -> PathBuf {
+        if self.fabric.is_native {
+            return self.fabric.location.join(OWN_FOLDER);
+        }
+        self.fabric.location.clone()
+    }
+
     fn report(&self, line: &str) {
         self.reported_at.set(Instant::now());
         match self.caller {
             Caller::Node => tracing::info!(target: LOGGER, "{line}"),
             Caller::Command => drop(output::step(line)),
+            Caller::Import => {}
         }
     }
 
     fn warn(&self, line: String) {
         match self.caller {
             Caller::Node => tracing::warn!(target: LOGGER, "{line}"),
-            Caller::Command => output::warn(&[line]),
+            Caller::Command | Caller::Import => output::warn(&[line]),
         }
     }
 

@@ -10,19 +10,17 @@
 //! and a crash can only leave the link missing.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use cli::Failure;
 use ledger::disk::RealDisk;
-use ledger::factory::LOCK_FILE;
 use sdk::atomic_file::sync_parent;
 
 use super::Converter;
-use super::volume::at;
+use super::volume::{at, lock_ledgers};
 use crate::config::fabric_volume::OWNED_BLOCKS;
-use crate::multichannel::manager::retry_while_locked;
 use crate::server::ownership::{Owner, rename};
 use crate::tools::ledger::fabric_data::CHAINS;
 
@@ -34,10 +32,7 @@ impl Converter<'_> {
         if !is_due() {
             return Ok(());
         }
-        let location = &self.config.ledger.location;
-        let is_locked = |error: &io::Error| error.kind() == ErrorKind::WouldBlock;
-        let _lock = retry_while_locked(|| RealDisk::at(location).lock(LOCK_FILE), is_locked)
-            .map_err(|error| at(&location.join(LOCK_FILE))(error).hint("stop the node, and try again"))?;
+        let _lock = lock_ledgers(&self.config.ledger.location)?;
         if is_due() && !published.exists() {
             RealDisk::open(&own)
                 .and_then(|_| rename(&own, &published))

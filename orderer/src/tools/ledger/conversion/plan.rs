@@ -246,7 +246,7 @@ impl<'a> Planner<'a> {
 
     /// Fabric's folder of a channel can have become a mount after the takeover.
     fn check_movable(&self, name: &ChannelId) -> Result<(), Failure> {
-        let folder = chain_folder(&self.converter.fabric.location, name);
+        let folder = chain_folder(&self.converter.fabric_data(), name);
         if folder.is_symlink() || !are_on_different_mounts(&folder, &self.converter.config.ledger.location) {
             return Ok(());
         }

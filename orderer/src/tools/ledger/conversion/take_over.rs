@@ -12,7 +12,7 @@ use super::channel::{Channel, version_features};
 use super::import::BlockImport;
 use super::index::Positions;
 use super::volume::{Sizes, at, awaited_join, copy_joins};
-use super::{Converter, in_channel, megabytes};
+use super::{Caller, Converter, in_channel, megabytes};
 use crate::config::fabric_volume::FabricVersion;
 use crate::multichannel::manager::system::markers::Markers;
 use crate::server::ownership::Owner;
@@ -59,8 +59,10 @@ impl Converter<'_> {
             let location = &self.fabric.location;
             self.check_mounted()?;
             let lock = self.lock_fabric()?;
-            self.check_settings()?;
-            self.check_ports_are_free()?;
+            if self.caller != Caller::Import {
+                self.check_settings()?;
+                self.check_ports_are_free()?;
+            }
             let ledgers = self.open_copy()?;
             let summary = self
                 .convert(&ledgers)
@@ -86,6 +88,27 @@ impl Converter<'_> {
         })?;
         self.publish_blocks()
             .map_err(|failure| self.failed("take over", failure))
+    }
+
+    pub(super) fn claim_if_empty(&self) -> Result<(), Failure> {
+        let (fabric, location) = (self.fabric, &self.fabric.location);
+        for folder in [location, &self.config.ledger.location] {
+            let contents = Contents::read(folder)?;
+            if !contents.ledgers.is_empty() || !contents.joins.is_empty() {
+                return Ok(());
+            }
+        }
+        // Ordain's log has outlived the ledgers on another volume. It has the node's votes, so it must stay.
+        if !fabric.owner_file().exists() && fabric.log_marker().exists() {
+            let _locks = (self.lock_fabric()?, self.open_ledgers()?);
+            self.forget_positions()?;
+            let previous = fabric.version;
+            let claimed = fabric.install_fence();
+            claimed
+                .and_then(|()| fabric.set_owner(Owner::Ordain { previous }))
+                .map_err(at(location))?;
+        }
+        self.take_over()
     }
 
     fn unless_owned(&self, step: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use cli::Failure;
 use consensus::fabric::{Files, LOG_SUFFIX, LogFiles, SNAPSHOT_SUFFIX};
 use consensus::wal::EngineLog;
-use ledger::disk::RealDisk;
+use ledger::disk::{LockGuard, RealDisk};
+use ledger::factory::LOCK_FILE;
 use ledger::{FabricBlocks, FactoryError, Inspection, LedgerFactory, LedgerOptions};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
@@ -92,7 +93,7 @@ impl Converter<'_> {
 
     /// Returns the channels that have a folder in Fabric's data directory, including those that Fabric is removing.
     pub(super) fn fabric_channels(&self) -> Result<BTreeSet<ChannelId>, Failure> {
-        let location = &self.fabric.location;
+        let location = &self.fabric_data();
         let mut names = channels_in(&location.join(CHAINS), "")?;
         names.retain(|name| chain_folder(location, name).is_dir());
         Ok(names)
@@ -195,9 +196,9 @@ pub(super) struct Sizes {
 impl Sizes {
     /// A missing or unreadable chain counts as empty.
     pub(super) fn read(converter: &Converter<'_>, channel: &ChannelId) -> Self {
-        let folder = |location| RealDisk::at(&chain_folder(location, channel));
+        let folder = |location: &Path| RealDisk::at(&chain_folder(location, channel));
         let own = Inspection::open(folder(&converter.config.ledger.location)).ok();
-        let fabric = FabricBlocks::open(folder(&converter.fabric.location))
+        let fabric = FabricBlocks::open(folder(&converter.fabric_data()))
             .ok()
             .and_then(|mut blocks| {
                 if let Some(pruned) = own.as_ref().and_then(|own| own.first().0.checked_sub(1)) {
@@ -241,6 +242,13 @@ pub(super) fn copy_joins(from: &Path, to: &Path, channels: &BTreeSet<ChannelId>)
         )?;
     }
     Ok(())
+}
+
+/// Takes the lock of the ledgers in `location`, without opening them.
+pub(super) fn lock_ledgers(location: &Path) -> Result<Box<dyn LockGuard>, Failure> {
+    let is_locked = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+    retry_while_locked(|| RealDisk::at(location).lock(LOCK_FILE), is_locked)
+        .map_err(|error| at(&location.join(LOCK_FILE))(error).hint("stop the node, and try again"))
 }
 
 /// Succeeds if `path` does not exist.
