@@ -77,7 +77,7 @@ impl Stream {
             (true, _) | (false, Some(Ok(_))) => Some(reply::successes(1)),
             (false, Some(Err(error))) => {
                 let refusal =
-                    Refusal::unavailable(&Material::get().channel, MessageType::default(), "", error);
+                    Refusal::unavailable(&Material::get().channel, MessageType::default(), "", "", error);
                 Some(reply::refused(&refusal))
             }
             (false, None) => None,
