@@ -11,6 +11,11 @@ use tests::fixture::metrics::Scrape;
 
 const WARNING: &str = "published_without_vote";
 
+async fn start_with_metrics(spec: ClusterSpec) -> Cluster {
+    let settings = "Metrics:\n  Provider: prometheus\n".to_owned();
+    Cluster::start(&ClusterSpec { settings, ..spec }).await
+}
+
 /// Waits until `node` is a follower with all blocks. Asserts the status of its refusal, and returns the transaction ID.
 async fn assert_refuses(cluster: &Cluster, node: usize, expected: Status) -> String {
     cluster.until_follower(node).await;
@@ -39,7 +44,7 @@ async fn assert_reported(cluster: &Cluster, node: usize, is_reported: bool) {
 }
 
 pub(crate) async fn former_consenter_stays_unavailable_after_restart_and_replacement() {
-    let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
+    let mut cluster = start_with_metrics(ClusterSpec::with_members(3)).await;
     cluster.orders(&cluster.all(), &oracle()).await;
     assert_reported(&cluster, 2, false).await;
     cluster.remove(0, 2).await;
@@ -94,7 +99,7 @@ pub(crate) async fn doctor_advises_activating_a_key_that_the_config_lists() {
 }
 
 pub(crate) async fn published_follower_that_never_voted_keeps_fabrics_response() {
-    let mut cluster = Cluster::start(&ClusterSpec::with_members(1).with_spares(1)).await;
+    let mut cluster = start_with_metrics(ClusterSpec::with_members(1).with_spares(1)).await;
     cluster.launch(&[1]);
     cluster.join(&[1]).await;
     assert_refuses(&cluster, 1, Status::BadRequest).await;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use fakeorderer::{FakeOrderer, Faults, SignedChain};
 use program::{ordain, stderr, succeed};
 use prost::Message as _;
-use protos::SealedBlock;
-use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload};
+use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload, SignatureHeader};
+use protos::{SealedBlock, TxId};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -328,16 +328,23 @@ async fn raw_broadcast_refuses_config_envelopes_in_every_mode() {
 #[tokio::test(flavor = "multi_thread")]
 async fn find_prints_the_validation_code_only_from_a_peer() {
     let network = Network::start().await;
-    let (mut chain, tx_id) = (network.raft.clone(), "ab".repeat(32));
+    let signed = SignatureHeader {
+        creator: "client".into(),
+        nonce: "nonce".into(),
+    };
+    let (mut chain, tx_id) = (
+        network.raft.clone(),
+        TxId::compute(&signed.nonce, &signed.creator),
+    );
     let header = ChannelHeader {
         r#type: HeaderType::EndorserTransaction as i32,
         channel_id: SignedChain::CHANNEL.to_owned(),
-        tx_id: tx_id.clone(),
+        tx_id: tx_id.to_string(),
         ..ChannelHeader::default()
     };
     let header = Header {
         channel_header: header.encode_to_vec().into(),
-        ..Header::default()
+        signature_header: signed.encode_to_vec().into(),
     };
     let payload = Payload {
         header: Some(header),
@@ -345,7 +352,7 @@ async fn find_prints_the_validation_code_only_from_a_peer() {
     };
     let envelope = Envelope {
         payload: payload.encode_to_vec().into(),
-        ..Envelope::default()
+        signature: "placeholder".into(),
     };
     chain.append(envelope.encode_to_vec().into());
     let mut block = chain.blocks[1].decode().unwrap();
@@ -366,6 +373,11 @@ async fn find_prints_the_validation_code_only_from_a_peer() {
         serde_json::from_str(&succeed(folder, &format!("{at_peer} --json"))).unwrap();
     assert_eq!(found["validation_code"], "MVCC_READ_CONFLICT");
     let at_orderer = ordain(folder, &find);
-    assert_eq!(at_orderer.stdout, b"block 1, envelope 0\n");
+    assert_eq!(
+        at_orderer.stdout,
+        b"block 1, envelope 0\n",
+        "{}",
+        stderr(&at_orderer)
+    );
     assert!(stderr(&at_orderer).contains("only peers know"));
 }

@@ -11,7 +11,7 @@ use protos::ChannelId;
 use super::export::BlockExport;
 use super::plan::{ChannelPlan, Options, Plan};
 use super::volume::{INDEX, LOCK, at, check_writable, copy_joins};
-use super::{Converter, in_channel};
+use super::{Caller, Converter, in_channel};
 use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume};
 use crate::server::ownership::{Owner, remove_folder, rename};
 use crate::tools::ledger::fabric_data::{CHAINS, JOINS, REMOVALS, chain_folder};
@@ -33,11 +33,12 @@ impl Converter<'_> {
     ) -> Result<(), Failure> {
         let location = &self.fabric.location;
         if self.fabric.is_native {
-            self.begin_move(Options {
-                target,
-                discards_envelopes,
-            })
-            .map_err(|failure| self.failed("hand back", failure))?;
+            Converter::new(self.config, self.fabric, Caller::Step)
+                .begin_move(Options {
+                    target,
+                    discards_envelopes,
+                })
+                .map_err(|failure| self.failed("hand back", failure))?;
             let fabric = FabricVolume {
                 is_native: false,
                 ..self.fabric.clone()

@@ -64,7 +64,7 @@ pub(crate) fn at_startup(config: &Config) -> Result<(), Failure> {
 pub(super) fn claim_if_empty(config: &Config) -> Result<(), Failure> {
     match &config.fabric {
         Some(fabric) if fabric.conversion == Some(Conversion::TakeOver) => {
-            Converter::new(config, fabric, Caller::Import).claim_if_empty()
+            Converter::new(config, fabric, Caller::Step).claim_if_empty()
         }
         _ => Ok(()),
     }
@@ -75,8 +75,8 @@ enum Caller {
     /// A starting node, which has already opened its operations listener.
     Node,
     Command,
-    /// `orderer ledger import`, which opens no listener, and has its own output.
-    Import,
+    /// A preparatory step of an import or a hand-back. It needs no listener, and reports no progress.
+    Step,
 }
 
 struct Converter<'a> {
@@ -117,14 +117,14 @@ impl<'a> Converter<'a> {
         match self.caller {
             Caller::Node => tracing::info!(target: LOGGER, "{line}"),
             Caller::Command => drop(output::step(line)),
-            Caller::Import => {}
+            Caller::Step => {}
         }
     }
 
     fn warn(&self, line: String) {
         match self.caller {
             Caller::Node => tracing::warn!(target: LOGGER, "{line}"),
-            Caller::Command | Caller::Import => output::warn(&[line]),
+            Caller::Command | Caller::Step => output::warn(&[line]),
         }
     }
 

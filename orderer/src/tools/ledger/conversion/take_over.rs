@@ -59,7 +59,7 @@ impl Converter<'_> {
             let location = &self.fabric.location;
             self.check_mounted()?;
             let lock = self.lock_fabric()?;
-            if self.caller != Caller::Import {
+            if self.caller != Caller::Step {
                 self.check_settings()?;
                 self.check_ports_are_free()?;
             }
