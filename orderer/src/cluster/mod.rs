@@ -68,7 +68,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use client::diagnostics::channel::new_key_advice;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
 use consensus::transport::MessageKind;
@@ -254,7 +253,9 @@ impl Cluster {
         let on_disk = files::certificates(&pair.files().certificate).unwrap_or_default();
         let on_disk = on_disk.first().and_then(|der| TlsKey::from_der(der).ok());
         let advice = if on_disk.is_some() && on_disk == TlsKey::from_pem(&member.server_tls_cert).ok() {
-            new_key_advice(&address)
+            format!(
+                "activate the key in the node's files: run ordain config rotate {address}, or restart the node"
+            )
         } else {
             key_mismatch_advice(&address, members.len())
         };

@@ -189,7 +189,7 @@ impl ConsenterReport {
 }
 
 /// Returns the advice for a node that still uses its old key, although the config lists the new one.
-pub fn new_key_advice(address: &str) -> String {
+fn new_key_advice(address: &str) -> String {
     format!(
         "activate the key that the config lists: with its files installed on the node, run ordain config rotate \
          {address}, or restart the node"

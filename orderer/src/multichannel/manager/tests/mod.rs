@@ -44,6 +44,7 @@ async fn submit(manager: &Manager, message: Bytes) -> Result<Ticket, Refusal> {
         chain,
         kind,
         submission,
+        ..
     } = manager.check(vec![message], SystemTime::now()).remove(0)?;
     let offered = chain.enqueue(submission).await;
     offered.map_err(|error: EnqueueError| Refusal {
