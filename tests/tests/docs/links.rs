@@ -1,4 +1,4 @@
-//! Checks that every documentation link into the repository resolves, and that the table of contents lists every
+//! Checks that every documentation link into the repository resolves, and that a table of contents lists every
 //! page. `docs/check` also checks anchors.
 
 use std::fs;
@@ -17,6 +17,8 @@ const FOLDERS: [&str; 7] = [
     "tests/interop",
 ];
 const INDEX: &str = "docs/SUMMARY.md";
+/// The contents of the manual, and of the two books that it lists as one entry each.
+const CONTENTS: [&str; 3] = [INDEX, "docs/agent.md", "docs/internals.md"];
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -72,11 +74,11 @@ fn every_link_resolves() {
 
 #[test]
 fn every_page_is_in_the_index() {
-    let index = fs::read_to_string(workspace().join(INDEX)).expect("the index");
-    let linked: Vec<PathBuf> = links(&index)
-        .into_iter()
-        .map(|link| target(INDEX, link))
-        .collect();
+    let mut linked: Vec<PathBuf> = Vec::new();
+    for contents in CONTENTS {
+        let text = fs::read_to_string(workspace().join(contents)).expect("a table of contents");
+        linked.extend(links(&text).into_iter().map(|link| target(contents, link)));
+    }
     let linked: Vec<_> = linked
         .iter()
         .filter_map(|path| path.canonicalize().ok())
@@ -89,7 +91,7 @@ fn every_page_is_in_the_index() {
             !linked.contains(&path)
         })
         .collect();
-    assert!(absent.is_empty(), "{INDEX} does not link to {absent:?}");
+    assert!(absent.is_empty(), "none of {CONTENTS:?} links to {absent:?}");
 }
 
 #[test]
