@@ -1,4 +1,4 @@
-//! Builds the agent's findings. `docs/operating/findings.md` lists their codes, which must never be renamed.
+//! Builds the agent's findings. `docs/services/findings.md` lists their codes, which must never be renamed.
 
 use client::diagnostics::{self, Finding};
 
@@ -114,13 +114,14 @@ mod tests {
     #[test]
     fn every_code_is_unique_and_documented() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let page = fs::read_to_string(root.join("../../docs/operating/findings.md")).unwrap();
+        let read = |page: &str| fs::read_to_string(root.join("../../docs").join(page)).unwrap();
+        let table = read("services/findings.md");
+        let page = read("operating/findings.md") + &table;
         let mut names = BTreeSet::new();
         for &name in Code::NAMES {
             assert_eq!(page.matches(&format!("| `{name}` |")).count(), 1, "{name}");
             assert!(names.insert(name), "two codes have the name {name}");
         }
-        let (_, table) = page.split_once("## A running agent").unwrap();
         for row in table.split("\n| `").skip(1) {
             assert!(names.contains(row.split('`').next().unwrap()), "unused: {row}");
         }
