@@ -1,4 +1,4 @@
-//! Limits on configs and config updates, checked before they are decoded (`docs/operating/limits.md`).
+//! Limits on configs and config updates, checked before they are decoded (`docs/spec/limits.md`).
 
 use protos::limits::{LimitError, check_elements, contents, list_limit};
 

@@ -2,7 +2,7 @@
 //! memory, so limiting the size of a message does not limit the cost of decoding it.
 //!
 //! An *element* is a length-delimited field: a message, a map entry, a string or a byte string. Counting needs no schema, so it
-//! also covers messages that are nested in byte strings. `docs/operating/limits.md` lists all limits.
+//! also covers messages that are nested in byte strings. `docs/spec/limits.md` lists the limits.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};

@@ -17,7 +17,7 @@ use protos::wire::orderer::SeekInfo;
 use crate::consortium::{CHANNEL, Consortium, Layout, transaction};
 use crate::testing;
 
-/// The endpoints that a Raft node reads from one organisation (`docs/operating/limits.md`).
+/// The endpoints that a Raft node reads from one organisation (`docs/spec/limits.md`).
 const RAFT_SOURCES_MAX: usize = 32;
 
 /// Asserts that valid members can write and read and are named as signers, and that no forgery can or is.

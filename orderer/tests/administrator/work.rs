@@ -1,4 +1,4 @@
-//! Bounds the signature verifications and parsed certificates (`docs/operating/limits.md`).
+//! Bounds the signature verifications and parsed certificates (`docs/spec/limits.md`).
 
 use std::collections::HashSet;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! Bounds the memory and CPU time that an input can cost (`docs/operating/limits.md`).
+//! Bounds the memory and CPU time that an input can cost (`docs/spec/limits.md`).
 //!
 //! Every field of each sample is inflated in every [`Shape`] to a small size. The most expensive inputs of each shape are
 //! then inflated up to the size limits. `ORDAIN_ENTRY=BftForward` selects one entry point. With

@@ -1,4 +1,4 @@
-//! Tests worst-case inputs just below and just above the limits of `docs/operating/limits.md`, under a memory cap.
+//! Tests worst-case inputs just below and just above the limits of `docs/spec/limits.md`, under a memory cap.
 //!
 //! `faults/wire.rs` covers the sizes of gRPC messages and envelopes. The other limits have tests beside the code that checks them.
 

@@ -1,4 +1,4 @@
-//! Limits on the memory that a conversion uses (`docs/operating/limits.md`).
+//! Limits on the memory that a conversion uses (`docs/spec/limits.md`).
 
 use std::cell::Cell;
 
