@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measure the longest pause in a rolling restart of four BFT members, of which some run Fabric (docs/operating/bft.md)."""
+"""Measure the longest pause in a rolling restart of four BFT members, of which some run Fabric."""
 
 import argparse
 import json

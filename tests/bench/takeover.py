@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measure the figures of docs/operating/migrate-details.md: the downtime of a takeover, and its effect on an application.
+"""Measure the downtime of a takeover, and its effect on an application.
 
 `downtime` fills a sole Fabric node, and needs three times --gigabytes in TMPDIR. `index` times Fabric's start with
 many small blocks. `application` compares two rolling restarts of Fabric with moving all nodes to Ordain and back, and
