@@ -8,7 +8,7 @@ use protos::status::{ALREADY_PROCESSED, INTAKE_PAUSED};
 use protos::{ConsenterId, Envelope};
 
 use super::core::BftCore;
-use super::driver::Driver;
+use super::driver::{Driver, LinkBacklog};
 use super::identified::{IdentifiedSubmission, submitted_id};
 use super::inbox::Inbox;
 use super::opening::InitialState;
@@ -46,6 +46,7 @@ pub(super) fn open(
         saver,
     }: InitialState,
     wal: &SharedWal,
+    link_backlog: LinkBacklog,
 ) -> Result<ChainShell<BftProtocol>, HandleChainError> {
     let (core, first) = open_core("BFT", || BftCore::open(start, &*support))?;
     let protocol = BftProtocol {
@@ -60,7 +61,7 @@ pub(super) fn open(
         link.shared.publish(core.status(), core.members(), core.load());
         let shared = Arc::clone(&link.shared);
         let io = DriverIo::new(support, wal, saver, link);
-        let driver = Driver::new(core, first, new_log, io, shared);
+        let driver = Driver::new(core, first, new_log, io, shared, link_backlog);
         move || tokio::spawn(cluster::run(driver))
     }))
 }

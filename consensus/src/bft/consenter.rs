@@ -2,8 +2,10 @@
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use super::chain;
+use super::driver::LinkBacklog;
 use super::opening;
 use crate::chain::Chain;
 use crate::consenter::{Consenter, ConsenterMetadata, HandleChainError};
@@ -12,11 +14,15 @@ use crate::wal::SharedWal;
 
 /// Runs all channels of a node whose consensus type is `BFT`.
 #[derive(Clone, Debug)]
-pub struct BftConsenter(SharedWal);
+pub struct BftConsenter {
+    wal: SharedWal,
+    backlog_bytes: Arc<AtomicUsize>,
+}
 
 impl BftConsenter {
     pub fn new(wal: SharedWal) -> Self {
-        Self(wal)
+        let backlog_bytes = Arc::default();
+        Self { wal, backlog_bytes }
     }
 }
 
@@ -28,7 +34,8 @@ impl Consenter for BftConsenter {
         _metadata: ConsenterMetadata,
     ) -> Result<Arc<dyn Chain>, HandleChainError> {
         let seed = RandomState::new().build_hasher().finish();
-        let opened = opening::open(&*support, &*self.0.log, seed)?;
-        Ok(Arc::new(chain::open(support, opened, &self.0)?))
+        let opened = opening::open(&*support, &*self.wal.log, seed)?;
+        let backlog = LinkBacklog::new(Arc::clone(&self.backlog_bytes));
+        Ok(Arc::new(chain::open(support, opened, &self.wal, backlog)?))
     }
 }

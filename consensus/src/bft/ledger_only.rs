@@ -14,6 +14,7 @@ use super::reach::LogReach;
 use super::records::Record;
 use crate::member::{Member, MemberIdentity};
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
+use crate::support::Keys;
 use crate::wal::StoppedWal;
 use crate::wal::{EntryKind, Identity, LogEntry, LogState, LogWrite, Wal as _};
 
@@ -32,12 +33,12 @@ pub enum VoteHistory {
 
 /// Returns whether any of the `newest` blocks carries a signature by `own` that the log has no record of. The log
 /// engine cannot distinguish corruption at the end of its files from a crash during a write, and truncates the log in
-/// both cases. A leftover Raft log has no records at all.
+/// both cases. A leftover Raft log has no records at all. `verify` also gets the signed block.
 pub fn is_truncated(
     log: &LogState,
     own: &Member,
     newest: &[Block],
-    verify: impl Fn(&MemberIdentity, &[u8], &[u8]) -> bool,
+    verify: impl Fn(&Block, &MemberIdentity, &[u8], &[u8]) -> bool,
 ) -> bool {
     let records = match kept(log) {
         VoteHistory::Records(records) => records,
@@ -47,7 +48,11 @@ pub fn is_truncated(
     // All of these blocks are in the ledger, so there is no need to limit the reach to the ledger's last sequence.
     let reach = LogReach::from_records(&records, u64::MAX);
     let mut blocks = newest.iter().rev();
-    blocks.any(|block| reach.is_missing_vote_for(block, own, &verify))
+    blocks.any(|block| {
+        reach.is_missing_vote_for(block, own, |signer, message, signature| {
+            verify(block, signer, message, signature)
+        })
+    })
 }
 
 /// Returns the write that marks a log as incomplete. The mark is needed because the block that proves the loss may no
@@ -191,7 +196,12 @@ pub(crate) fn is_missing_votes(log: &LogState, end: &LedgerEnd<'_>) -> bool {
     };
     match kept(log) {
         VoteHistory::Nothing => end.number() > BlockNumber::GENESIS || is_marked_lost(log),
-        _ => is_truncated(log, own, std::slice::from_ref(end.newest), verify_without_config),
+        _ => is_truncated(
+            log,
+            own,
+            std::slice::from_ref(end.newest),
+            |_, signer, message, signature| verify_without_config(signer, message, signature),
+        ),
     }
 }
 
@@ -201,8 +211,19 @@ pub(super) fn is_marked_lost(log: &LogState) -> bool {
     log.identity.as_ref().is_some_and(|own| own.lost.is_some())
 }
 
+/// Verifies this member's signature on a stored or fetched block. The current config may have replaced or revoked the
+/// identity that was valid for that block.
+pub(super) fn verify_own_vote(
+    keys: &(impl Keys + ?Sized),
+    signer: &MemberIdentity,
+    message: &[u8],
+    signature: &[u8],
+) -> bool {
+    keys.verify(signer, message, signature) || verify_without_config(signer, message, signature)
+}
+
 /// Tries both hash families, because only the signer's MSP specifies which one applies.
-pub(super) fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+fn verify_without_config(signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
     Certificate::from_pem(&signer.certificate).is_ok_and(|certificate| {
         let mut families = [HashFamily::Sha2, HashFamily::Sha3].into_iter();
         families.any(|hash| certificate.public_key().verify(hash, message, signature))
@@ -248,7 +269,6 @@ mod tests {
     use crate::ConsenterMetadata;
     use crate::bft::proposal::into_block;
     use crate::bft::testing::{TestKeys, config, decide, genesis, raft_config};
-    use crate::support::Keys as _;
     use crate::wal::EngineLog;
     use crate::wal::{HardState, RetiredLogOrigin, Wal};
 
@@ -320,7 +340,7 @@ mod tests {
             ..Commit::default()
         });
         let is_cut = |record, newest: &[Block]| {
-            is_truncated(&log(record), own, newest, |signer, message, signature| {
+            is_truncated(&log(record), own, newest, |_, signer, message, signature| {
                 TestKeys(OWN.0).verify(signer, message, signature)
             })
         };
@@ -329,7 +349,7 @@ mod tests {
         assert!(!is_cut(commit(2), &newest[..1]));
         assert!(!is_cut(signed_second, &newest), "others decided the third one");
         assert!(
-            !is_truncated(&log(commit(1)), own, &newest, |_, _, _| false),
+            !is_truncated(&log(commit(1)), own, &newest, |_, _, _, _| false),
             "the signatures are of another key"
         );
         let left = Record::ViewChange { next_view: 0 };

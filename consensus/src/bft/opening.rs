@@ -18,13 +18,13 @@ use protos::{BlockNumber, ChannelId, ConsenterId, Height};
 
 use super::core::{BlockRequests, HistoryLimits, RequestHistory, Start, Tip};
 use super::ledger_only::{
-    self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record,
+    self, VoteHistory, is_marked_lost, is_truncated, kept, mark_incomplete, next_record, verify_own_vote,
 };
 use super::options::BftConfig;
 use super::proposal::{BadProposal, Decision};
 use super::request::{Request, RequestId};
 use crate::consenter::HandleChainError;
-use crate::member::Member;
+use crate::member::{Member, MemberIdentity};
 use crate::requirements::HistoryWindow;
 use crate::saving::{Saver, restore};
 use crate::support::{BlockReadError, ConsenterSupport, Keys};
@@ -118,9 +118,15 @@ pub fn initial_state(
     let kept = kept(&found);
     let has_lost_votes = config.members.len() > 1
         && config.member(id).is_some_and(|own| {
-            is_truncated(&found, own, &newest_blocks, |signer, message, signature| {
-                support.verify(signer, message, signature)
-            })
+            is_truncated(
+                &found,
+                own,
+                &newest_blocks,
+                |block, current, message, signature| {
+                    let former = identity_for(support, block, id);
+                    verify_own_vote(support, former.as_ref().unwrap_or(current), message, signature)
+                },
+            )
         });
     if has_lost_votes {
         mark(mark_incomplete(id));
@@ -183,17 +189,40 @@ fn was_member_before(support: &(impl StoredChannel + ?Sized), newest: &Block) ->
     if !is_config_block(newest) {
         return Ok(true);
     }
-    let Some(before) = number_of(newest).0.checked_sub(1) else {
+    let Some(config) = config_before(support, newest)? else {
         return Ok(false);
     };
-    let before = read(support, BlockNumber(before))?;
-    let config = Bundle::from_block(&read(support, newest_config(&before)?)?)?;
     let index = match consenters_of(config.orderer())? {
         Consenters::Solo => None,
         Consenters::Raft(consenters) => support.own_index(&Member::from_raft_entries(&consenters)),
         Consenters::Bft(_) => support.own_index(&Member::listed(&config)),
     };
     Ok(index.is_some())
+}
+
+/// Returns the config under which `block` was decided, or `None` for the genesis block.
+fn config_before(
+    support: &(impl StoredChannel + ?Sized),
+    block: &Block,
+) -> Result<Option<Bundle>, OpenError> {
+    let Some(before) = number_of(block).0.checked_sub(1) else {
+        return Ok(None);
+    };
+    let before = read(support, BlockNumber(before))?;
+    Ok(Some(Bundle::from_block(&read(
+        support,
+        newest_config(&before)?,
+    )?)?))
+}
+
+/// Returns the identity with which member `id` could sign `block`, if the config of that time is readable.
+fn identity_for(
+    support: &(impl StoredChannel + ?Sized),
+    block: &Block,
+    id: ConsenterId,
+) -> Option<MemberIdentity> {
+    let mut members = Member::listed(&config_before(support, block).ok()??).into_iter();
+    members.find(|member| member.id == id)?.identity
 }
 
 /// Rebuilds the history from the blocks of the common window, and from the readable blocks before them.
@@ -344,3 +373,6 @@ fn newest_config(block: &Block) -> Result<BlockNumber, OpenError> {
     }
     last_config(block).map_err(|error| OpenError::LastConfig(number, error))
 }
+
+#[cfg(test)]
+mod tests;

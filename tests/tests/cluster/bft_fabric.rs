@@ -33,8 +33,13 @@ async fn start(fabric: &[usize]) -> Cluster {
 }
 
 pub(crate) async fn start_as(spec: ClusterSpec, fabric: &[usize]) -> Cluster {
+    start_adapted(&spec.for_fabric(), fabric).await
+}
+
+/// Like [`start_as`], for a spec that is already adapted to Fabric.
+pub(crate) async fn start_adapted(spec: &ClusterSpec, fabric: &[usize]) -> Cluster {
     let program = Program::other().expect("ORDAIN_OTHER should be set to Fabric's orderer");
-    let mut cluster = Cluster::new(&spec.for_fabric());
+    let mut cluster = Cluster::new(spec);
     for node in fabric {
         cluster.members[*node].node.set_program(program.path.clone());
     }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use protos::ChannelId;
 use protos::wire::common::Block;
-use tests::fixture::cluster::check::oracle;
+use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::variables;
 use tests::oracle::Oracle;
 
-use super::bft_fabric::start_as;
+use super::bft_fabric::start_adapted;
 
 const ALL: [usize; 4] = [0, 1, 2, 3];
 const CHANNELS: usize = 5;
@@ -36,13 +36,16 @@ struct Channel {
 
 impl Group {
     async fn start(fabric_members: usize) -> Self {
+        Self::start_with(fabric_members, ClusterSpec::bft(ALL.len()).for_fabric()).await
+    }
+
+    async fn start_with(fabric_members: usize, mut spec: ClusterSpec) -> Self {
         let (ours, fabric) = ALL.split_at(ALL.len() - fabric_members);
-        let mut spec = ClusterSpec::bft(ALL.len());
         for name in ["BASEDELAY", "MAXDELAY"] {
             spec.variables
                 .push((format!("ORDERER_GENERAL_BACKOFF_{name}"), "200ms".to_owned()));
         }
-        let cluster = start_as(spec, fabric).await;
+        let cluster = start_adapted(&spec, fabric).await;
         let mut channels = Vec::new();
         for index in 0..CHANNELS {
             let name = format!("channel{index}");
@@ -160,4 +163,48 @@ pub(crate) async fn two_fabric_members_survive_handovers_under_load() {
 
 pub(crate) async fn three_fabric_members_survive_handovers_under_load() {
     fabric_members_survive_handovers(3).await;
+}
+
+/// The Fabric member is paused with one block to decide in each channel, so the leader omits its handover. Its followers
+/// then complain, but the Fabric member must decide that block before it receives their requests.
+pub(crate) async fn slow_fabric_member_decides_before_its_view_ends() {
+    const LEADER: usize = 0;
+    const FABRIC: usize = 3;
+    // With its heartbeat timeout expired, Fabric would end the view itself.
+    let spec = ClusterSpec::bft(ALL.len()).for_fabric().without_leader_timeout();
+    let mut group = Group::start_with(1, spec).await;
+    let cluster = &mut group.cluster;
+    let mut heights = Vec::new();
+    for Channel { id, .. } in &group.channels {
+        heights.push(cluster.equal_heights(&ALL, id).await);
+    }
+    cluster.members[FABRIC].node.pause();
+    for Channel { id, oracle, .. } in &group.channels {
+        cluster
+            .orders_through(LEADER, &cluster.signer_of(id), oracle)
+            .await;
+        cluster.equal_heights(group.ours, id).await;
+    }
+    cluster.stop(&[LEADER]);
+    for node in [1, 2] {
+        for Channel { id, .. } in &group.channels {
+            let complaint = format!("Lost all connections, complaining about leader: 1 channel={id}");
+            cluster.members[node].node.wait_for(&complaint, TIMEOUT);
+        }
+    }
+    cluster.members[FABRIC].node.resume();
+
+    for (Channel { id, oracle, .. }, sequence) in group.channels.iter().zip(heights) {
+        // The quorum needs the Fabric member.
+        cluster.orders_through(1, &cluster.signer_of(id), oracle).await;
+        let log = cluster.members[FABRIC].node.log();
+        let of_channel = log
+            .lines()
+            .filter(|line| line.ends_with(&format!("channel={id}")));
+        let mut in_first_view = of_channel.take_while(|line| !line.contains("current view: 1"));
+        let decision = format!("Deciding on seq {sequence} ");
+        assert!(in_first_view.any(|line| line.contains(&decision)), "{id}:\n{log}");
+    }
+    cluster.launch(&[LEADER]);
+    group.assert_all_members_store_blocks().await;
 }

@@ -137,6 +137,7 @@ fn main() -> ExitCode {
         bft_handover::one_fabric_member_survives_handovers_under_load,
         bft_handover::two_fabric_members_survive_handovers_under_load,
         bft_handover::three_fabric_members_survive_handovers_under_load,
+        bft_handover::slow_fabric_member_decides_before_its_view_ends,
     ];
     let fabric_only = fabric_only.map(|case| case.in_group("fabric_only"));
     let long = cases![

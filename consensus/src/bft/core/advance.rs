@@ -63,6 +63,31 @@ impl BftCore {
         true
     }
 
+    /// Without a Commit to repeat, this member can learn only that a Fabric member has reached the last decision.
+    fn spare_members(&mut self, ctx: &mut Step<'_>) {
+        let (state, config) = (self.snapshot(), self.members.config());
+        let sequence = self
+            .round
+            .committed_sequence(state)
+            .max(state.decided.saturating_sub(1));
+        self.views
+            .spare(self.handover.spared(sequence, config), config, ctx);
+    }
+
+    /// Asks the spared members to confirm while a view change is likely, so that a prompt member takes part from its start.
+    pub(super) fn tick_spared_members(&mut self, ctx: &mut Step<'_>) {
+        let (state, members) = (self.snapshot(), &self.members);
+        let is_changing = self.views.requested() > state.running;
+        self.handover.count_tick(is_changing, members, ctx);
+        let is_leader_missing = !state.is_leader()
+            && (self.failover.is_lost(state.leader)
+                || self.monitor.is_leader_late(members.config(), ctx.now));
+        if state.is_in_view() && (is_changing || is_leader_missing) && !self.views.spared().is_empty() {
+            self.round.repeat_last_commit(state, self.views.spared(), ctx);
+            self.sync.request_states(members, ctx);
+        }
+    }
+
     fn forward_requests(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
         let members_ahead = self
@@ -79,6 +104,7 @@ impl BftCore {
     }
 
     fn advance_once(&mut self, ctx: &mut Step<'_>) -> bool {
+        self.spare_members(ctx);
         self.leave_view(ctx)
             || self.advance_agreement(ctx)
             || self.advance_handover(ctx)

@@ -22,6 +22,9 @@ pub enum Event {
     Tick,
     /// The transport's current list of [lost peers](crate::transport::Transport::lost_peers), which may be wrong.
     PeersLost(Vec<ConsenterId>),
+    /// The sum of [`BftCore::link_backlog`](super::BftCore::link_backlog) over this node's other channels, which share the
+    /// links. It applies to the next tick.
+    OtherBacklog { bytes: usize },
     /// The timer started by [`Action::ArmBatchTimer`](super::Action::ArmBatchTimer) has expired.
     BatchTimerFired { token: TimerToken },
     /// A request from a client of this node. Only allowed while `BftCore::accepts` returns true.

@@ -27,6 +27,10 @@ impl Failover {
         }
     }
 
+    pub(super) fn is_lost(&self, id: ConsenterId) -> bool {
+        self.lost_since.contains_key(&id)
+    }
+
     /// Whether the leader seems to have crashed, and the next view could start.
     pub(super) fn is_leader_lost(&self, state: Snapshot, members: &Membership, now: u64) -> bool {
         let since = self.lost_since.get(&state.leader);
@@ -39,7 +43,7 @@ impl Failover {
         let config = members.config();
         // A reachable member must also be active, because a frozen member keeps its connections.
         let active = members.summary(now).active;
-        let is_reachable = |id: &ConsenterId| active.contains(id) && !self.lost_since.contains_key(id);
+        let is_reachable = |id: &ConsenterId| active.contains(id) && !self.is_lost(*id);
         has_fallen_silent
             && is_reachable(&config.leader(state.running.saturating_add(1)))
             && members.others().filter(is_reachable).count() + 1 >= config.quorum()

@@ -2,10 +2,10 @@
 //!
 //! Clients usually send a request to all members, so the leader does not need a copy from each follower. A follower therefore
 //! forwards one request immediately, as a *probe*, and holds later requests back until the probe is ordered. It forwards the
-//! held requests early if a proposal has free capacity but omits them, and at the latest after [`HOLD_TIMEOUT`].
+//! held requests early if a proposal has free capacity but omits them, and otherwise after [`HOLD_TIMEOUT`].
 //!
 //! A request is forwarded again after each forward timeout. After the complain timeout it is also sent to the other members,
-//! because a single complaint does not replace the leader.
+//! because a single complaint does not replace the leader. A [`Quota`] limits what these timers send.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,13 +15,14 @@ use protos::{ConsenterId, Height};
 use super::membership::Membership;
 use super::pool::Pool;
 use super::queue::{Share, Timer};
+use super::quota::{Due, Quota};
 use super::step::{Snapshot, Step, ticks};
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
 use crate::transport::{ClusterMessage, MessageKind};
 
-/// Maximum time for which a request is held back. This is longer than a request waits in an overloaded leader's
+/// Time for which a request is held back. This is longer than a request waits in an overloaded leader's
 /// backlog, and is capped at a quarter of the complain timeout.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -29,15 +30,29 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Forwarder {
     /// Requests to forward as soon as there is a leader.
     unsent: Vec<RequestId>,
-    /// Requests that the leader may have received directly from clients, each with the tick at which it arrived. Oldest
-    /// first.
-    held: VecDeque<(RequestId, u64)>,
+    /// Requests that the leader may have received directly from clients. Oldest first.
+    held: VecDeque<RequestId>,
     probe: Option<RequestId>,
     /// The other members have decided later blocks, which probably contain the held requests. A leader that ignores
     /// stated heights might order them again, so they are held until the forward timeout.
     is_lagging: bool,
     has_overdue: bool,
     longest_wait: u64,
+    to_leader: Quota,
+    to_others: Quota,
+    /// The ticks of the last two blocks. The leader may have built the last block directly after the previous one.
+    block_at: u64,
+    previous_block_at: u64,
+}
+
+/// The limits on the wait of a request. Times are in ticks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    pub(super) complain: u64,
+    /// The time for which the backlog of other channels may occupy the links.
+    pub(super) grace: u64,
+    /// The oldest request is overdue immediately.
+    pub(super) is_leader_slow: bool,
 }
 
 impl Forwarder {
@@ -55,8 +70,8 @@ impl Forwarder {
         self.unsent.extend(ids);
     }
 
-    pub(super) fn hold(&mut self, id: RequestId, now: u64) {
-        self.held.push_back((id, now));
+    pub(super) fn hold(&mut self, id: RequestId) {
+        self.held.push_back(id);
     }
 
     pub(super) fn is_lagging(&self) -> bool {
@@ -69,7 +84,7 @@ impl Forwarder {
 
     pub(super) fn release_all(&mut self) {
         if !self.is_lagging {
-            self.unsent.extend(self.held.drain(..).map(|(id, _)| id));
+            self.unsent.extend(self.held.drain(..));
         }
     }
 
@@ -79,25 +94,21 @@ impl Forwarder {
         let batch = Share { count, bytes };
         if !batch.is_full_batch(config) && !self.held.is_empty() {
             let proposed: BTreeSet<_> = requests.iter().collect();
-            self.held.retain(|(id, _)| !proposed.contains(id));
+            self.held.retain(|id| !proposed.contains(id));
             self.release_all();
         }
     }
 
-    fn release_expired(&mut self, config: &BftConfig, now: u64) {
-        let hold_ticks = ticks(HOLD_TIMEOUT.min(config.complain_timeout / 4));
-        while let Some((id, _)) = self.held.pop_front_if(|(_, since)| now - *since >= hold_ticks) {
-            if !self.is_lagging {
-                self.unsent.push(id);
-            }
-        }
+    pub(super) fn note_block(&mut self, block: Share, config: &BftConfig, now: u64) {
+        self.previous_block_at = std::mem::replace(&mut self.block_at, now);
+        self.to_leader.note_block(block, config);
+        self.to_others.note_block(block, config);
     }
 
     fn release_probe(&mut self, pool: &Pool) {
         let is_pending = |id: &RequestId| pool.queue().contains(id);
         if !self.is_lagging && !self.probe.as_ref().is_some_and(is_pending) {
-            let held = std::iter::from_fn(|| self.held.pop_front());
-            self.probe = held.map(|(id, _)| id).find(is_pending);
+            self.probe = std::iter::from_fn(|| self.held.pop_front()).find(is_pending);
             self.unsent.extend(self.probe);
         }
     }
@@ -135,89 +146,142 @@ impl Forwarder {
         }
     }
 
-    /// Checks the request timeouts. They are suspended during a view change. Under a slow leader, the oldest
-    /// request is overdue immediately.
+    /// Checks the request timeouts. They are suspended during a view change.
     pub(super) fn tick(
         &mut self,
         state: Snapshot,
-        complain_ticks: u64,
-        is_leader_slow: bool,
+        timeouts: Timeouts,
         pool: &mut Pool,
         members: &Membership,
         ctx: &mut Step<'_>,
     ) {
-        if !state.is_in_view() {
-            return share_between_views(pool, members, ctx);
-        }
         let config = members.config();
-        self.release_expired(config, ctx.now);
-        let resend_ticks = ticks(config.forward_timeout);
-        let remove_ticks = complain_ticks.saturating_add(ticks(config.remove_timeout));
-        let (mut late, mut overdue, mut expired) = (Vec::new(), Vec::new(), Vec::new());
-        self.has_overdue = false;
-        self.longest_wait = 0;
-        for (request, _, timer) in pool.timers() {
-            let waited = ctx.now - timer.since;
+        if ctx.now.is_multiple_of(hold_ticks(config)) {
+            self.to_leader.start_interval();
+            self.to_others.start_interval();
+        }
+        self.held.retain(|id| pool.queue().contains(id));
+        if !state.is_in_view() {
+            return self.share_between_views(pool, members, ctx);
+        }
+        self.check_timeouts(state, timeouts, pool, config, ctx);
+        if !state.is_leader() {
+            self.share_overdue(state.leader, pool, members, ctx);
+            self.forward_late(state, pool, config, ctx);
+        }
+    }
+
+    fn check_timeouts(
+        &mut self,
+        state: Snapshot,
+        timeouts: Timeouts,
+        pool: &mut Pool,
+        config: &BftConfig,
+        ctx: &mut Step<'_>,
+    ) {
+        let remove_ticks = timeouts.complain.saturating_add(ticks(config.remove_timeout));
+        let (mut first_overdue, mut expired) = (None, Vec::new());
+        (self.has_overdue, self.longest_wait) = (false, 0);
+        for (request, origin, timer) in pool.timers() {
+            // A request that another follower has shared has had its grace there.
+            if !timer.is_overdue && (origin == state.own || state.is_leader()) {
+                timer.grace = timer.grace.max(timeouts.grace);
+            }
+            let waited = (ctx.now - timer.since).saturating_sub(timer.grace);
             if waited >= remove_ticks {
                 expired.push(request.id);
                 continue;
             }
             self.longest_wait = self.longest_wait.max(waited);
-            if waited >= complain_ticks || is_leader_slow && !self.has_overdue {
+            if waited >= timeouts.complain || timeouts.is_leader_slow && !self.has_overdue {
                 self.has_overdue = true;
                 if !std::mem::replace(&mut timer.is_overdue, true) {
-                    overdue.push(request.id);
+                    ctx.counts.overdue += 1;
+                    first_overdue.get_or_insert_with(|| request.info());
                 }
             }
-            if ctx.now - timer.forwarded_at.unwrap_or(timer.since) >= resend_ticks {
-                timer.forwarded_at = None;
-                late.push(request.id);
-            }
         }
-        ctx.counts.overdue += overdue.len() as u64;
         ctx.counts.expired += expired.len() as u64;
         pool.give_up(&expired, "timed out waiting for the envelopes to be ordered", ctx);
-        if !state.is_leader() {
-            share_overdue(state.leader, &overdue, pool, members, ctx);
-            if let Some(first) = late.first().and_then(|id| pool.queue().get(id)) {
-                let (request, to) = (first.request.info(), state.leader);
-                ctx.notice(Notice::ForwardingLate { request, to });
+        if let Some(request) = first_overdue.filter(|_| !state.is_leader()) {
+            let leader = state.leader;
+            ctx.notice(Notice::RequestTimedOut { request, leader });
+        }
+    }
+
+    /// Forwards the requests whose hold or forward timeout has expired.
+    fn forward_late(&mut self, state: Snapshot, pool: &mut Pool, config: &BftConfig, ctx: &mut Step<'_>) {
+        let (resend, hold) = (ticks(config.forward_timeout), hold_ticks(config));
+        let late = due(pool, |origin, timer| {
+            let is_held = origin == state.own && timer.forwarded_at.is_none() && !self.is_lagging;
+            ctx.now - timer.sent_or_added_at() >= if is_held { hold } else { resend }
+        });
+        let selected = self.to_leader.select(late, self.previous_block_at, config);
+        for (index, id) in selected.into_iter().enumerate() {
+            if let Some((request, _, timer)) = pool.timer(&id) {
+                timer.forwarded_at = None;
+                self.unsent.push(id);
+                if index == 0 {
+                    let (request, to) = (request.info(), state.leader);
+                    ctx.notice(Notice::ForwardingLate { request, to });
+                }
             }
-            self.enqueue(late);
+        }
+    }
+
+    /// Sends this member's overdue requests to the other followers, so that their timeouts start too.
+    fn share_overdue(
+        &mut self,
+        leader: ConsenterId,
+        pool: &mut Pool,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) {
+        let (own, height) = (members.own(), pool.history().height());
+        let overdue = due(pool, |origin, timer| {
+            origin == own && timer.is_overdue && !timer.is_shared
+        });
+        for id in self.to_others.select(overdue, ctx.now, members.config()) {
+            if let Some((request, _, timer)) = pool.timer(&id) {
+                timer.is_shared = true;
+                let followers = members.others().filter(|to| *to != leader);
+                followers.for_each(|to| forward(to, request, height, ctx));
+            }
+        }
+    }
+
+    /// Sends this member's requests to all other members during a view change, because they may already have a leader.
+    fn share_between_views(&mut self, pool: &mut Pool, members: &Membership, ctx: &mut Step<'_>) {
+        let (own, height) = (members.own(), pool.history().height());
+        let interval = ticks(members.config().complain_timeout);
+        let late = due(pool, |origin, timer| {
+            origin == own && ctx.now - timer.sent_or_added_at() >= interval
+        });
+        for id in self.to_others.select(late, ctx.now, members.config()) {
+            if let Some((request, _, timer)) = pool.timer(&id) {
+                timer.forwarded_at = Some(ctx.now);
+                members.others().for_each(|to| forward(to, request, height, ctx));
+            }
         }
     }
 }
 
-/// Sends this member's overdue requests to the other followers, so that their timeouts start too.
-fn share_overdue(
-    leader: ConsenterId,
-    overdue: &[RequestId],
-    pool: &Pool,
-    members: &Membership,
-    ctx: &mut Step<'_>,
-) {
-    if let Some(first) = overdue.first().and_then(|id| pool.queue().get(id)) {
-        let request = first.request.info();
-        ctx.notice(Notice::RequestTimedOut { request, leader });
-    }
-    let overdue = overdue.iter().filter_map(|id| pool.queue().get(id));
-    for pending in overdue.filter(|pending| pending.origin == members.own()) {
-        for to in members.others().filter(|to| *to != leader) {
-            forward(to, &pending.request, pool.history().height(), ctx);
-        }
-    }
+fn hold_ticks(config: &BftConfig) -> u64 {
+    ticks(
+        HOLD_TIMEOUT
+            .min(config.complain_timeout / 4)
+            .min(config.forward_timeout),
+    )
 }
 
-/// Sends this member's requests to all other members during a view change, because they may already have a leader.
-fn share_between_views(pool: &mut Pool, members: &Membership, ctx: &mut Step<'_>) {
-    let height = pool.history().height();
-    let interval = ticks(members.config().complain_timeout);
-    for (request, origin, timer) in pool.timers() {
-        if origin == members.own() && ctx.now - timer.forwarded_at.unwrap_or(timer.since) >= interval {
-            timer.forwarded_at = Some(ctx.now);
-            members.others().for_each(|to| forward(to, request, height, ctx));
-        }
-    }
+fn due(pool: &mut Pool, is_due: impl Fn(ConsenterId, &Timer) -> bool) -> Vec<Due> {
+    let due = pool.timers().filter(|(_, origin, timer)| is_due(*origin, timer));
+    due.map(|(request, _, timer)| Due {
+        since: timer.sent_or_added_at(),
+        id: request.id,
+        bytes: request.submission.envelope.size(),
+    })
+    .collect()
 }
 
 fn forward(to: ConsenterId, request: &Request, height: Height, ctx: &mut Step<'_>) {

@@ -1,4 +1,4 @@
-//! Decides when a leader's resignation may end its view (`docs/spec/bft.md` §3.8).
+//! Decides when a view may end, so that no Fabric member is interrupted in a decision (`docs/spec/bft.md` §3.7, §3.8).
 //!
 //! ```text
 //! resignation ──> no more proposals ~~ every member confirms ~~> ViewChange ──> the next view
@@ -7,6 +7,8 @@
 //! A Fabric member deadlocks if its view ends while it delivers a decision. Two of its messages prove that it has
 //! finished a sequence: a vote with `assist`, and a state that reports a later sequence. Members that run Ordain need
 //! not confirm, and are recognised by the nonce in their Commits. Safety does not depend on any of these claims.
+//!
+//! Whatever the cause of a view change, a Fabric member that has not confirmed is *spared*: it is sent no `ViewChange`.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,8 @@ use protos::wire::smartbftprotos::Prepare;
 use protos::wire::smartbftprotos::message::Content;
 
 use super::membership::Membership;
-use super::step::Step;
+use super::step::{Step, ticks};
+use crate::bft::options::BftConfig;
 use crate::bft::signature::signed_view;
 
 #[derive(Clone, Debug, Default)]
@@ -30,6 +33,16 @@ struct Peer {
     runs_ordain: Option<bool>,
     /// The highest sequence that the member has confirmed.
     finished: u64,
+    /// At most one above the sequence that the member would report.
+    next: u64,
+    /// The ticks for which the member has responded during the current view change.
+    waited: u64,
+}
+
+impl Peer {
+    fn runs_fabric(self) -> bool {
+        self.runs_ordain == Some(false)
+    }
 }
 
 /// Times are in ticks.
@@ -57,15 +70,52 @@ pub(super) enum HandoverStep {
 impl Handover {
     pub(super) fn note_message(&mut self, from: ConsenterId, content: &Content) {
         let peer = self.peers.entry(from).or_default();
-        if let Content::Commit(vote) = content {
-            peer.runs_ordain = Some(vote.signature.as_ref().and_then(signed_view).is_some());
+        match content {
+            Content::Commit(vote) => {
+                peer.runs_ordain = Some(vote.signature.as_ref().and_then(signed_view).is_some());
+                peer.next = peer.next.max(vote.seq);
+                peer.finished = peer.finished.max(if vote.assist { vote.seq } else { 0 });
+            }
+            Content::StateTransferResponse(state) => {
+                peer.next = state.sequence.saturating_add(1);
+                peer.finished = peer.finished.max(state.sequence.saturating_sub(1));
+            }
+            _ => {}
         }
-        let finished = match content {
-            Content::Commit(vote) if vote.assist => vote.seq,
-            Content::StateTransferResponse(state) => state.sequence.saturating_sub(1),
-            _ => return,
-        };
-        peer.finished = peer.finished.max(finished);
+    }
+
+    /// A Fabric member whose process has ended has no decision to finish.
+    pub(super) fn note_lost(&mut self, lost: &[ConsenterId]) {
+        self.peers
+            .retain(|id, peer| !(peer.runs_fabric() && lost.contains(id)));
+    }
+
+    /// The sequence for a heartbeat to `id`. Heartbeats overtake votes, and a gap of two makes a Fabric member sync
+    /// immediately, while it may still be deciding. At a gap of one, it syncs only after ten seconds without progress.
+    pub(super) fn heartbeat_sequence(&self, id: ConsenterId, decided: u64) -> u64 {
+        let peer = self.peer(id);
+        if peer.runs_ordain == Some(true) {
+            decided
+        } else {
+            decided.min(peer.next)
+        }
+    }
+
+    /// The Fabric members that have not confirmed `sequence`. A member that responds may be unable to confirm, and the
+    /// quorum may need it, so it is spared for only one view-change timeout.
+    pub(super) fn spared(&self, sequence: u64, config: &BftConfig) -> Vec<ConsenterId> {
+        let peers = self.peers.iter().filter(|(_, peer)| {
+            peer.runs_fabric() && peer.finished < sequence && peer.waited < ticks(config.view_change_timeout)
+        });
+        peers.map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn count_tick(&mut self, is_changing_view: bool, members: &Membership, ctx: &Step<'_>) {
+        let since = ctx.now.saturating_sub(ctx.limits.state_request_ticks);
+        for (id, peer) in &mut self.peers {
+            let waited = peer.waited + u64::from(members.is_seen_since(*id, since));
+            peer.waited = if is_changing_view { waited } else { 0 };
+        }
     }
 
     pub(super) fn retain_members(&mut self, members: &Membership) {
@@ -79,7 +129,8 @@ impl Handover {
     /// The vote cannot count anywhere, because no proposal has sequence 0. A later view also makes the member sync, so
     /// it is used only in view 0, and the successor comes first: the next view cannot start without it.
     ///
-    /// A prompted member stops voting, so none is prompted unless enough active members have confirmed `sequence`.
+    /// A prompted member stops voting and sends its request to all members, so none is prompted unless all have confirmed
+    /// `sequence`.
     pub(super) fn prompt_complaints(
         &self,
         view: u64,
@@ -87,12 +138,14 @@ impl Handover {
         members: &Membership,
         ctx: &mut Step<'_>,
     ) {
+        if !self.unconfirmed(sequence, members, ctx.now).is_empty() {
+            return;
+        }
         let (config, active) = (members.config(), members.summary(ctx.now).active);
-        let (mut fabric, ordain): (Vec<_>, Vec<_>) = (1..=members.others().count() as u64)
+        let (fabric, ordain): (Vec<_>, Vec<_>) = (1..=members.others().count() as u64)
             .map(|step| config.leader(view.saturating_add(step)))
             .filter(|id| active.contains(id))
-            .partition(|id| self.peer(*id).runs_ordain == Some(false));
-        fabric.retain(|id| self.peer(*id).finished >= sequence);
+            .partition(|id| self.peer(*id).runs_fabric());
         let requests = ordain.len() + 1;
         let missing = config.quorum().saturating_sub(requests + 1);
         for id in fabric.get(..missing).unwrap_or_default() {
@@ -126,7 +179,7 @@ impl Handover {
     }
 
     /// `sequence` is the last one that the view may decide. The wait has a limit, so that a faulty member cannot keep a
-    /// leader in its role.
+    /// leader in its role. The request then omits the spared members.
     pub(super) fn advance(
         &mut self,
         sequence: u64,
@@ -151,13 +204,15 @@ impl Handover {
         None
     }
 
+    /// A Fabric member that has fallen silent may only be slow, so it must confirm too.
     fn unconfirmed(&self, sequence: u64, members: &Membership, now: u64) -> Vec<ConsenterId> {
-        let mut active = members.summary(now).active;
-        active.retain(|id| {
+        let active = members.summary(now).active;
+        let unconfirmed = members.others().filter(|id| {
             let peer = self.peer(*id);
-            *id != members.own() && peer.runs_ordain != Some(true) && peer.finished < sequence
+            let may_run_fabric = peer.runs_fabric() || peer.runs_ordain.is_none() && active.contains(id);
+            may_run_fabric && peer.finished < sequence
         });
-        active
+        unconfirmed.collect()
     }
 
     fn peer(&self, id: ConsenterId) -> Peer {

@@ -122,7 +122,7 @@ fn member_ids(config: &BftConfig) -> impl Iterator<Item = ConsenterId> {
     config.members.iter().map(|member| member.id)
 }
 
-/// All members must agree on whether a config restarts the view, because a restart changes the sequence in heartbeats.
+/// All members must agree on whether a config restarts the view, because a restart changes the reported sequence.
 fn restarts_view(old: &BftConfig, new: &BftConfig) -> bool {
     let options = |config: &BftConfig| BftConfig {
         sequence: old.sequence,

@@ -51,6 +51,7 @@ mod nonces;
 mod pace;
 mod pool;
 mod queue;
+mod quota;
 mod receive;
 mod round;
 mod shutdown;
@@ -74,7 +75,7 @@ pub(crate) use log::Replay;
 pub use status::ViewStatus;
 
 use crate::bft::Limits;
-use crate::bft::ledger_only::verify_without_config;
+use crate::bft::ledger_only::verify_own_vote;
 use crate::bft::options::BftConfig;
 use crate::bft::reach::LogReach;
 use crate::block_source::MAYBE_PRUNED;
@@ -83,7 +84,7 @@ use crate::meter::BftCounts;
 use crate::support::Keys;
 use batcher::Batcher;
 use failover::Failover;
-use forwarder::Forwarder;
+use forwarder::{Forwarder, Timeouts};
 use handover::Handover;
 use lag::Lag;
 use ledger::Ledger;
@@ -129,6 +130,7 @@ pub struct BftCore {
     liveness: Liveness,
     silence: Option<Silence>,
     shutdown: Shutdown,
+    other_backlog_bytes: usize,
     // These three fields carry the fields of `Step` from one step to the next.
     now: u64,
     counts: BftCounts,
@@ -168,6 +170,7 @@ impl BftCore {
             liveness: Liveness::default(),
             silence: start.may_have_forgotten.then(Silence::default),
             shutdown: Shutdown::new(start.halt_time),
+            other_backlog_bytes: 0,
             now: 0,
             counts: BftCounts::default(),
             heartbeat_at: 0,
@@ -237,13 +240,17 @@ impl BftCore {
     fn handle(&mut self, event: Event, ctx: &mut Step<'_>) {
         match event {
             Event::Tick => self.tick(ctx),
-            Event::PeersLost(lost) => self.failover.set_lost(&lost, ctx.now),
+            Event::PeersLost(lost) => {
+                self.failover.set_lost(&lost, ctx.now);
+                self.handover.note_lost(&lost);
+            }
+            Event::OtherBacklog { bytes } => self.other_backlog_bytes = bytes,
             Event::BatchTimerFired { token } => self.batcher.timer_fired(token),
             Event::Submitted { ticket, request } => {
                 let id = request.id;
                 let decided = self.ledger.decided_height();
                 if self.pool.submit(ticket, request, decided, &self.members, ctx) {
-                    self.forwarder.hold(id, ctx.now);
+                    self.forwarder.hold(id);
                 }
             }
             Event::Forwarded { from, request } => self.receive_request(from, request, ctx),
@@ -300,12 +307,14 @@ impl BftCore {
         if self.monitor.take_lag_timeout(ctx.limits, ctx.now) || is_stalled {
             self.sync.schedule();
         }
-        if !self.ledger.is_writing() && self.round.resend(state, members, ctx) {
+        let margin = ticks(config.complain_timeout / 2);
+        let may_be_in_flight = self.pool.queue().is_behind_other_channels(margin, ctx.now);
+        if !self.ledger.is_writing() && self.round.resend(state, may_be_in_flight, members, ctx) {
             self.sync.request_states(members, ctx); // the others may have continued without this member
         }
         // A leader that cannot order a request stops its heartbeats, so that it is replaced.
         if !self.forwarder.has_overdue() {
-            send_heartbeat(state, members, ctx);
+            send_heartbeat(state, &self.handover, members, ctx);
         }
     }
 
@@ -313,7 +322,6 @@ impl BftCore {
         let state = self.snapshot();
         let is_busy = !self.may_vote() || self.verifier.is_pending() || self.forwarder.is_lagging();
         let awaits_leader = !is_busy && self.round.awaits_leader(state);
-        self.pace.tick(self.pool.queue(), awaits_leader, ctx.now);
         let config = self.members.config();
         let mut complain = ticks(self.pace.extend(config.complain_timeout, config));
         if state.is_leader() {
@@ -323,9 +331,15 @@ impl BftCore {
                 complain = u64::MAX;
             }
         }
-        let is_slow = self.pace.is_slow();
+        let other_bytes = std::mem::take(&mut self.other_backlog_bytes);
+        let timeouts = Timeouts {
+            complain,
+            grace: self.views.backlog_grace(other_bytes, config, ctx.now),
+            is_leader_slow: self.pace.is_slow(),
+        };
         self.forwarder
-            .tick(state, complain, is_slow, &mut self.pool, &self.members, ctx);
+            .tick(state, timeouts, &mut self.pool, &self.members, ctx);
+        self.pace.tick(self.pool.queue(), awaits_leader, ctx.now);
     }
 
     /// Messages for the next view are buffered unverified, so a faulty member must not be able to park them here.
@@ -363,10 +377,11 @@ impl BftCore {
 
     fn tick_view_change(&mut self, ctx: &mut Step<'_>) {
         let state = self.snapshot();
-        let members = &self.members;
         if state.is_silent {
             return;
         }
+        self.tick_spared_members(ctx);
+        let members = &self.members;
         let config = members.config();
         let (is_idle, block_age) = (self.pool.queue().len() == 0, self.monitor.block_age(ctx.now));
         self.views.review_timeout(is_idle, block_age, config, ctx.now);
@@ -429,6 +444,7 @@ impl BftCore {
         let (count, bytes) = (block.ids.len(), block.bytes);
         let batch = Share { count, bytes };
         let config = self.members.config();
+        self.forwarder.note_block(batch, config, ctx.now);
         if let Some(delay) = self.pace.note_block(batch, self.pool.queue(), config, ctx.now) {
             let leader = self.snapshot().leader;
             ctx.notice(Notice::LeaderSlow { leader, delay });
@@ -483,8 +499,7 @@ impl BftCore {
             return;
         };
         let is_lost = reach.is_missing_vote_for(block, own, |signer, message, signature| {
-            // A fetched config is already in effect, and may have replaced the key that signed its block.
-            ctx.keys.verify(signer, message, signature) || verify_without_config(signer, message, signature)
+            verify_own_vote(ctx.keys, signer, message, signature)
         });
         if is_lost && self.silence.replace(Silence::new(self.sync.finished())).is_none() {
             self.round.forget_own_votes();

@@ -7,6 +7,7 @@ use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{HeartBeat, HeartBeatResponse};
 
+use super::handover::Handover;
 use super::membership::Membership;
 use super::step::{Snapshot, Step, ticks};
 use super::sync::Synchronizer;
@@ -132,12 +133,16 @@ impl Monitor {
     }
 }
 
-/// Sends the leader's heartbeat, unless another broadcast has recently served as one.
-pub(super) fn send_heartbeat(state: Snapshot, members: &Membership, ctx: &mut Step<'_>) {
+/// Sends the leader's heartbeat, unless another broadcast has recently served as one. It never has the next sequence,
+/// at which a Fabric follower that lacks no block would sync.
+pub(super) fn send_heartbeat(state: Snapshot, handover: &Handover, members: &Membership, ctx: &mut Step<'_>) {
     if state.leads() && !state.is_silent && ctx.now >= ctx.heartbeat_at + heartbeat_interval(members.config())
     {
-        let (view, seq) = (state.running, state.reported_sequence);
-        ctx.broadcast(members.others(), Content::HeartBeat(HeartBeat { view, seq }));
+        ctx.heartbeat_at = ctx.now;
+        for id in members.others() {
+            let (view, seq) = (state.running, handover.heartbeat_sequence(id, state.decided));
+            ctx.send(id, Content::HeartBeat(HeartBeat { view, seq }));
+        }
     }
 }
 

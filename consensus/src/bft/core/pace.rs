@@ -95,7 +95,7 @@ impl Pace {
         if now - self.doubled_at >= ticks(DOUBLING_TIME) {
             self.doublings = 0;
         }
-        if queue.forwarded_before(now).next().is_some() {
+        if queue.forwarded_before(now).any(|one| one.is_past_grace(now)) {
             self.elapsed += TICK;
             self.work += TICK * u32::from(!awaits_leader);
         }
@@ -155,7 +155,12 @@ fn failures_to_cover(waited: u64, config: &BftConfig) -> u32 {
     timeouts.saturating_mul(saturated(config.faulty_max() + 1))
 }
 
-pub(super) fn transfer_time(bytes: usize) -> Duration {
+/// The transfer time in whole ticks, rounded down.
+pub(super) fn transfer_ticks(bytes: usize) -> u64 {
+    u64::try_from(transfer_time(bytes).as_millis() / TICK.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn transfer_time(bytes: usize) -> Duration {
     TIME_PER_BYTE * saturated(bytes)
 }
 

@@ -62,14 +62,18 @@ pub(super) struct Pending {
 }
 
 /// The timeout state of a request. Times are in ticks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Timer {
     pub(super) since: u64,
     /// When the request was last forwarded to the current leader.
     pub(super) forwarded_at: Option<u64>,
     pub(super) first_forwarded_at: Option<u64>,
-    /// The complain timeout has expired, and the request was sent to the other members.
+    /// The part of the wait that the backlog of other channels explains.
+    pub(super) grace: u64,
+    /// The complain timeout has expired.
     pub(super) is_overdue: bool,
+    /// The request was sent to the other followers.
+    pub(super) is_shared: bool,
 }
 
 /// A request and its origin, with write access to its timer only.
@@ -79,14 +83,20 @@ impl Timer {
     pub(super) fn new(since: u64) -> Self {
         Self {
             since,
-            forwarded_at: None,
-            first_forwarded_at: None,
-            is_overdue: false,
+            ..Self::default()
         }
+    }
+
+    pub(super) fn sent_or_added_at(&self) -> u64 {
+        self.forwarded_at.unwrap_or(self.since)
     }
 }
 
 impl Pending {
+    pub(super) fn is_past_grace(&self, now: u64) -> bool {
+        now - self.timer.since > self.timer.grace
+    }
+
     fn timed(&mut self) -> TimedRequest<'_> {
         (&self.request, self.origin, &mut self.timer)
     }
@@ -103,6 +113,17 @@ impl Pending {
 impl RequestQueue {
     pub(super) fn len(&self) -> usize {
         self.pending.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.shares.values().map(|share| share.bytes).sum()
+    }
+
+    /// Whether the proposal of the oldest request may still be waiting behind the blocks of other channels. The grace is
+    /// only an estimate, so it counts twice, but by at most `margin` ticks more.
+    pub(super) fn is_behind_other_channels(&self, margin: u64, now: u64) -> bool {
+        let oldest = self.iter().next().map(|pending| &pending.timer);
+        oldest.is_some_and(|timer| now - timer.since < timer.grace + timer.grace.min(margin))
     }
 
     /// The number of requests added since startup.
@@ -227,9 +248,8 @@ impl RequestQueue {
 
     /// Whether enough requests are pending to fill a batch, besides the `proposed` requests.
     pub(super) fn fills_batch(&self, proposed: Share, config: &BftConfig) -> bool {
-        let bytes: usize = self.shares.values().map(|share| share.bytes).sum();
         self.len().saturating_sub(proposed.count) >= config.batch_count_max
-            || bytes.saturating_sub(proposed.bytes) >= config.batch_bytes_max
+            || self.bytes().saturating_sub(proposed.bytes) >= config.batch_bytes_max
     }
 
     /// Returns the requests for a block: the oldest ones after the first `skipped`, within the limits and up to the

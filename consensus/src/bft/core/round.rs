@@ -341,6 +341,13 @@ impl Round {
         }
     }
 
+    /// The sequence of this member's newest Commit in the running view, or 0.
+    pub(super) fn committed_sequence(&self, state: Snapshot) -> u64 {
+        let newest = self.accepted.as_ref().or(self.previous.as_ref());
+        let committed = newest.filter(|last| last.at.view == state.running && last.commit().is_some());
+        committed.map_or(0, |last| last.at.sequence)
+    }
+
     /// Repeats the newest Commit, to which a member responds with `assist` once it has finished that sequence. A Fabric
     /// member stops its view if the leader sends a vote for another view.
     pub(super) fn repeat_last_commit(&self, state: Snapshot, to: &[ConsenterId], ctx: &mut Step<'_>) {
@@ -355,7 +362,14 @@ impl Round {
     }
 
     /// Retransmits this round's messages to members that have not responded. Returns whether a retransmission was due.
-    pub(super) fn resend(&mut self, state: Snapshot, members: &Membership, ctx: &mut Step<'_>) -> bool {
+    /// The proposal is omitted while it `may_be_in_flight`.
+    pub(super) fn resend(
+        &mut self,
+        state: Snapshot,
+        may_be_in_flight: bool,
+        members: &Membership,
+        ctx: &mut Step<'_>,
+    ) -> bool {
         let is_finishing = self.is_finishing(state);
         let Some(accepted) = &mut self.accepted else {
             return false;
@@ -376,7 +390,7 @@ impl Round {
             if has_responded {
                 continue;
             }
-            if state.leads() && !has_prepared {
+            if state.leads() && !has_prepared && !may_be_in_flight {
                 ctx.send(member, Content::PrePrepare(accepted.pre_prepare()));
             }
             for vote in votes.iter().flatten() {

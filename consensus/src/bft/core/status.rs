@@ -202,6 +202,12 @@ impl BftCore {
         }
     }
 
+    /// The bytes that this channel is about to send over the links. A channel that does not order its requests sends none.
+    pub fn link_backlog(&self) -> usize {
+        let is_ordering = self.snapshot().is_in_view() && !self.forwarder.has_overdue();
+        if is_ordering { self.pool.queue().bytes() } else { 0 }
+    }
+
     /// Accepted requests dropped since the start because of config changes.
     pub fn dropped(&self) -> u64 {
         self.pool.dropped()

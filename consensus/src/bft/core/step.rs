@@ -26,7 +26,7 @@ pub(super) struct Snapshot {
     pub(super) current: u64,
     /// Sequence of the last durable block.
     pub(super) decided: u64,
-    /// The sequence for heartbeats and state responses (`docs/spec/bft.md` §3.7).
+    /// The sequence for state responses (`docs/spec/bft.md` §3.7).
     pub(super) reported_sequence: u64,
     /// Leader of the running view.
     pub(super) leader: ConsenterId,
@@ -92,9 +92,7 @@ impl Step<'_> {
     }
 
     pub(super) fn broadcast(&mut self, others: impl Iterator<Item = ConsenterId>, content: Content) {
-        if let Content::HeartBeat(_) | Content::PrePrepare(_) | Content::Prepare(_) | Content::Commit(_) =
-            content
-        {
+        if let Content::PrePrepare(_) | Content::Prepare(_) | Content::Commit(_) = content {
             self.heartbeat_at = self.now;
         }
         self.send_to_each(others, content);

@@ -45,6 +45,8 @@ pub(super) struct ViewChanger {
     bad_proposal: Option<Position>,
     /// When the leader of the running view last requested the next view.
     resigned_at: Option<u64>,
+    /// The members that are not sent this member's requests.
+    spared: Vec<ConsenterId>,
 }
 
 /// Reasons to complain about the leader, as detected by other components.
@@ -123,6 +125,10 @@ impl ViewChanger {
             Some(age) if age < timeout + complain_ticks => timeout,
             _ => 0,
         }
+    }
+
+    pub(super) fn backlog_grace(&self, bytes: usize, config: &BftConfig, now: u64) -> u64 {
+        self.timeout.backlog_grace(bytes, config, now)
     }
 
     /// Whether a correct member has requested or left for a later view.
@@ -242,7 +248,25 @@ impl ViewChanger {
 
     pub(super) fn send_request(&mut self, members: &Membership, ctx: &mut Step<'_>) {
         self.sent_at = ctx.now;
-        ctx.broadcast(members.others(), view_change(self.requested()));
+        let receivers = members.others().filter(|id| !self.spared.contains(id));
+        ctx.broadcast(receivers, view_change(self.requested()));
+    }
+
+    pub(super) fn spared(&self) -> &[ConsenterId] {
+        &self.spared
+    }
+
+    /// Withholds requests from `spared`, except from members that request a later view themselves. Sends the current
+    /// request to the members that are no longer spared.
+    pub(super) fn spare(&mut self, mut spared: Vec<ConsenterId>, config: &BftConfig, ctx: &mut Step<'_>) {
+        for (requester, view) in self.requests_by_member(config, ctx.now) {
+            spared.retain(|id| *id != requester || view <= self.running);
+        }
+        for id in std::mem::replace(&mut self.spared, spared) {
+            if self.requested() > self.running && !self.spared.contains(&id) {
+                ctx.send(id, view_change(self.requested()));
+            }
+        }
     }
 
     pub(super) fn resend_if_due(&mut self, members: &Membership, ctx: &mut Step<'_>) -> bool {

@@ -6,8 +6,7 @@
 
 use protos::ConsenterId;
 
-use super::TICK;
-use super::pace::transfer_time;
+use super::pace::transfer_ticks;
 use super::step::ticks;
 use crate::bft::options::BftConfig;
 
@@ -55,9 +54,21 @@ impl ViewTimeout {
 
     /// `bytes` is the size of the blocks in this member's view data.
     pub(super) fn expect_blocks(&mut self, bytes: usize, config: &BftConfig) {
-        let time = transfer_time(bytes.saturating_mul(config.quorum() + 1));
-        let transfer = u64::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u64::MAX);
+        let transfer = transfer_ticks(bytes.saturating_mul(config.quorum() + 1));
         self.transfer = transfer.min(TRANSFER_TIMEOUTS_MAX * ticks(config.view_change_timeout));
+    }
+
+    /// The time that the leader gets for `bytes` of other channels on its links. It shares one limit with the start of the
+    /// view, so a backlog does not raise the longest delay that a faulty leader can cause.
+    pub(super) fn backlog_grace(&self, bytes: usize, config: &BftConfig, now: u64) -> u64 {
+        let limit = (1 + TRANSFER_TIMEOUTS_MAX) * ticks(config.view_change_timeout);
+        let is_new = |age| age <= limit + ticks(config.complain_timeout);
+        let used = if self.view_age(now).is_some_and(is_new) {
+            self.waited
+        } else {
+            0
+        };
+        transfer_ticks(bytes).min(limit.saturating_sub(used))
     }
 
     pub(super) fn count_tick(&mut self, responding: Vec<ConsenterId>, config: &BftConfig) {

@@ -17,6 +17,7 @@
 //! | `execute` | executes actions |
 //! | `checks` | validates proposals and forwarded envelopes outside this task |
 //! | `forwards` | envelopes for other members that do not fit into the transport's queues yet |
+//! | `link_backlog` | the pending bytes of the node's other channels |
 //! | `pull` | fetches blocks from other orderers, and reads them back |
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ use tokio::time::{Instant, Interval};
 
 use self::checks::{Checks, Results};
 use self::forwards::Forwards;
+pub(super) use self::link_backlog::LinkBacklog;
 use self::pull::Pull;
 use super::chain::BftProtocol;
 use super::core::{Action, BftCore, Event, TICK};
@@ -50,6 +52,7 @@ use crate::wal::writer::Progress;
 mod checks;
 mod execute;
 mod forwards;
+mod link_backlog;
 mod pull;
 
 pub(super) struct Driver {
@@ -66,6 +69,7 @@ pub(super) struct Driver {
     checks: Checks,
     pull: Pull,
     forwards: Forwards,
+    link_backlog: LinkBacklog,
     /// The leader in the last published status.
     leader: Option<ConsenterId>,
     /// This node proposes blocks.
@@ -83,6 +87,7 @@ impl Driver {
         new_log: Option<LogWrite>,
         io: DriverIo<Event, IdentifiedSubmission>,
         shared: Arc<SharedState<BftProtocol>>,
+        link_backlog: LinkBacklog,
     ) -> Self {
         let support = Arc::clone(&io.support);
         let notices = Notices::new(support.channel_id().clone(), core.status().id);
@@ -98,6 +103,7 @@ impl Driver {
             new_log,
             proposed_at: None,
             forwards: Forwards::default(),
+            link_backlog,
             leader: None,
             leads: false,
             actions: first,
@@ -110,6 +116,9 @@ impl Driver {
         self.pull.end_if_idle();
         self.io.saves.tick(TICK, &self.io.backlog.open);
         self.step(Event::PeersLost(self.io.transport.lost_peers()));
+        if let bytes @ 1.. = self.link_backlog.exchange(self.core.link_backlog()) {
+            self.step(Event::OtherBacklog { bytes });
+        }
         self.step(Event::Tick);
         if self.shared.take_transfer_request() && self.io.exit.is_none() {
             self.resign();

@@ -2,6 +2,7 @@
 //! (`docs/spec/bft.md` §3.8).
 
 use protos::wire::smartbftprotos::Commit;
+use protos::wire::smartbftprotos::HeartBeat;
 
 use super::forging::{proposal, state, view_change};
 use super::world::*;
@@ -42,6 +43,40 @@ impl Mixed {
 
     fn requesters(&self) -> Vec<u64> {
         requesters(&self.world)
+    }
+
+    /// The members that have sent member 4 a request for view 1.
+    fn requesters_at_fabric(&self) -> Vec<u64> {
+        let mut requesters = self.requesters();
+        requesters.retain(|id| {
+            self.world.nodes[id]
+                .sent_to(4)
+                .any(|sent| *sent == view_change(1))
+        });
+        requesters
+    }
+
+    /// The leader omits its handover, and its followers notice that it is gone.
+    fn after_omitted_handover() -> Self {
+        let mut mixed = Self::new();
+        halt(&mut mixed.world, 1);
+        mixed.world.ticks(Limits::default().handover_ticks);
+        for id in 2..=3 {
+            mixed.world.step(id, Event::PeersLost(vec![ConsenterId(1)]));
+        }
+        mixed.world.ticks(2);
+        assert_eq!(mixed.requesters(), [2, 3]);
+        mixed
+    }
+
+    /// The sequence in the leader's next heartbeat to member `to`.
+    fn next_heartbeat(&mut self, to: u64) -> u64 {
+        self.world.ticks(SECOND);
+        let sequences = self.world.nodes[&1].sent_to(to).filter_map(|sent| match sent {
+            Content::HeartBeat(HeartBeat { seq, .. }) => Some(*seq),
+            _ => None,
+        });
+        sequences.last().unwrap()
     }
 }
 
@@ -201,6 +236,7 @@ fn stopped_member_is_neither_prompted_nor_counted() {
         let mut world = World::running(1..=members);
         mark_as_fabric(&mut world, 1, fabric);
         world.crash(3);
+        world.step(1, Event::PeersLost(vec![ConsenterId(3)]));
         world.ticks(8 * SECOND);
         assert_eq!(prompts_without_member_3(world), count, "{members} members");
     }
@@ -302,4 +338,97 @@ fn followers_wait_although_an_older_leader_does_not() {
     assert_eq!(mixed.requesters(), [0_u64; 0]);
     mixed.confirm(&[2, 3]);
     assert_eq!(mixed.requesters(), [2, 3]);
+}
+
+#[test]
+fn stopping_leader_waits_for_a_fabric_member_that_fell_silent() {
+    let mut mixed = Mixed::new();
+    mixed.world.ticks(8 * SECOND);
+    halt(&mut mixed.world, 1);
+    mixed.world.ticks(Limits::default().handover_ticks);
+    assert_eq!(mixed.world.node(1).ended, Some(Ended::Halted));
+    assert_eq!(mixed.requesters(), [0_u64; 0]);
+}
+
+#[test]
+fn complaints_after_an_omitted_handover_wait_for_the_confirmation() {
+    let mut mixed = Mixed::after_omitted_handover();
+    mixed.world.ticks(120 * SECOND);
+    assert_eq!(mixed.requesters_at_fabric(), [0_u64; 0]);
+    mixed.confirm(&[2, 3]);
+    assert_eq!(mixed.requesters_at_fabric(), [2, 3]);
+}
+
+#[test]
+fn followers_ask_for_the_confirmation_when_the_leader_is_lost() {
+    let mut mixed = Mixed::new();
+    mixed.world.crash(1);
+    mixed.world.step(2, Event::PeersLost(vec![ConsenterId(1)]));
+    mixed.world.ticks(1);
+    let commits = mixed.world.nodes[&2].sent_to(4);
+    let commits = commits.filter(|sent| matches!(sent, Content::Commit(vote) if !vote.assist));
+    assert_eq!((commits.count(), mixed.requesters()), (2, vec![]));
+}
+
+#[test]
+fn member_that_requests_the_view_is_not_spared() {
+    let mut mixed = Mixed::after_omitted_handover();
+    mixed.send(&view_change(1), &[2, 3]);
+    assert_eq!(mixed.requesters_at_fabric(), [2, 3]);
+}
+
+#[test]
+fn responding_member_is_spared_for_one_view_change_timeout() {
+    let mut mixed = Mixed::after_omitted_handover();
+    for (seconds, requesters) in [(18, vec![]), (3, vec![2, 3])] {
+        for _ in 0..seconds {
+            mixed.send(&state(0, 1), &[2, 3]);
+            mixed.world.ticks(SECOND);
+        }
+        assert_eq!(mixed.requesters_at_fabric(), requesters);
+    }
+}
+
+#[test]
+fn resignation_is_not_forced_on_an_unconfirmed_member() {
+    let mut mixed = Mixed::new();
+    mixed.world.step(1, Event::TransferLeadership);
+    mixed.world.ticks(4 * Limits::default().handover_ticks);
+    assert_eq!(mixed.world.core(2).view().view, 1);
+    assert_eq!(mixed.requesters_at_fabric(), [0_u64; 0]);
+}
+
+/// The prompted member and the one that joins it would end the view of the third.
+#[test]
+fn no_member_is_prompted_while_another_has_not_confirmed() {
+    let mut mixed = Mixed::new();
+    mark_as_fabric(&mut mixed.world, 1, 2..=3);
+    mixed.world.cut_off(1);
+    for id in 2..=3 {
+        mixed.world.forge(id, 1, state(0, 2));
+    }
+    assert_eq!(prompts_without_member_3(mixed.world), 0);
+}
+
+#[test]
+fn restarted_leader_sends_the_last_decided_sequence() {
+    let mut mixed = Mixed::new();
+    mixed.world.crash(1);
+    mixed.world.start(1);
+    mixed.send(&state(0, 1), &[1]);
+    assert_eq!([2, 4].map(|to| mixed.next_heartbeat(to)), [1, 1]);
+}
+
+#[test]
+fn heartbeat_is_at_most_one_ahead_of_a_fabric_member() {
+    let mut mixed = Mixed::new();
+    for name in ["b", "c", "d"] {
+        mixed.world.submit(1, request(name));
+        mixed.world.ticks(1);
+    }
+    assert_eq!([2, 4].map(|to| mixed.next_heartbeat(to)), [4, 1]);
+    for (reported, sequence) in [(1, 2), (3, 4), (5, 4)] {
+        mixed.send(&state(0, reported), &[1]);
+        assert_eq!(mixed.next_heartbeat(4), sequence);
+    }
 }

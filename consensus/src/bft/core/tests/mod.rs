@@ -3,6 +3,7 @@
 mod adversary;
 mod boundaries;
 mod buffers;
+mod bursts;
 mod configs;
 mod evidence;
 mod failover;

@@ -187,8 +187,13 @@ fn overload_of_several_complain_timeouts_ends_view_changes() {
 
 /// Faulty leader 1 proposes one block per second, and never the request that `receivers` have accepted. Returns the
 /// seconds until the request is ordered.
-fn seconds_behind_filler(receivers: &[u64], filler: fn(u64) -> Vec<Request>) -> Option<u64> {
+fn seconds_behind_filler(
+    receivers: &[u64],
+    filler: fn(u64) -> Vec<Request>,
+    other_backlog: usize,
+) -> Option<u64> {
     let mut world = World::with(&generated_config(1..=4));
+    world.other_backlog = other_backlog;
     world.crash(1);
     for id in receivers {
         world.submit(*id, request("censored"));
@@ -223,12 +228,20 @@ fn no_kind_of_block_extends_the_complain_timeout() {
     ];
     for (index, filler) in fillers.into_iter().enumerate() {
         for (receivers, limit) in [(&[2, 3, 4][..], 11), (&[2][..], 21)] {
-            let took = seconds_behind_filler(receivers, filler);
+            let took = seconds_behind_filler(receivers, filler, 0);
             assert!(
                 took.is_some_and(|took| took <= limit),
                 "filler {index} and {receivers:?}: {took:?}"
             );
         }
+    }
+}
+
+#[test]
+fn backlog_of_other_channels_gives_a_censor_at_most_15_seconds() {
+    for (receivers, limit) in [(&[2, 3, 4][..], 26), (&[2][..], 36)] {
+        let took = seconds_behind_filler(receivers, |_| vec![request("small")], usize::MAX);
+        assert!(took.is_some_and(|took| took <= limit), "{receivers:?}: {took:?}");
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct SlowLinks {
 }
 
 impl SlowLinks {
-    fn new(seconds_per_block: u64) -> Self {
+    pub(super) fn new(seconds_per_block: u64) -> Self {
         Self {
             bytes_per_tick: BLOCK_BYTES / usize::try_from(seconds_per_block * SECOND).unwrap(),
             streams: BTreeMap::new(),
@@ -71,12 +71,12 @@ impl SlowLinks {
     }
 }
 
-fn large_request() -> Request {
+pub(super) fn large_request() -> Request {
     request("x".repeat(BLOCK_BYTES).leak())
 }
 
 /// Submits a request to all members, and returns the seconds until the last member has ordered it.
-fn seconds_to_order(world: &mut World, request: &Request, seconds_max: u64) -> Option<u64> {
+pub(super) fn seconds_to_order(world: &mut World, request: &Request, seconds_max: u64) -> Option<u64> {
     let members: Vec<_> = world.nodes.keys().copied().collect();
     let tickets: Vec<_> = members
         .iter()

@@ -44,6 +44,10 @@ pub(super) struct Node {
     pub(super) ended: Option<Ended>,
     /// All messages that the node has sent.
     pub(super) sent: Vec<Content>,
+    /// Like `sent`, with the receivers.
+    addressed: Vec<(u64, Content)>,
+    /// The size of all envelopes that the node has sent.
+    pub(super) envelope_bytes: usize,
     /// Writes are queued here while the disk is slow.
     pub(super) log_writes: VecDeque<(u64, LogWrite)>,
     pub(super) is_log_slow: bool,
@@ -80,6 +84,8 @@ pub(super) struct World {
     pub(super) loses: fn(u64, u64, &Content) -> bool,
     /// The config that config blocks apply, if it differs from the current one.
     pub(super) next_config: Option<BftConfig>,
+    /// The pending bytes of other channels on each node.
+    pub(super) other_backlog: usize,
 }
 
 /// A config with short timeouts: an unresponsive leader times out after 4 seconds.
@@ -177,6 +183,7 @@ impl World {
             cut: BTreeSet::new(),
             loses: |_, _, _| false,
             next_config: None,
+            other_backlog: 0,
         }
     }
 
@@ -379,6 +386,9 @@ impl World {
                 if let Some(token) = self.node(id).timer.take() {
                     self.step(id, Event::BatchTimerFired { token });
                 }
+                if let bytes @ 1.. = self.other_backlog {
+                    self.step(id, Event::OtherBacklog { bytes });
+                }
                 self.step(id, Event::Tick);
             }
             self.run();
@@ -389,9 +399,15 @@ impl World {
         for action in actions {
             match action {
                 Action::Send { to, kind, message } => {
-                    if let ClusterMessage::Consensus { payload, .. } = &message {
-                        let content = Message::decode(payload.clone()).unwrap().content.unwrap();
-                        self.node(id).sent.push(content);
+                    match &message {
+                        ClusterMessage::Consensus { payload, .. } => {
+                            let content = Message::decode(payload.clone()).unwrap().content.unwrap();
+                            self.node(id).addressed.push((to.0, content.clone()));
+                            self.node(id).sent.push(content);
+                        }
+                        ClusterMessage::Submit { envelope, .. } => {
+                            self.node(id).envelope_bytes += envelope.size()
+                        }
                     }
                     match &mut self.links {
                         Some(links) => links.send(id, to.0, kind, message),
@@ -475,6 +491,8 @@ impl Node {
             notices: Vec::new(),
             ended: None,
             sent: Vec::new(),
+            addressed: Vec::new(),
+            envelope_bytes: 0,
             log_writes: VecDeque::new(),
             is_log_slow: false,
             build: None,
@@ -510,6 +528,11 @@ impl Node {
         entries
             .map(|entry| Record::decode(&entry.data).unwrap())
             .collect()
+    }
+
+    pub(super) fn sent_to(&self, id: u64) -> impl Iterator<Item = &Content> {
+        let addressed = self.addressed.iter();
+        addressed.filter_map(move |(to, content)| (*to == id).then_some(content))
     }
 
     pub(super) fn height(&self) -> usize {
