@@ -62,7 +62,11 @@ impl DialBackoff {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StreamBackoff(sdk::Backoff);
 
-const STREAM_DELAY_MAX: Duration = Duration::from_secs(5);
+/// A member refuses streams until it has joined the channel, and then expects a heartbeat within a few seconds. A Fabric
+/// member that misses it complains alone, and its next sync can deadlock it.
+const STREAM_DELAY_MAX: Duration = Duration::from_secs(1);
+/// A refusal can take a while on a slow link, so only a stream that has lasted this long resets the delay.
+const STREAM_ACCEPTED_AFTER: Duration = Duration::from_secs(5);
 
 impl StreamBackoff {
     pub(super) const SHORTEST: Duration = Duration::from_millis(100);
@@ -73,7 +77,7 @@ impl StreamBackoff {
 
     /// Returns the delay after a stream that was open for `lived`.
     pub(super) fn next(&mut self, lived: Duration) -> Duration {
-        if lived > STREAM_DELAY_MAX {
+        if lived > STREAM_ACCEPTED_AFTER {
             self.0.reset();
         }
         self.0.next_pause()
@@ -116,6 +120,18 @@ mod tests {
         let max = Duration::from_millis(30);
         let mut backoff = DialBackoff::new(Backoff { max, ..SETTINGS });
         assert_eq!((0..100).map(|_| backoff.next()).max(), Some(max));
+    }
+
+    #[test]
+    fn refused_stream_reopens_within_half_a_heartbeat_timeout() {
+        let timeout = configtx::genesis::bft_options().leader_heartbeat_timeout;
+        let timeout = timeout
+            .parse::<configtx::duration::GoDuration>()
+            .unwrap()
+            .to_std()
+            .unwrap();
+        let mut backoff = StreamBackoff::new();
+        assert!((0..20).all(|_| backoff.next(Duration::ZERO) <= timeout / 2));
     }
 
     #[test]
