@@ -22,6 +22,9 @@ pub(crate) const FENCE: &str = "chains/!Ordain-owns-this-directory--hand-it-back
 /// Exists while a hand-back moves the files of a native volume below Fabric's directories.
 pub(crate) const MOVE_MARKER: &str = "_ordain.moving";
 
+/// The first entry created in Ordain's Raft log folder.
+pub(crate) const OWN_LOG: &str = ".raft-engine";
+
 /// Fabric's directories. The node's own directories are below them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -41,6 +44,11 @@ pub struct FabricVolume {
 }
 
 impl FabricVolume {
+    /// Exists only while the fence does. It protects Ordain's log on a separate volume from an outdated owner record.
+    pub(crate) fn log_marker(&self) -> PathBuf {
+        self.wal_dir.join(OWN_FOLDER).join("fenced")
+    }
+
     /// Moves the directories in `config` below Fabric's.
     pub(crate) fn share(&self, config: &mut Config) {
         config.ledger.location = self.location.join(OWN_FOLDER);
@@ -131,11 +139,14 @@ pub(super) fn select_layout(
         snap_dir: folder("Consensus.SnapDir"),
         conversion: variable(environment, CONVERSION_VARIABLE)?,
         version: variable(environment, VERSION_VARIABLE)?,
-        is_native: !is_shared && has_own_data(location),
+        is_native: !is_shared && has_own_data(location, &config.consensus.wal_dir),
         native_logs: [&config.consensus.wal_dir, &config.consensus.snap_dir].map(PathBuf::clone),
     };
     match volume.conversion {
         None if !is_shared => return Ok(()),
+        Some(Conversion::TakeOver) if volume.is_native && volume.log_marker().exists() => {
+            return Err(ConfigError::MixedLayout(volume.wal_dir));
+        }
         Some(Conversion::TakeOver) if volume.is_native => return Ok(()),
         _ if volume.is_native => {}
         _ => volume.share(config),
@@ -151,12 +162,13 @@ pub(super) fn select_layout(
     Ok(())
 }
 
-/// Whether Ordain has created the ledgers directly in `location`.
-fn has_own_data(location: &Path) -> bool {
+/// Whether Ordain has created the ledgers directly in `location`, or a log that has outlived them directly in `wal_dir`.
+fn has_own_data(location: &Path, wal_dir: &Path) -> bool {
     let is_empty = |channel: &PathBuf| ledger::foreign::entries(channel).is_ok_and(|files| files.is_empty());
     let channels = ledger::foreign::entries(&location.join("chains")).unwrap_or_default();
     let is_used = location.join(ledger::factory::LOCK_FILE).exists() || !channels.iter().all(is_empty);
-    is_used && ledger::foreign::find(location).is_ok_and(|file| file.is_none())
+    (is_used || wal_dir.join(OWN_LOG).exists())
+        && ledger::foreign::find(location).is_ok_and(|file| file.is_none())
 }
 
 fn variable<T: FromStr<Err = &'static str>>(

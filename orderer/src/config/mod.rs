@@ -69,6 +69,13 @@ pub enum ConfigError {
         value: String,
         expected: &'static str,
     },
+    #[error(
+        "{} has the log of a volume that Ordain has taken over, but FileLedger.Location has no such volume. If you have \
+         imported a backup there, empty that directory, and import it again with the node's settings and {}=take-over",
+        .0.display(),
+        fabric_volume::CONVERSION_VARIABLE
+    )]
+    MixedLayout(PathBuf),
 }
 
 fn joined(paths: &[PathBuf]) -> String {

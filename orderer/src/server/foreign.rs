@@ -10,10 +10,8 @@ use ledger::foreign::entries;
 
 use super::ownership::{Owner, OwnerError};
 use crate::config::Config;
-use crate::config::fabric_volume::is_shared;
+use crate::config::fabric_volume::{OWN_LOG, is_shared};
 
-/// The first entry created in Ordain's Raft log folder.
-pub(crate) const OWN_LOG: &str = ".raft-engine";
 /// File suffixes of Fabric's Raft log and snapshots.
 const LOG_SUFFIX: &str = ".wal";
 const SNAPSHOT_SUFFIX: &str = ".snap";

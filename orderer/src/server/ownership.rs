@@ -143,11 +143,6 @@ impl FabricVolume {
         Ok(())
     }
 
-    /// Exists only while the fence does. It protects Ordain's log on a separate volume from an outdated owner record.
-    pub(crate) fn log_marker(&self) -> PathBuf {
-        self.wal_dir.join(OWN_FOLDER).join("fenced")
-    }
-
     /// Records where Fabric's block files ended at the takeover. Every version deletes it with the fence, so it never
     /// describes files that Fabric has changed since.
     pub(crate) fn positions_file(&self) -> PathBuf {

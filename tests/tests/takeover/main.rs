@@ -74,6 +74,8 @@ fn main() -> ExitCode {
         refusals::hand_back_discards_accepted_envelopes_only_on_request,
         native::volume_is_handed_back_from_each_layout_of_the_logs,
         native::refused_hand_back_moves_nothing,
+        native::leftover_marker_does_not_override_the_owner,
+        native::import_keeps_the_log_of_a_lost_ledger_volume,
         recovery::lost_disk_is_restored_from_a_backup,
         recovery::lost_ledger_volume_keeps_the_log_and_the_vote,
         recovery::lost_log_is_replaced_under_a_new_id,

@@ -4,6 +4,7 @@ use std::fs;
 
 use protos::block::Hash;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
+use tests::fixture::command::ended_with;
 
 use crate::nodes::{
     Fabric, assert_ledger_tool, edit_settings, extend_known_chain, fabric_chain, hand_back,
@@ -85,10 +86,54 @@ pub(crate) async fn refused_hand_back_moves_nothing() {
     fs::create_dir(wal.join("_ordain")).expect("a folder");
     assert_refused(&["hand-back"], "belongs to another data directory");
     fs::remove_dir(wal.join("_ordain")).expect("a folder");
+    let (absolute, aside) = (
+        format!("WALDir: {}\n", wal.display()),
+        wal.with_extension("aside"),
+    );
+    edit_settings(&cluster, 0, &absolute, "WALDir: ''\n");
+    assert_refused(&["hand-back"], "must be absolute paths");
+    edit_settings(&cluster, 0, "WALDir: ''\n", &absolute);
+    fs::rename(&wal, &aside).expect("a folder");
+    fs::create_dir(&wal).expect("a mount point");
+    assert_refused(&["hand-back"], "has no log of this node");
+    fs::rename(&aside, &wal).expect("a folder");
     let _mount = move_to_another_mount(&data.join("chains"));
     assert_refused(&["hand-back", "--dry-run"], "another mount");
     assert_refused(&["hand-back"], "another mount");
     cluster.launch(&[0]);
+    order_and_compare(&cluster, &[0], &mut known).await;
+}
+
+/// An earlier release ignores the marker, and may have handed the volume back since.
+pub(crate) async fn leftover_marker_does_not_override_the_owner() {
+    let (mut cluster, mut known) = sole_member(|_| ()).await;
+    cluster.stop(&[0]);
+    hand_back(&mut cluster, 0).await.expect("a hand-back");
+    let data = cluster.members[0].data_folder();
+    fs::create_dir(data.join("_ordain.moving")).expect("a folder");
+    let location = data.display().to_string();
+    assert_ledger_tool(
+        &cluster,
+        &["verify", "--location", &location],
+        1,
+        "was interrupted",
+    );
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    order_and_compare(&cluster, &[0], &mut known).await;
+}
+
+pub(crate) async fn import_keeps_the_log_of_a_lost_ledger_volume() {
+    let (mut cluster, mut known) = sole_member(|_| ()).await;
+    let backup = cluster.folder().join("backup.blocks").display().to_string();
+    ended_with(0, &cluster.ordain_at(0, &["backup", "-o", &backup]));
+    cluster.stop(&[0]);
+    let data = cluster.members[0].data_folder();
+    fs::remove_dir_all(&data).expect("a folder");
+    let mut import = cluster.orderer_command(0, &["ledger", "import", &backup]);
+    import.env("ORDERER_FILELEDGER_FABRICDATA", "take-over");
+    ended_with(0, &import.output().expect("orderer runs"));
+    assert!(!data.join("_ordain").exists());
+    take_over(&mut cluster, 0).await.expect("a start");
     order_and_compare(&cluster, &[0], &mut known).await;
 }
 

@@ -145,6 +145,21 @@ pub(crate) async fn lost_ledger_volume_keeps_the_log_and_the_vote() {
     take_over(&mut network.cluster, 0)
         .await
         .expect_err("the volume may only be unmounted");
+    let data = network.cluster.members[0].data_folder();
+    assert_ledger_tool(&network.cluster, &["import", "absent.blocks"], 1, "absent.blocks");
+    assert!(!data.join(FENCE).exists());
+    let location = data.display().to_string();
+    assert_ledger_tool(
+        &network.cluster,
+        &["import", &network.backup, "--location", &location],
+        0,
+        "",
+    );
+    let mut start = network.cluster.orderer_command(0, &[]);
+    start.env("ORDERER_FILELEDGER_FABRICDATA", "take-over");
+    let refusal = ended_with(1, &start.output().expect("orderer runs"));
+    assert!(refusal.contains("has the log of a volume"), "{refusal}");
+    fs::remove_dir_all(data).expect("a folder");
     network.import(0, &[]);
     network.cluster.launch(&[0]);
     network.assert_first_member_votes().await;

@@ -13,9 +13,10 @@ use protos::ChannelId;
 use std::sync::Arc;
 
 use super::fabric_data::CHAINS;
-use crate::config::fabric_volume::{FENCE, OWN_FOLDER};
+use crate::config::fabric_volume::{FENCE, MOVE_MARKER, OWN_FOLDER};
 use crate::config::{self, Config, ConfigError, Environment, environment};
 use crate::server::foreign;
+use crate::server::ownership::OwnerError;
 
 /// Arguments that select the data directory.
 #[derive(Clone, Debug, clap::Args)]
@@ -62,6 +63,9 @@ impl FolderArguments {
     /// Like [`resolve`](Self::resolve), but also accepts a volume that Ordain does not own.
     pub(super) fn resolve_unchecked(&self) -> Result<Folder, Failure> {
         if let Some(location) = &self.location {
+            if location.join(MOVE_MARKER).exists() {
+                return Err(OwnerError::Moving(location.clone()).into());
+            }
             let is_taken_over = location.join(FENCE).exists();
             return Ok(Folder {
                 location: if is_taken_over {

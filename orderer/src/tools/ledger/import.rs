@@ -11,7 +11,7 @@ use protos::SealedBlock;
 
 use super::conversion::claim_if_empty;
 use super::fabric::{self, FabricArguments};
-use super::folder::{FolderArguments, format_throughput};
+use super::folder::{Folder, FolderArguments, format_throughput};
 use super::members::{MemberArguments, OwnKey, describe};
 use super::origin::Origin;
 use super::overlap::Overlap;
@@ -75,15 +75,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Err(Failure::new("--others-run and --channel require --fabric"));
     }
     let folder = arguments.folder.resolve_unchecked()?;
-    if let Some(config) = folder.config.as_ref().filter(|_| !members.dry_run) {
-        claim_if_empty(config)?;
-        foreign::check_owner(config)?;
-    }
     if arguments.fabric.is_wanted() {
+        claim(&folder, members.dry_run)?;
         return fabric::run(&arguments.fabric, members, &folder, arguments.json);
     }
     let genesis = arguments.genesis.as_deref().map(read_genesis).transpose()?;
     let mut copies = Copies::open(&arguments.files)?;
+    claim(&folder, members.dry_run)?;
     let bar = progress(copies.bytes(), "import");
     let started_at = Instant::now();
     let mut next = || {
@@ -113,6 +111,15 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         "{}",
         format_throughput(bytes, imported.height, started_at.elapsed())
     );
+    Ok(())
+}
+
+/// Fails unless Ordain owns the volume, or can take it over because it is empty.
+fn claim(folder: &Folder, is_dry_run: bool) -> Result<(), Failure> {
+    if let Some(config) = folder.config.as_ref().filter(|_| !is_dry_run) {
+        claim_if_empty(config)?;
+        foreign::check_owner(config)?;
+    }
     Ok(())
 }
 

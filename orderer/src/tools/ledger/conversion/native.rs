@@ -20,8 +20,7 @@ use sdk::atomic_file::sync_parent;
 use super::Converter;
 use super::plan::Options;
 use super::volume::{at, lock_ledgers};
-use crate::config::fabric_volume::{FENCE, MOVE_MARKER, OWN_FOLDER, is_shared};
-use crate::server::foreign::OWN_LOG;
+use crate::config::fabric_volume::{FENCE, MOVE_MARKER, OWN_FOLDER, OWN_LOG, is_shared};
 use crate::server::ownership::{Owner, remove_folder, rename};
 use crate::tools::config_check::resources::are_on_different_mounts;
 use crate::tools::ledger::fabric_data::CHAINS;
@@ -45,6 +44,16 @@ impl Converter<'_> {
     /// Fails unless each file can move by a rename, and finds no older file in its place.
     pub(super) fn check_move(&self) -> Result<(), Failure> {
         let (fabric, [wal_dir, snap_dir]) = (self.fabric, &self.fabric.native_logs);
+        // Unlike Ordain, Fabric resolves these from its working directory, which this command does not know.
+        if fabric.wal_dir.is_relative() || fabric.snap_dir.is_relative() {
+            let what = "Consensus.WALDir and SnapDir must be absolute paths for Fabric";
+            let [wal_dir, snap_dir] = [wal_dir, snap_dir].map(|path| path.display());
+            return Err(Failure::new(what).hint(format!("set them to the paths of {wal_dir} and {snap_dir}")));
+        }
+        if !wal_dir.join(OWN_LOG).is_dir() {
+            let what = format!("{} has no log of this node", wal_dir.display());
+            return Err(Failure::new(what).hint("check Consensus.WALDir, and that its volume is mounted"));
+        }
         let own_folders = [&fabric.wal_dir, &fabric.snap_dir].map(|folder| folder.join(OWN_FOLDER));
         if let Some(old) = own_folders.iter().find(|folder| folder.exists()) {
             let what = format!("{} belongs to another data directory", old.display());
@@ -57,12 +66,12 @@ impl Converter<'_> {
         let Some((from, to)) = moves.iter().find(is_fixed) else {
             return Ok(());
         };
-        let [from, to, wal_dir, snap_dir] = [from, to, wal_dir, snap_dir].map(|path| path.display());
-        let what = format!("{from} is a link, or is on another mount than {to}");
-        Err(Failure::new(what).hint(format!(
-            "put all contents of FileLedger.Location on one mount; if Consensus.WALDir and SnapDir are unset, set them \
-             to {wal_dir} and {snap_dir}"
-        )))
+        let what = format!(
+            "{} is a link, or is on another mount than {}",
+            from.display(),
+            to.display()
+        );
+        Err(Failure::new(what).hint("put all contents of FileLedger.Location on one mount"))
     }
 
     /// Completes a move that has begun.
@@ -73,14 +82,22 @@ impl Converter<'_> {
             return Ok(());
         }
         let _lock = lock_ledgers(location)?;
-        // Another process may have completed the move, and Fabric's files must stay where they are.
-        if marker.exists() {
+        // The owner record completes the move. Fabric may own the volume by now, and its files must stay where they are.
+        if !self.fabric.owner_file().exists() {
             sync_parent(&marker).map_err(at(&marker))?;
             self.fabric.install_fence().map_err(at(location))?;
             for (from, to) in self.moves().map_err(at(location))? {
                 move_once(&from, &to).map_err(at(&from))?;
             }
-            RealDisk::open(&self.shared_config().consensus.snap_dir).map_err(at(&self.fabric.snap_dir))?;
+            let logs = self.shared_config().consensus;
+            if !logs.wal_dir.join(OWN_LOG).is_dir() {
+                let what = format!(
+                    "cannot complete the hand-back: {} has no log of this node",
+                    self.fabric.wal_dir.display()
+                );
+                return Err(Failure::new(what).hint("check Consensus.WALDir, and that its volume is mounted"));
+            }
+            RealDisk::open(&logs.snap_dir).map_err(at(&self.fabric.snap_dir))?;
             let owner = Owner::Ordain { previous: None };
             self.fabric.set_owner(owner).map_err(at(location))?;
         }

@@ -101,12 +101,13 @@ impl Converter<'_> {
         // Ordain's log has outlived the ledgers on another volume. It has the node's votes, so it must stay.
         if !fabric.owner_file().exists() && fabric.log_marker().exists() {
             let _locks = (self.lock_fabric()?, self.open_ledgers()?);
-            self.forget_positions()?;
-            let previous = fabric.version;
-            let claimed = fabric.install_fence();
-            claimed
-                .and_then(|()| fabric.set_owner(Owner::Ordain { previous }))
-                .map_err(at(location))?;
+            // The log's lock excludes a node that runs with the real ledgers elsewhere.
+            self.with_own_logs(|_| {
+                self.forget_positions()?;
+                fabric.install_fence().map_err(at(location))?;
+                let previous = fabric.version;
+                fabric.set_owner(Owner::Ordain { previous }).map_err(at(location))
+            })?;
         }
         self.take_over()
     }
