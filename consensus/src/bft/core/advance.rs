@@ -82,7 +82,7 @@ impl BftCore {
         let is_leader_missing = !state.is_leader()
             && (self.failover.is_lost(state.leader)
                 || self.monitor.is_leader_late(members.config(), ctx.now));
-        if state.is_in_view() && (is_changing || is_leader_missing) && !self.views.spared().is_empty() {
+        if (is_changing || is_leader_missing) && !self.views.spared().is_empty() {
             self.round.repeat_last_commit(state, self.views.spared(), ctx);
             self.sync.request_states(members, ctx);
         }

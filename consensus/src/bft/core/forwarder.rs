@@ -212,7 +212,7 @@ impl Forwarder {
     /// Forwards the requests whose hold or forward timeout has expired.
     fn forward_late(&mut self, state: Snapshot, pool: &mut Pool, config: &BftConfig, ctx: &mut Step<'_>) {
         let (resend, hold) = (ticks(config.forward_timeout), hold_ticks(config));
-        let late = due(pool, |origin, timer| {
+        let late = due(pool, Timer::sent_or_added_at, |origin, timer| {
             let is_held = origin == state.own && timer.forwarded_at.is_none() && !self.is_lagging;
             ctx.now - timer.sent_or_added_at() >= if is_held { hold } else { resend }
         });
@@ -229,7 +229,8 @@ impl Forwarder {
         }
     }
 
-    /// Sends this member's overdue requests to the other followers, so that their timeouts start too.
+    /// Sends this member's overdue requests to the other followers, so that their timeouts start too. They go in order
+    /// of arrival, so that a request that the leader omits never waits for later ones.
     fn share_overdue(
         &mut self,
         leader: ConsenterId,
@@ -238,7 +239,8 @@ impl Forwarder {
         ctx: &mut Step<'_>,
     ) {
         let (own, height) = (members.own(), pool.history().height());
-        let overdue = due(pool, |origin, timer| {
+        let added_at = |timer: &Timer| timer.since;
+        let overdue = due(pool, added_at, |origin, timer| {
             origin == own && timer.is_overdue && !timer.is_shared
         });
         for id in self.to_others.select(overdue, ctx.now, members.config()) {
@@ -254,7 +256,7 @@ impl Forwarder {
     fn share_between_views(&mut self, pool: &mut Pool, members: &Membership, ctx: &mut Step<'_>) {
         let (own, height) = (members.own(), pool.history().height());
         let interval = ticks(members.config().complain_timeout);
-        let late = due(pool, |origin, timer| {
+        let late = due(pool, Timer::sent_or_added_at, |origin, timer| {
             origin == own && ctx.now - timer.sent_or_added_at() >= interval
         });
         for id in self.to_others.select(late, ctx.now, members.config()) {
@@ -274,10 +276,10 @@ fn hold_ticks(config: &BftConfig) -> u64 {
     )
 }
 
-fn due(pool: &mut Pool, is_due: impl Fn(ConsenterId, &Timer) -> bool) -> Vec<Due> {
+fn due(pool: &mut Pool, since: fn(&Timer) -> u64, is_due: impl Fn(ConsenterId, &Timer) -> bool) -> Vec<Due> {
     let due = pool.timers().filter(|(_, origin, timer)| is_due(*origin, timer));
     due.map(|(request, _, timer)| Due {
-        since: timer.sent_or_added_at(),
+        since: since(timer),
         id: request.id,
         bytes: request.submission.envelope.size(),
     })

@@ -37,11 +37,18 @@ struct Peer {
     next: u64,
     /// The ticks for which the member has responded during the current view change.
     waited: u64,
+    /// The transport currently reports that the member's connections are gone.
+    is_lost: bool,
 }
 
 impl Peer {
     fn runs_fabric(self) -> bool {
         self.runs_ordain == Some(false)
+    }
+
+    /// A Fabric member whose process has ended has no decision to finish.
+    fn is_live_fabric(self) -> bool {
+        self.runs_fabric() && !self.is_lost
     }
 }
 
@@ -84,10 +91,10 @@ impl Handover {
         }
     }
 
-    /// A Fabric member whose process has ended has no decision to finish.
     pub(super) fn note_lost(&mut self, lost: &[ConsenterId]) {
-        self.peers
-            .retain(|id, peer| !(peer.runs_fabric() && lost.contains(id)));
+        for (id, peer) in &mut self.peers {
+            peer.is_lost = lost.contains(id);
+        }
     }
 
     /// The sequence for a heartbeat to `id`. Heartbeats overtake votes, and a gap of two makes a Fabric member sync
@@ -105,7 +112,9 @@ impl Handover {
     /// quorum may need it, so it is spared for only one view-change timeout.
     pub(super) fn spared(&self, sequence: u64, config: &BftConfig) -> Vec<ConsenterId> {
         let peers = self.peers.iter().filter(|(_, peer)| {
-            peer.runs_fabric() && peer.finished < sequence && peer.waited < ticks(config.view_change_timeout)
+            peer.is_live_fabric()
+                && peer.finished < sequence
+                && peer.waited < ticks(config.view_change_timeout)
         });
         peers.map(|(id, _)| *id).collect()
     }
@@ -209,7 +218,8 @@ impl Handover {
         let active = members.summary(now).active;
         let unconfirmed = members.others().filter(|id| {
             let peer = self.peer(*id);
-            let may_run_fabric = peer.runs_fabric() || peer.runs_ordain.is_none() && active.contains(id);
+            let may_run_fabric =
+                peer.is_live_fabric() || peer.runs_ordain != Some(true) && active.contains(id);
             may_run_fabric && peer.finished < sequence
         });
         unconfirmed.collect()

@@ -341,22 +341,26 @@ impl Round {
         }
     }
 
+    /// The newest proposal of the running view for which this member has signed a Commit.
+    fn last_committed(&self, state: Snapshot) -> Option<&AcceptedProposal> {
+        let mut newest_first = self.accepted.iter().chain(&self.previous);
+        newest_first.find(|last| last.at.view == state.running && last.commit().is_some())
+    }
+
     /// The sequence of this member's newest Commit in the running view, or 0.
     pub(super) fn committed_sequence(&self, state: Snapshot) -> u64 {
-        let newest = self.accepted.as_ref().or(self.previous.as_ref());
-        let committed = newest.filter(|last| last.at.view == state.running && last.commit().is_some());
-        committed.map_or(0, |last| last.at.sequence)
+        self.last_committed(state).map_or(0, |last| last.at.sequence)
     }
 
     /// Repeats the newest Commit, to which a member responds with `assist` once it has finished that sequence. A Fabric
     /// member stops its view if the leader sends a vote for another view.
     pub(super) fn repeat_last_commit(&self, state: Snapshot, to: &[ConsenterId], ctx: &mut Step<'_>) {
-        let votes = match (&self.accepted, &self.previous) {
-            (Some(last), _) if last.at.view == state.running => last.own_votes(false, None),
-            (None, Some(last)) if last.at.view == state.running => last.own_votes(false, open_view(state)),
-            _ => return,
+        let Some(last) = self.last_committed(state) else {
+            return;
         };
-        if let [_, Some(commit)] = votes {
+        // The Commit for an undecided proposal may not be durable yet.
+        let open_view = open_view(state).filter(|_| last.at.sequence <= state.decided);
+        if let [_, Some(commit)] = last.own_votes(false, open_view) {
             ctx.send_to_each(to.iter().copied(), commit);
         }
     }

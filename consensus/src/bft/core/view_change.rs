@@ -257,13 +257,17 @@ impl ViewChanger {
     }
 
     /// Withholds requests from `spared`, except from members that request a later view themselves. Sends the current
-    /// request to the members that are no longer spared.
+    /// request to the members that are no longer spared, after the first one: Fabric counts only the view after its own.
     pub(super) fn spare(&mut self, mut spared: Vec<ConsenterId>, config: &BftConfig, ctx: &mut Step<'_>) {
         for (requester, view) in self.requests_by_member(config, ctx.now) {
             spared.retain(|id| *id != requester || view <= self.running);
         }
         for id in std::mem::replace(&mut self.spared, spared) {
             if self.requested() > self.running && !self.spared.contains(&id) {
+                let first = self.running + 1;
+                if first < self.requested() {
+                    ctx.send(id, view_change(first));
+                }
                 ctx.send(id, view_change(self.requested()));
             }
         }

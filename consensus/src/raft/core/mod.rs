@@ -291,6 +291,7 @@ impl RaftCore {
         }
         self.tick_failover();
         self.tracker.track_progress(view!(self));
+        self.replace_stalled_successor(ctx);
         self.sweep_log(ctx);
         self.eviction
             .refresh_config_if_unheard(view!(self), &self.active, ctx);

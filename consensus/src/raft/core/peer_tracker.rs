@@ -224,7 +224,7 @@ impl PeerTracker {
 
     /// Whether a follower can take over without delay. It may lack the newest entries, because under load the faster
     /// followers commit each entry before its acknowledgement arrives.
-    fn is_up_to_date(&self, view: View<'_>, id: ConsenterId) -> bool {
+    pub(super) fn is_up_to_date(&self, view: View<'_>, id: ConsenterId) -> bool {
         let since = view.clock.now.saturating_sub(2 * view.clock.heartbeat);
         self.last_response.get(&id) >= Some(&since) && view.node.matched(id) >= self.recent_commits[0]
     }

@@ -86,6 +86,24 @@ impl RaftCore {
         }
     }
 
+    /// Called on each tick. A preferred successor may have stopped just before the offer, and a halting leader makes no
+    /// second attempt. A successor with a shorter log than another member has not been told to campaign yet.
+    pub(super) fn replace_stalled_successor(&mut self, ctx: &mut StepContext<'_>) {
+        let Some(offered) = self.node.transferee().filter(|_| self.state == RunState::Halting) else {
+            return;
+        };
+        let has_longer_log = |id| self.node.matched(id) > self.node.matched(offered);
+        if !self.tracker.is_up_to_date(view!(self), offered)
+            && self
+                .tracker
+                .successor(view!(self), |_| false)
+                .is_some_and(has_longer_log)
+            && let Some(to) = self.tracker.next_offer(view!(self), |_| false, ctx)
+        {
+            self.node.transfer(to);
+        }
+    }
+
     /// Returns the last message of a leader whose write has failed permanently. Unlike a regular transfer, it cannot
     /// wait until the successor has acknowledged all entries, so the message follows them on their stream.
     pub fn resignation(&self) -> Option<Action> {

@@ -96,6 +96,20 @@ fn expired_timers_send_a_trickle_of_any_backlog() {
     }
 }
 
+/// The oldest request is the one that a censoring leader omits. It has also been forwarded most recently.
+#[test]
+fn overdue_backlog_is_shared_in_order_of_arrival() {
+    let mut world = World::with(&generated_config(1..=4));
+    world.cut.insert((2, 1));
+    let requests: Vec<_> = backlog(300).collect();
+    for request in &requests {
+        world.submit(2, request.clone());
+    }
+    world.ticks(10 * SECOND + 1);
+    let is_shared = |request: &Request| world.core(3).pool.queue().contains(&request.id);
+    assert_eq!([&requests[0], &requests[299]].map(is_shared), [true, false]);
+}
+
 /// The leader has built its block before the backlog arrived.
 #[test]
 fn late_block_with_free_capacity_does_not_repeat_the_backlog() {

@@ -56,6 +56,23 @@ impl Mixed {
         requesters
     }
 
+    /// The number of Commits that ask member 4 for a response.
+    fn commits_at_fabric(&self, from: u64) -> usize {
+        let sent = self.world.nodes[&from].sent_to(4);
+        sent.filter(|sent| matches!(sent, Content::Commit(vote) if !vote.assist))
+            .count()
+    }
+
+    /// The leader crashes, and its followers report it as the only lost member.
+    fn lose_leader(&mut self) {
+        self.world.crash(1);
+        for id in 2..=3 {
+            self.world.step(id, Event::PeersLost(vec![ConsenterId(1)]));
+        }
+        self.world.ticks(SECOND);
+        assert_eq!(self.requesters(), [2, 3]);
+    }
+
     /// The leader omits its handover, and its followers notice that it is gone.
     fn after_omitted_handover() -> Self {
         let mut mixed = Self::new();
@@ -365,9 +382,7 @@ fn followers_ask_for_the_confirmation_when_the_leader_is_lost() {
     mixed.world.crash(1);
     mixed.world.step(2, Event::PeersLost(vec![ConsenterId(1)]));
     mixed.world.ticks(1);
-    let commits = mixed.world.nodes[&2].sent_to(4);
-    let commits = commits.filter(|sent| matches!(sent, Content::Commit(vote) if !vote.assist));
-    assert_eq!((commits.count(), mixed.requesters()), (2, vec![]));
+    assert_eq!((mixed.commits_at_fabric(2), mixed.requesters()), (2, vec![]));
 }
 
 #[test]
@@ -387,6 +402,61 @@ fn responding_member_is_spared_for_one_view_change_timeout() {
         }
         assert_eq!(mixed.requesters_at_fabric(), requesters);
     }
+}
+
+/// Members 2 and 3 leave view 0 on the request of a leader that has crashed, and need member 4 to start a view.
+fn between_views() -> Mixed {
+    let mut mixed = Mixed::new();
+    mixed.world.crash(1);
+    for id in 2..=3 {
+        mixed.world.forge(1, id, view_change(1));
+    }
+    mixed.world.ticks(SECOND);
+    assert!(!mixed.world.core(2).snapshot().is_in_view());
+    mixed
+}
+
+/// Fabric counts only requests for the view after its own.
+#[test]
+fn member_released_after_a_timeout_gets_the_request_for_its_next_view() {
+    let mut mixed = between_views();
+    for _ in 0..25 * SECOND {
+        mixed.send(&state(0, 1), &[2, 3]);
+        mixed.world.ticks(1);
+    }
+    assert_eq!(mixed.requesters_at_fabric(), [2, 3]);
+}
+
+#[test]
+fn spared_member_is_asked_to_confirm_between_views() {
+    let mut mixed = between_views();
+    let before = mixed.commits_at_fabric(2);
+    mixed.world.ticks(1);
+    assert_eq!(mixed.commits_at_fabric(2), before + 1);
+}
+
+#[test]
+fn proposal_without_a_commit_does_not_release_a_spared_member() {
+    let mut mixed = Mixed::new();
+    mixed.world.loses = |_, _, content| matches!(content, Content::Prepare(_));
+    mixed.world.submit(1, request("b"));
+    mixed.world.ticks(1);
+    assert!(mixed.world.core(2).round.accepted().is_some());
+    mixed.lose_leader();
+    assert_eq!(mixed.requesters_at_fabric(), [0_u64; 0]);
+    assert!(mixed.commits_at_fabric(2) > 1);
+    mixed.confirm(&[2, 3]);
+    assert_eq!(mixed.requesters_at_fabric(), [2, 3]);
+}
+
+#[test]
+fn reconnected_member_is_spared_again() {
+    let mut mixed = Mixed::new();
+    for id in 2..=3 {
+        mixed.world.step(id, Event::PeersLost(vec![ConsenterId(4)]));
+    }
+    mixed.lose_leader();
+    assert_eq!(mixed.requesters_at_fabric(), [0_u64; 0]);
 }
 
 #[test]

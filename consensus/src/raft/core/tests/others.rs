@@ -208,6 +208,17 @@ fn stopping_leader_skips_an_ordain_member_that_is_behind() {
 }
 
 #[test]
+fn stopping_leader_replaces_a_successor_that_does_not_catch_up() {
+    for (mut world, leader, ordain, fabric) in mixed_clusters() {
+        world.cut.insert((leader, ordain));
+        world.order_large(leader, "missed", 10);
+        world.halt(leader);
+        world.tick(3);
+        assert!(world.core(fabric).leads());
+    }
+}
+
+#[test]
 fn leader_that_keeps_running_also_offers_leadership_to_fabric() {
     for (mut world, leader, _, fabric) in mixed_clusters() {
         let mut leaders = vec![leader];
