@@ -74,7 +74,7 @@ impl BftCore {
             .spare(self.handover.spared(sequence, config), config, ctx);
     }
 
-    /// Asks the spared members to confirm while a view change is likely, so that a prompt member takes part from its start.
+    /// Asks the spared members to confirm while a view change is likely, so that a prompt member participates from its start.
     pub(super) fn tick_spared_members(&mut self, ctx: &mut Step<'_>) {
         let (state, members) = (self.snapshot(), &self.members);
         let is_changing = self.views.requested() > state.running;

@@ -4,7 +4,7 @@ use super::slow_links::{SlowLinks, large_request, seconds_to_order};
 use super::world::*;
 
 const REQUEST_BYTES: usize = 8_000;
-/// What the timers may send to one member in two seconds without a block.
+/// The bytes that the timers may send to one member in two seconds without a block.
 const TRICKLE_BYTES: usize = (64 << 10) + 2 * REQUEST_BYTES;
 
 fn backlog(count: usize) -> impl Iterator<Item = Request> {

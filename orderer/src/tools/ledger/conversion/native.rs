@@ -67,7 +67,7 @@ impl Converter<'_> {
             return Ok(());
         };
         let what = format!(
-            "{} is a link, or is on another mount than {}",
+            "{} is a link, or is on another mount, and cannot be renamed to {}",
             from.display(),
             to.display()
         );

@@ -26,7 +26,7 @@ struct Node {
 #[derive(Clone, Default)]
 pub(crate) struct Orderers {
     published: Vec<String>,
-    /// What a starting gateway may learn: the published addresses, with the CAs that it trusts there.
+    /// The possible views of a starting gateway: the published addresses, with the CAs that it trusts there.
     gateways: Vec<Vec<Node>>,
     /// The addresses at which a node accepts envelopes, with the CAs that may have issued its certificate.
     serving: Vec<Node>,
