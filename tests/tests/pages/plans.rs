@@ -133,3 +133,18 @@ fn solo_node_keeps_its_certificate_until_the_peers_restart() {
     network.run("cmp orderer1/tls/server.crt old.crt");
     network.assert_prints(&format!("{replace} --peers-restarted"), "next: restart");
 }
+
+#[test]
+fn member_moves_the_only_node_of_its_connection_file() {
+    let mut network = Network::ordering(3, "");
+    let (old, new) = (network.nodes[2].clone(), format!("127.0.0.1:{}", ports::free()));
+    network.run(&format!(
+        "ordain network add-node --move {old} --address {new}; stop_node 3; start_node 3
+         until ordain config update-member --output move.plan; do sleep 0.2; done"
+    ));
+    network.write_connection_of(3, "own.json");
+    network.assert_prints(
+        "ordain config submit move.plan -c own.json --yes",
+        &format!("{new} votes in mychannel"),
+    );
+}

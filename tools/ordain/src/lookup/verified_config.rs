@@ -131,7 +131,7 @@ pub(crate) async fn config_from_founders(file: &ConnectionFile) -> Option<Bundle
 }
 
 /// Listed nodes count as votes, so an organisation gets only its share of them.
-fn as_orderers(config: &Bundle) -> Vec<OrdererAddresses> {
+pub(crate) fn as_orderers(config: &Bundle) -> Vec<OrdererAddresses> {
     let endpoints = config.roster().endpoints(&[]);
     let addresses: BTreeSet<_> = endpoints.iter().map(|one| one.address.to_string()).collect();
     let orderer = |address| OrdererAddresses {

@@ -105,6 +105,13 @@ impl Arrivals {
             .any(|old| is_same_address(&address(old), node))
     }
 
+    /// Whether one of the operator's nodes has left the address that `current` has for it.
+    pub(super) fn is_moving(&self, current: &Bundle) -> bool {
+        self.nodes
+            .iter()
+            .any(|one| one.own_former().is_some() && !one.is_in(current))
+    }
+
     pub(super) fn changed_addresses(&self) -> impl Iterator<Item = String> {
         let arrived = self.nodes.iter().map(|one| &one.entry);
         arrived.chain(&self.departed).map(address)

@@ -23,9 +23,10 @@ use crate::config::route::{Receipt, Route};
 use crate::config::show::ShowArgs;
 use crate::config::task::{ChangeArgs, Submission};
 use crate::config::{maintenance, terminal};
-use crate::connect::wait_for;
+use crate::connect::{is_pinned, lists, wait_for};
 use crate::lookup::channels::detect_silence;
 use crate::lookup::session::{Login, Session, open};
+use crate::lookup::verified_config::as_orderers;
 use crate::warnings::warn;
 use crate::{Failure, output};
 
@@ -372,6 +373,7 @@ impl<'a> Channel<'a> {
         how: &Submission<'_>,
     ) -> Result<Outcome, Failure> {
         let (step, timeout) = (&self.steps[position], how.send.wait_max);
+        let login = &self.with_other_nodes(login);
         // The previous step may have removed the connected node, and the next node may lag.
         let is_ready = async || self.open_after(step.index, login).await;
         let (session, current) = wait_for("the previous step", timeout, is_ready).await?;
@@ -406,6 +408,17 @@ impl<'a> Channel<'a> {
             wait_for("the step", timeout, is_applied).await?;
         }
         Ok(outcome)
+    }
+
+    /// A moved node cannot order until its step is applied, and the connection file may list no other node.
+    fn with_other_nodes(&self, login: &Login) -> Login {
+        let mut extended = login.clone();
+        if self.is_verified && !is_pinned() && self.arrivals.is_moving(&self.latest) {
+            let mut others = as_orderers(&self.latest);
+            others.retain(|node| !lists(&login.file, &node.address));
+            extended.file.orderers.extend(others);
+        }
+        extended
     }
 
     /// Fails unless the connected node stays in the channel, and its config contains the first `steps` steps.
