@@ -23,12 +23,12 @@ impl<P: Protocol> World<P> {
         self.await_all_active(members)?;
         self.connected = members.to_vec();
         for (timeout, idle_max) in timeouts.into_iter().zip([idle_max, Micros(0)]) {
-            self.maybe_delay_sync(members, 500);
+            self.maybe_delay_sync(members, 500)?;
             self.order_update(members, |world, leader| request(world, leader, timeout))?;
             let idle = self.rng.duration((Micros(0), idle_max));
             self.run_until(self.now + idle)?;
         }
-        self.maybe_delay_sync(members, 1000);
+        self.maybe_delay_sync(members, 1000)?;
         let leader = self.await_leader(members, members)?;
         self.order_through(&[leader], ENVELOPE, "a slow sync stops the channel")?;
         self.settle("after a slow sync")?;
@@ -50,16 +50,21 @@ impl<P: Protocol> World<P> {
         Ok(())
     }
 
-    /// A Raft leader steps down without responses from a quorum, so a member that every quorum needs is exempt.
-    fn maybe_delay_sync(&mut self, members: &[usize], per_mille: u64) {
+    /// A Raft leader steps down without responses from a quorum, so slow syncs do not overlap, and a member that every
+    /// quorum needs is exempt.
+    fn maybe_delay_sync(&mut self, members: &[usize], per_mille: u64) -> SimResult {
         self.nodes.iter_mut().for_each(|node| node.slow_sync = None);
+        let ends = self.nodes.iter().map(|node| node.slow_until);
+        self.run_until(ends.fold(self.now, Micros::max))?;
         if (P::BYZANTINE || members.len() > 2) && self.rng.chance(per_mille) {
             let node = self.rng.pick(members);
             self.delay_one_sync(node);
         }
+        Ok(())
     }
 
-    fn order_update(
+    /// Repeats `request` until the channel has ordered a config block.
+    pub fn order_update(
         &mut self,
         members: &[usize],
         request: impl Fn(&mut Self, usize) -> SimResult,

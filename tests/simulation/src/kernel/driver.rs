@@ -172,6 +172,7 @@ impl<P: Protocol> World<P> {
     pub fn schedule_sync(&mut self, run: Run, task: fn(&mut Self, Run) -> SimResult) {
         let node = &mut self.nodes[run.node];
         let slow = node.slow_sync.take_if(|_| self.rng.chance(700));
+        node.slow_until = slow.map_or(node.slow_until, |latency| self.now + latency);
         let delay = slow.unwrap_or_else(|| self.rng.duration(node.sync));
         self.schedule_for(run, delay, task);
     }

@@ -29,6 +29,8 @@ pub struct Node<P: Protocol> {
     pub(super) sync: (Micros, Micros),
     /// The latency of one of the next syncs.
     pub(super) slow_sync: Option<Micros>,
+    /// The end of the last such sync.
+    pub(super) slow_until: Micros,
     pub(super) paused_until: Option<Micros>,
     pub is_byzantine: bool,
     /// The other nodes refuse its requests for blocks, as they do if its clock is wrong.
@@ -51,6 +53,7 @@ impl<P: Protocol> Node<P> {
             tick: Micros(tick / 1000 * (1000 + rng.between(0, drift)) - tick * drift / 2000),
             sync: options.sync,
             slow_sync: None,
+            slow_until: Micros(0),
             paused_until: None,
             is_byzantine: false,
             cannot_fetch: false,

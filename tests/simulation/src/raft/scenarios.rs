@@ -88,15 +88,17 @@ impl World<Raft> {
         if self.protocol.options.limits.held_readies < Limits::default().held_readies {
             return Ok(());
         }
+        let request =
+            |world: &mut Self, node, ticks| world.request_through_any(Change::ElectionTicks(ticks), &[node]);
+        // A timeout can be almost a tick short. With less margin, clock drift alone causes elections.
+        let ticks_min = self.protocol.options.channel.raft.heartbeat_tick + 2;
+        if self.newest_election_ticks()? < ticks_min {
+            self.order_update(&self.members(), |world, node| request(world, node, ticks_min))?;
+        }
         // Lists from before the last restart may still be in flight.
         self.run_until(self.now + self.detection_time()?)?;
-        let timeouts = [self.rng.between_u32(11, 40), self.rng.between_u32(3, 10)];
-        self.check_availability(
-            &self.members(),
-            timeouts,
-            Micros::secs(2),
-            |world, node, ticks| world.request_through_any(Change::ElectionTicks(ticks), &[node]),
-        )
+        let timeouts = [self.rng.between_u32(11, 40), self.rng.between_u32(ticks_min, 10)];
+        self.check_availability(&self.members(), timeouts, Micros::secs(2), request)
     }
 
     /// Every member must accept a fresh envelope. Before that, a member may detect that its log is lost and be
