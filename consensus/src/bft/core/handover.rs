@@ -17,9 +17,12 @@ use protos::wire::smartbftprotos::Prepare;
 use protos::wire::smartbftprotos::message::Content;
 
 use super::membership::Membership;
-use super::step::{Step, ticks};
+use super::step::{Snapshot, Step, ticks};
 use crate::bft::options::BftConfig;
 use crate::bft::signature::signed_view;
+
+/// The longest resend interval for the first sequence of a view, if a member runs Fabric.
+const FIRST_RESEND_TICKS: u64 = 4;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Handover {
@@ -105,6 +108,18 @@ impl Handover {
             decided
         } else {
             decided.min(peer.next)
+        }
+    }
+
+    /// The ticks after which a round's messages are repeated. Fabric drops those that arrive before it has started their
+    /// view, and the quorum may need it.
+    pub(super) fn resend_ticks(&self, state: Snapshot, config: &BftConfig) -> u64 {
+        let interval = ticks(config.resend_interval);
+        let is_first_round = state.is_in_view() && state.reported_sequence > state.decided;
+        if is_first_round && self.peers.values().any(|peer| peer.is_live_fabric()) {
+            interval.min(FIRST_RESEND_TICKS)
+        } else {
+            interval
         }
     }
 

@@ -304,12 +304,14 @@ impl BftCore {
             && self
                 .monitor
                 .is_stalled(state, self.round.votes(), config, ctx.limits, ctx.now);
-        if self.monitor.take_lag_timeout(ctx.limits, ctx.now) || is_stalled {
+        let is_check_due = self.monitor.is_lag_check_due(ctx.limits, ctx.now);
+        if self.monitor.take_lag_timeout(ctx.limits, ctx.now) || is_check_due || is_stalled {
             self.sync.schedule();
         }
         let margin = ticks(config.complain_timeout / 2);
         let may_be_in_flight = self.pool.queue().is_behind_other_channels(margin, ctx.now);
-        if !self.ledger.is_writing() && self.round.resend(state, may_be_in_flight, members, ctx) {
+        let interval = self.handover.resend_ticks(state, config);
+        if !self.ledger.is_writing() && self.round.resend(state, interval, may_be_in_flight, members, ctx) {
             self.sync.request_states(members, ctx); // the others may have continued without this member
         }
         // A leader that cannot order a request stops its heartbeats, so that it is replaced.

@@ -21,6 +21,8 @@ pub(super) struct Monitor {
     leader_seen_at: u64,
     /// The tick since which the leader has been one sequence ahead.
     behind_since: Option<u64>,
+    /// The tick since which the leader has reported the next sequence, which it may or may not have decided.
+    maybe_behind_since: Option<u64>,
     last_block_at: u64,
     /// Members that have responded to this leader's heartbeats with a later view.
     in_later_view: BTreeSet<ConsenterId>,
@@ -29,7 +31,7 @@ pub(super) struct Monitor {
 impl Monitor {
     pub(super) fn restart(&mut self, now: u64) {
         self.leader_seen_at = now;
-        self.behind_since = None;
+        (self.behind_since, self.maybe_behind_since) = (None, None);
         self.in_later_view.clear();
     }
 
@@ -39,7 +41,7 @@ impl Monitor {
 
     pub(super) fn note_block(&mut self, now: u64) {
         self.last_block_at = now;
-        self.behind_since = None;
+        (self.behind_since, self.maybe_behind_since) = (None, None);
     }
 
     pub(super) fn block_age(&self, now: u64) -> u64 {
@@ -84,6 +86,8 @@ impl Monitor {
             self.note_leader_alive(ctx.now);
             let is_behind = heartbeat.seq > state.reported_sequence;
             self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(ctx.now));
+            let may_be_behind = !is_behind && heartbeat.seq > state.decided;
+            self.maybe_behind_since = may_be_behind.then(|| self.maybe_behind_since.unwrap_or(ctx.now));
         }
     }
 
@@ -115,6 +119,13 @@ impl Monitor {
             self.behind_since = Some(now);
         }
         is_due
+    }
+
+    /// Whether a sync must check if the leader has decided the sequence that it reports. An idle Fabric leader can report
+    /// an undecided sequence forever, so the pauses double.
+    pub(super) fn is_lag_check_due(&self, limits: &Limits, now: u64) -> bool {
+        let elapsed = self.maybe_behind_since.map_or(0, |since| now - since);
+        elapsed.is_multiple_of(limits.behind_ticks) && (elapsed / limits.behind_ticks).is_power_of_two()
     }
 
     /// Whether the Commits of other members show that they are making progress without this member.

@@ -370,6 +370,7 @@ impl Round {
     pub(super) fn resend(
         &mut self,
         state: Snapshot,
+        interval: u64,
         may_be_in_flight: bool,
         members: &Membership,
         ctx: &mut Step<'_>,
@@ -380,7 +381,7 @@ impl Round {
         };
         let is_active = is_finishing || state.is_in_view() && accepted.at == state.position();
         let is_voting = matches!(accepted.phase, Phase::Preparing | Phase::Committing);
-        if !is_active || !is_voting || ctx.now < accepted.sent_at + ticks(members.config().resend_interval) {
+        if !is_active || !is_voting || ctx.now < accepted.sent_at + interval {
             return false;
         }
         accepted.sent_at = ctx.now;

@@ -18,7 +18,11 @@ struct Mixed {
 
 impl Mixed {
     fn new() -> Self {
-        let mut world = World::running(1..=4);
+        Self::with(&config(1..=4))
+    }
+
+    fn with(config: &BftConfig) -> Self {
+        let mut world = World::with(config);
         world.crash(4);
         let commit = fabric_commit(&world, 4);
         world.submit(1, request("a"));
@@ -501,4 +505,65 @@ fn heartbeat_is_at_most_one_ahead_of_a_fabric_member() {
         mixed.send(&state(0, reported), &[1]);
         assert_eq!(mixed.next_heartbeat(4), sequence);
     }
+}
+
+/// Member 2 proposes in view 1, whose quorum needs member 4. Returns how often member 4 is sent that proposal and the
+/// Prepare of member 3 within about a second.
+fn first_messages_of_next_view(mut world: World) -> [usize; 2] {
+    world.step(1, Event::TransferLeadership);
+    world.ticks(4 * Limits::default().handover_ticks);
+    assert_eq!(world.core(2).view().view, 1);
+    world.crash(1);
+    world.submit(2, request("b"));
+    world.run();
+    world.ticks(1 + SECOND);
+    let (leader, follower) = (world.nodes[&2].sent_to(4), world.nodes[&3].sent_to(4));
+    let proposals = leader.filter(|sent| matches!(sent, Content::PrePrepare(_)));
+    let prepares = follower.filter(|sent| matches!(sent, Content::Prepare(vote) if vote.view == 1));
+    [proposals.count(), prepares.count()]
+}
+
+/// Fabric drops the messages that arrive after the `NewView`, but before it has started the view.
+#[test]
+fn first_round_of_a_view_is_repeated_early_only_beside_fabric() {
+    let config = BftConfig {
+        resend_interval: Duration::from_secs(60),
+        ..config(1..=4)
+    };
+    assert_eq!(first_messages_of_next_view(Mixed::with(&config).world), [2, 2]);
+    let mut world = World::with(&config);
+    world.crash(4);
+    assert_eq!(first_messages_of_next_view(world), [1, 1]);
+}
+
+/// Fabric members send no Commit with their states.
+#[test]
+fn restarted_member_fetches_the_only_block_that_it_missed() {
+    let mut world = World::running(1..=4);
+    world.submit(1, request("a"));
+    world.run();
+    world.crash(4);
+    world.start(4);
+    world.ticks(4 * SECOND);
+    world.loses = |_, to, content| to == 4 && matches!(content, Content::PrePrepare(_) | Content::Commit(_));
+    world.submit(1, request("b"));
+    world.ticks(1);
+    assert_eq!([1, 4].map(|id| world.node(id).height()), [3, 2]);
+    world.ticks(Limits::default().behind_ticks + 2 * SECOND);
+    assert_eq!(world.node(4).height(), 3);
+}
+
+#[test]
+fn heartbeats_with_the_next_sequence_cause_ever_fewer_syncs() {
+    let mut world = World::running(1..=4);
+    world.loses = |_, to, content| to == 4 && matches!(content, Content::HeartBeat(_));
+    world.ticks(SECOND);
+    world.node(4).notices.clear();
+    for _ in 0..100 {
+        world.forge(1, 4, Content::HeartBeat(HeartBeat { view: 0, seq: 1 }));
+        world.ticks(SECOND);
+    }
+    let notices = world.nodes[&4].notices.iter();
+    let syncs = notices.filter(|notice| matches!(notice, Notice::SyncStarted));
+    assert_eq!(syncs.count(), 4);
 }
