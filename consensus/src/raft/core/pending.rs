@@ -371,8 +371,11 @@ impl PendingQueue {
             return;
         };
         let before = std::mem::replace(&mut waiting.envelope, envelope);
+        let skips_config = waiting.config_seq.0.saturating_add(1) < config_seq.0;
         waiting.config_seq = config_seq;
-        waiting.is_in_doubt |= waiting.forwarded_at.is_some();
+        // A second copy of a config update is harmless, because the first one makes it invalid.
+        let may_be_dropped = skips_config || waiting.kind == SubmissionKind::Config;
+        waiting.is_in_doubt |= may_be_dropped && waiting.forwarded_at.is_some();
         let after = waiting.envelope.entry().len();
         self.bytes = self.bytes - before.entry().len() + after;
     }

@@ -264,6 +264,57 @@ fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
     assert_eq!(world.save(follower), 0);
 }
 
+/// Forwards envelopes that wait in the leader's queue until a config update is applied.
+fn forward_behind_config(world: &mut World, (leader, follower): (u64, u64), names: &[&str]) {
+    world.nodes.get_mut(&leader).unwrap().is_build_slow = true;
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "ahead");
+    for name in names {
+        world.submit(follower, name);
+    }
+    world.run();
+    world.nodes.get_mut(&leader).unwrap().is_build_slow = false;
+}
+
+fn times_ordered(world: &World, id: u64, name: &str) -> usize {
+    world.names(id).concat().iter().filter(|one| *one == name).count()
+}
+
+#[test]
+fn valid_envelope_overtaken_by_another_nodes_copy_is_ordered_once() {
+    let (mut world, leader, follower) = with_open_batch();
+    world.submit(leader, "b");
+    forward_behind_config(&mut world, (leader, follower), &["a", "b"]);
+    world.tick(1_500);
+    assert_eq!(world.save(follower), 1, "the leader's copy of b was matched");
+    world.fire(leader);
+    assert_eq!(times_ordered(&world, leader, "a"), 1);
+}
+
+#[test]
+fn envelope_dropped_under_an_unchecked_config_gets_a_new_number() {
+    let (mut world, leader, follower) = three();
+    let name = "invalid under config 1";
+    forward_behind_config(&mut world, (leader, follower), &[name, "b"]);
+    // The follower's next check is under config 2, as after a fetch of two config blocks.
+    world.nodes.get_mut(&follower).unwrap().config.sequence.0 += 1;
+    world.tick(ELECTION);
+    assert_eq!(times_ordered(&world, leader, name), 0);
+    world.tick(1_500);
+    assert_eq!(times_ordered(&world, leader, name), 1);
+}
+
+#[test]
+fn envelope_that_expired_between_two_checks_gets_a_new_number() {
+    let (mut world, leader, follower) = three();
+    world.nodes.get_mut(&leader).unwrap().is_past_expiry = true;
+    forward_behind_config(&mut world, (leader, follower), &["expiring", "b"]);
+    world.tick(ELECTION);
+    assert_eq!(times_ordered(&world, leader, "expiring"), 0);
+    world.nodes.get_mut(&follower).unwrap().is_past_expiry = true;
+    world.tick(1_500);
+    assert_eq!(times_ordered(&world, leader, "expiring"), 1);
+}
+
 #[test]
 fn envelope_overtaken_in_an_earlier_term_keeps_its_number() {
     let (mut world, _, follower) = three();
@@ -286,15 +337,7 @@ fn envelope_overtaken_in_an_earlier_term_keeps_its_number() {
     world.tick(1_500);
     let next = world.elect();
     world.fire(next);
-    assert_eq!(
-        world
-            .names(next)
-            .concat()
-            .iter()
-            .filter(|name| *name == "a")
-            .count(),
-        1
-    );
+    assert_eq!(times_ordered(&world, next, "a"), 1);
 }
 
 #[test]
