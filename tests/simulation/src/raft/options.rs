@@ -163,8 +163,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let cut_when_idle = std::array::from_fn(|_| side.chance(idle_cutters));
     scenarios.force_recovery = side.chance(300);
     let min_cut_interval = Duration::from_millis(side.pick(&[0, 20, 500]));
-    scenarios.restart_members = side.chance(400);
-    scenarios.lasting_fault = side.chance(500);
+    (scenarios.restart_members, scenarios.lasting_fault) = (side.chance(400), side.chance(500));
     let raft = RaftOptions {
         changes_timeouts: timing.chance(250),
         detects_crashes,

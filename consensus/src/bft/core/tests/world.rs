@@ -406,7 +406,7 @@ impl World {
                             self.node(id).sent.push(content);
                         }
                         ClusterMessage::Submit { envelope, .. } => {
-                            self.node(id).envelope_bytes += envelope.size()
+                            self.node(id).envelope_bytes += envelope.size();
                         }
                     }
                     match &mut self.links {
