@@ -3,11 +3,12 @@
 use std::fs;
 
 use protos::block::Hash;
+use tests::fixture::cluster::check::TIMEOUT;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::ended_with;
 
 use crate::nodes::{
-    Fabric, assert_ledger_tool, edit_settings, extend_known_chain, fabric_chain, hand_back,
+    Fabric, assert_ledger_tool, edit_settings, extend_known_chain, fabric_chain, files_below, hand_back,
     move_to_another_mount, order_block, take_over,
 };
 
@@ -52,6 +53,7 @@ pub(crate) async fn volume_is_handed_back_from_each_layout_of_the_logs() {
     ] {
         let (mut cluster, mut known) = sole_member(|cluster| set_log_folders(cluster, wal, snap)).await;
         let data = cluster.members[0].data_folder();
+        assert!(data.join("index/LOCK").is_dir(), "nothing stops Fabric");
         assert_ledger_tool(&cluster, &["hand-back", "--dry-run"], 0, "can be handed back");
         assert_ledger_tool(&cluster, &["hand-back"], 1, "in use by another process");
         cluster.stop(&[0]);
@@ -66,6 +68,7 @@ pub(crate) async fn volume_is_handed_back_from_each_layout_of_the_logs() {
             fabric_chain(&cluster, 0, cluster.channel()).starts_with(&known),
             "{wal}, {snap}"
         );
+        assert!(!data.join("index/LOCK").exists(), "Fabric cannot start");
         // The next takeover must depend only on Fabric's files.
         fs::remove_dir_all(data.join("_ordain")).expect("a folder");
         take_over(&mut cluster, 0).await.expect("a takeover");
@@ -164,7 +167,20 @@ async fn assert_members_vote_under(fabric: Fabric, spec: ClusterSpec) {
         order_and_compare(&cluster, &all, &mut known).await;
     }
     cluster.stop(&all);
+    assert_fabric_changes_nothing(&mut cluster, fabric);
     assert_round_trip(&mut cluster, fabric, &mut known).await;
+}
+
+/// Starts Fabric without a hand-back.
+fn assert_fabric_changes_nothing(cluster: &mut Cluster, fabric: Fabric) {
+    let member = &mut cluster.members[0];
+    let data = member.data_folder();
+    let before = files_below(&data);
+    member.node.set_program(fabric.program());
+    member.node.launch();
+    assert_eq!(member.node.wait_for_end(TIMEOUT).code(), Some(2));
+    assert!(member.node.stderr().contains("index/LOCK: is a directory"));
+    assert_eq!(files_below(&data), before);
 }
 
 pub(crate) async fn raft_members_vote_under_fabric_2() {
