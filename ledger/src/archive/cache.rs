@@ -12,6 +12,8 @@ use super::manifest::Span;
 
 /// Fits eight parts, so eight readers at different positions fetch each part only once.
 const BYTES_MAX: usize = 40 << 20;
+/// A read ends after this many bytes, so that little is copied in vain.
+const READ_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 struct CachedPart {
@@ -66,8 +68,11 @@ impl PartCache {
         count_max: usize,
     ) -> Option<Vec<SealedBlock>> {
         let part = self.touch(channel, span, first)?;
-        let ranges = part.blocks.iter().skip(part.index_of(first)?).take(count_max);
+        let ranges = &part.blocks[part.index_of(first)?..];
         ranges
+            .iter()
+            .take(count_max)
+            .take_while(|range| range.start - ranges[0].start < READ_BYTES_MAX)
             .map(|range| SealedBlock::from_bytes(Bytes::copy_from_slice(&part.memory[range.clone()])).ok())
             .collect()
     }

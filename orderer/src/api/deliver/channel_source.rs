@@ -16,8 +16,6 @@ use crate::multichannel::view::View;
 use crate::multichannel::{ChannelRole, Manager};
 use crate::processor::Rules;
 
-/// Maximum number of blocks per read.
-const BATCH_BLOCKS_MAX: usize = 16;
 /// A read ends after this many bytes.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -102,7 +100,7 @@ impl Source for ChannelSource {
 
     fn archived(&self, first: BlockNumber, end: BlockNumber) -> BoxFuture<'static, Vec<SealedBlock>> {
         let count = usize::try_from(end.0.saturating_sub(first.0)).unwrap_or(usize::MAX);
-        let serving = Arc::clone(self.view.retention()).serve(first, count.min(BATCH_BLOCKS_MAX));
+        let serving = Arc::clone(self.view.retention()).serve(first, count);
         async move { gather(serving.await.into_iter().map(Ok), end).unwrap_or_default() }.boxed()
     }
 
@@ -129,7 +127,7 @@ fn gather(
         bytes += block.bytes().len();
         let is_last = block.number().next() >= end;
         blocks.push(block);
-        if is_last || blocks.len() >= BATCH_BLOCKS_MAX || bytes >= BATCH_BYTES_MAX {
+        if is_last || bytes >= BATCH_BYTES_MAX {
             break;
         }
     }

@@ -1,13 +1,16 @@
-//! Blocks sent to a reader, either whole or in parts when memory is low.
+//! Blocks sent to a reader: small ones joined, and large ones whole, or in parts when memory is low.
 
 use std::collections::VecDeque;
+use std::iter::Peekable;
 
 use bytes::Bytes;
 
-use super::memory_budget::Reader;
+use super::memory_budget::{PART_BYTES_MIN, Reader};
 
-/// A block, or a part of one.
+/// One or more blocks, or a part of one.
 pub(super) struct Chunk {
+    /// The number of blocks.
+    pub(super) count: usize,
     /// Prefix of the block; empty for later parts.
     pub(super) head: Bytes,
     pub(super) bytes: Bytes,
@@ -23,14 +26,17 @@ impl Chunk {
         reader: &Reader,
     ) -> VecDeque<Self> {
         let mut chunks = VecDeque::new();
-        for [head, block] in blocks {
+        let mut blocks = blocks.into_iter().peekable();
+        while let Some((count, [head, block])) = join_small(&mut blocks) {
             let Some(bytes) = reader.hold(&block) else {
                 if chunks.is_empty() {
-                    chunks.push_back(Self::part(head, &block, 0, reader));
+                    let part = Self::part(head, &block, 0, reader);
+                    chunks.push_back(Self { count, ..part });
                 }
                 break; // the others are read again later
             };
             chunks.push_back(Self {
+                count,
                 head,
                 bytes,
                 next: None,
@@ -44,11 +50,27 @@ impl Chunk {
         let bytes = reader.part(block.get(from..).unwrap_or_default());
         let next = from + bytes.len();
         Self {
+            count: 1,
             head,
             bytes,
             next: (next < block.len()).then_some(next),
         }
     }
+}
+
+/// Returns the next block, or a copy of the next small blocks, because each frame costs a write. Also returns their
+/// number. The copy fits into any share, so it is never sent in parts.
+fn join_small(blocks: &mut Peekable<impl Iterator<Item = [Bytes; 2]>>) -> Option<(usize, [Bytes; 2])> {
+    let (mut small, mut bytes) = (Vec::new(), 0);
+    while let Some(block) = blocks.next_if(|[head, block]| bytes + head.len() + block.len() <= PART_BYTES_MIN)
+    {
+        bytes += block[0].len() + block[1].len();
+        small.push(block);
+    }
+    if small.is_empty() {
+        return blocks.next().map(|block| (1, block));
+    }
+    Some((small.len(), [Bytes::new(), small.as_flattened().concat().into()]))
 }
 
 #[cfg(test)]
@@ -61,6 +83,35 @@ mod tests {
 
     fn block() -> Bytes {
         vec![7; BLOCK_BYTES].into()
+    }
+
+    #[test]
+    fn small_blocks_share_a_frame_and_large_ones_are_not_copied() {
+        let (small, large) = (Bytes::from(vec![1; 10_000]), block());
+        let blocks = [&small, &small, &small, &small, &large, &small];
+        let framed = blocks.map(|block| [Bytes::from_static(b"head"), block.clone()]);
+        let chunks = Chunk::from_blocks(framed.clone(), &MemoryBudget::default().reader());
+        let counts: Vec<_> = chunks.iter().map(|chunk| chunk.count).collect();
+        assert_eq!(counts, [3, 1, 1, 1]);
+        assert_eq!(chunks[2].bytes.as_ptr(), large.as_ptr());
+        let sent: Vec<_> = chunks
+            .iter()
+            .flat_map(|chunk| [&chunk.head[..], &chunk.bytes[..]])
+            .collect();
+        assert_eq!(sent.concat(), framed.as_flattened().concat());
+    }
+
+    #[test]
+    fn joined_blocks_are_sent_whole_when_memory_is_low() {
+        let reader = MemoryBudget::new(0, Gauge::default()).reader();
+        let _in_flight = reader.part(&block());
+        let small = [Bytes::new(), Bytes::from(vec![1; 10_000])];
+        let chunks = Chunk::from_blocks(vec![small; 5], &reader);
+        let sent: Vec<_> = chunks
+            .iter()
+            .map(|chunk| (chunk.count, chunk.bytes.len(), chunk.next))
+            .collect();
+        assert_eq!(sent, [(3, 30_000, None)]);
     }
 
     #[test]

@@ -16,7 +16,7 @@
 //! | `seek` | serves one seek request |
 //! | `statement` | signs statements for offline proofs, under the same access rules |
 //! | [`memory_budget`] | limits the memory for blocks that are sent to readers |
-//! | `chunk` | blocks that are sent, whole or in parts |
+//! | `chunk` | blocks that are sent: joined, whole or in parts |
 //! | [`source`], `channel_source` | read access to channels for the streams |
 //!
 //! Seek positions are handled in `ledger::cursor`, and policies in `configtx`.
@@ -59,7 +59,7 @@ use source::Channels;
 /// Logger name of this service, the same as in Fabric.
 pub const LOGGER: &str = "common.deliver";
 
-/// Maximum number of frames queued for a slow client. This is about four blocks, at two frames per block.
+/// Maximum number of frames queued for a slow client. A large block has two frames.
 const REPLIES_MAX: usize = 8;
 
 /// The Deliver service of one listener.
@@ -297,9 +297,9 @@ impl RequestMetrics {
         }
     }
 
-    fn block_sent(&self) {
+    fn blocks_sent(&self, count: usize) {
         if let Some(channel) = &self.channel {
-            channel.deliver().blocks_sent.inc();
+            channel.deliver().blocks_sent.add(count as u64);
         }
     }
 }

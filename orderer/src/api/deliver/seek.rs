@@ -183,18 +183,23 @@ impl Seek {
             if let Err(status) = self.check_access() {
                 return Ok(status);
             }
-            let block = match self.next_block(number, height, sink).await {
-                Ok(block) => block,
+            let chunk = match self.next_chunk(number, height, sink).await {
+                Ok(chunk) => chunk,
                 Err(NoBlock::Client(gone)) => return Err(gone),
                 Err(NoBlock::Status(status)) => return Ok(status),
             };
-            match self.tracing(number) {
-                None => self.send(number, block, sink).await?,
-                Some(telemetry) => {
-                    let since = SystemTime::now();
-                    self.send(number, block, sink).await?;
-                    telemetry.delivered(self.channel(), number, since);
-                }
+            // No read passes the height or the stop position, so each step is a block.
+            for _ in 1..chunk.count {
+                let _ = self.cursor.step(height);
+            }
+            let numbers = (number.0..self.cursor.next().0).map(BlockNumber);
+            let traced: Vec<_> = numbers
+                .filter_map(|number| Some((number, self.tracing(number)?)))
+                .collect();
+            let since = SystemTime::now();
+            self.send(number, chunk, sink).await?;
+            for (number, telemetry) in traced {
+                telemetry.delivered(self.channel(), number, since);
             }
         }
     }
@@ -231,8 +236,8 @@ impl Seek {
         checked.map_err(|denied| forbidden(&self.request, self.client, &denied, &self.refusals))
     }
 
-    /// Returns block `number`, which is below `height`, or its first part. Reads blocks in batches.
-    async fn next_block(
+    /// Returns the chunk that begins with block `number`, which is below `height`. Reads blocks in batches.
+    async fn next_chunk(
         &mut self,
         number: BlockNumber,
         height: Height,
@@ -320,6 +325,7 @@ impl Seek {
         mut chunk: Chunk,
         sink: BlockSink<'_>,
     ) -> Result<(), ClientGone> {
+        let count = chunk.count;
         loop {
             for bytes in [chunk.head, chunk.bytes] {
                 if !bytes.is_empty() {
@@ -329,8 +335,8 @@ impl Seek {
             let Some(from) = chunk.next else { break };
             chunk = self.next_part(number, from, sink).await?;
         }
-        sink.replies.count_sent(1);
-        self.metrics.block_sent();
+        sink.replies.count_sent(count);
+        self.metrics.blocks_sent(count);
         Ok(())
     }
 
