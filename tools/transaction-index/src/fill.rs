@@ -15,9 +15,9 @@ use sdk::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
 
 /// The file format version. Files with other versions are left unchanged.
 const VERSION: u32 = 2;
-/// Maximum number of transactions and blocks per write.
-const BATCH_MAX: usize = 50_000;
-/// Maximum delay before a block is written.
+/// Maximum number of transactions and blocks per write. IDs are random, so each write changes most of the file's pages.
+const BATCH_MAX: usize = 200_000;
+/// Maximum delay before a block at the end of the chain is written.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without a block after which another node is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -178,11 +178,12 @@ pub async fn fill(
         ..Seek::follow(number(next))
     };
     let mut blocks = reader.stream(seek, Resume::NEVER);
-    let mut batch = Batch::default();
+    let (mut batch, started) = (Batch::default(), Instant::now());
+    let newest = one(reader, Position::Newest).await?.number();
     loop {
         let received = timeout(batch.wait(), blocks.next()).await;
         if let Ok(Ok(Some(block))) = &received {
-            batch.add(block);
+            batch.add(block, write_delay(block.number() < newest, started.elapsed()));
             if !batch.is_full() {
                 continue;
             }
@@ -207,6 +208,15 @@ pub async fn fill(
                 return Err(emptied(index).await);
             }
         }
+    }
+}
+
+/// Returns how long a batch may collect blocks. In a backlog the delay grows, so that a slow node causes few writes.
+fn write_delay(is_backlog: bool, elapsed: Duration) -> Duration {
+    if is_backlog {
+        BATCH_TIMEOUT.max(elapsed / 4)
+    } else {
+        BATCH_TIMEOUT
     }
 }
 
@@ -249,10 +259,13 @@ struct Batch {
     /// Number of blocks and transactions.
     size: usize,
     since: Option<Instant>,
+    /// The age at which the batch is written.
+    delay: Duration,
 }
 
 impl Batch {
-    fn add(&mut self, block: &SealedBlock) {
+    fn add(&mut self, block: &SealedBlock, delay: Duration) {
+        self.delay = delay;
         let (summary, ids) = BlockSummary::read(block);
         self.size += 1 + ids.len();
         self.since.get_or_insert_with(Instant::now);
@@ -264,7 +277,7 @@ impl Batch {
     }
 
     fn is_full(&self) -> bool {
-        self.size >= BATCH_MAX || self.age() >= BATCH_TIMEOUT
+        self.size >= BATCH_MAX || self.age() >= self.delay
     }
 
     /// Timeout for the next block.
@@ -272,7 +285,7 @@ impl Batch {
         if self.blocks.is_empty() {
             SILENCE_MAX
         } else {
-            BATCH_TIMEOUT.saturating_sub(self.age())
+            self.delay.saturating_sub(self.age()).min(SILENCE_MAX)
         }
     }
 
