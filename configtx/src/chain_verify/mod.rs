@@ -158,7 +158,26 @@ impl ChainVerifier {
 
     /// Verifies `block` as the next block and returns its config, if any. On error the verifier is unchanged.
     pub fn check(&mut self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, ChainError> {
-        self.verify(block).map(|verified| verified.config)
+        self.verify(block, true).map(|verified| verified.config)
+    }
+
+    /// Verifies the leading data blocks, and returns their number. [`check`](Self::check) must verify the next block,
+    /// which is a config block or invalid.
+    ///
+    /// The last block's signatures prove the headers and the data of all, through the hash links. The other blocks'
+    /// signatures may be invalid, so these blocks must not be stored or passed on.
+    pub fn check_run(&mut self, blocks: &[SealedBlock]) -> usize {
+        let is_data = |block: &&SealedBlock| {
+            let decoded = block.decode();
+            decoded.is_ok_and(|decoded| !is_config_at(block.number(), &decoded))
+        };
+        let run = &blocks[..blocks.iter().take_while(is_data).count()];
+        let (mut after, mut numbered) = (self.clone(), run.iter().zip(1..));
+        if numbered.all(|(block, count)| after.verify(block, count == run.len()).is_ok()) {
+            *self = after;
+            return run.len();
+        }
+        run.iter().take_while(|block| self.check(block).is_ok()).count()
     }
 
     /// Verifies a block that will be stored. Also returns the block stripped of data that any sender could have added:
@@ -167,7 +186,7 @@ impl ChainVerifier {
         &mut self,
         block: &SealedBlock,
     ) -> Result<(SealedBlock, Option<Arc<Bundle>>), ChainError> {
-        let verified = self.verify(block)?;
+        let verified = self.verify(block, true)?;
         let stored = match verified.proof {
             Some(proof) => without_additions(block, verified.block, proof, self.has_signature_quorum())?,
             None => block.clone(),
@@ -175,7 +194,7 @@ impl ChainVerifier {
         Ok((stored, verified.config))
     }
 
-    fn verify(&mut self, block: &SealedBlock) -> Result<VerifiedBlock, ChainError> {
+    fn verify(&mut self, block: &SealedBlock, needs_proof: bool) -> Result<VerifiedBlock, ChainError> {
         let number = block.number();
         if self.previous.is_none() && number != BlockNumber::GENESIS {
             return Err(ChainError::NotGenesis { number });
@@ -184,7 +203,7 @@ impl ChainVerifier {
         let decoded = block.decode()?;
         verify_content(&decoded)?;
         // Verify the signatures first, so that only valid signers can trigger the more expensive config validation.
-        let signers = self.config_before(number);
+        let signers = self.config_before(number).filter(|_| needs_proof);
         let proof = signers.map(|bundle| proving_signatures(&decoded, &bundle));
         let proof = proof.transpose()?;
         let (mut after, mut faults) = (self.clone(), Vec::new());

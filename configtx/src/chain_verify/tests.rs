@@ -261,3 +261,84 @@ fn blocks_with_four_metadata_slots_verify_and_keep_their_bytes() {
     }
     assert!(verifier.next() > BlockNumber(1));
 }
+
+/// Appends `count` signed data blocks to `chain`.
+fn with_data(mut chain: Vec<SealedBlock>, count: usize) -> Vec<SealedBlock> {
+    let entries = self::chain(CHAINS[0])
+        .into_iter()
+        .map(|block| block.decode().unwrap());
+    let entries = entries
+        .filter(|block| !is_config_block(block))
+        .find_map(|block| block.data);
+    let entries = entries.unwrap().data;
+    for _ in 0..count {
+        let tip = chain.last().unwrap();
+        let block = block::next(tip.number().next(), tip.hash(), entries.clone());
+        chain.push(sealed(block, tip.last_config().unwrap().0));
+    }
+    chain
+}
+
+fn unsigned(block: &SealedBlock) -> SealedBlock {
+    let (last_config, mut block) = (block.last_config().unwrap(), block.decode().unwrap());
+    let value = orderer_metadata_value(last_config, Bytes::new());
+    block::set_signatures(&mut block, last_config, value, Vec::new());
+    SealedBlock::seal(&block).unwrap()
+}
+
+/// Returns the length of the run after the genesis block, and checks that the verifier has advanced as far.
+fn run_length(chain: &[SealedBlock]) -> usize {
+    let mut verifier = ChainVerifier::default();
+    verifier.check(&chain[0]).unwrap();
+    let count = verifier.check_run(&chain[1..]);
+    assert_eq!(
+        verifier.tip(),
+        Some((chain[count].number(), *chain[count].hash()))
+    );
+    count
+}
+
+#[test]
+fn run_ends_at_the_last_block_that_signatures_prove() {
+    let real = with_data(chain(CHAINS[0])[..1].to_vec(), 4);
+    let without = |numbers: &[usize]| {
+        let mut chain = real.clone();
+        for number in numbers {
+            chain[*number] = unsigned(&chain[*number]);
+        }
+        run_length(&chain)
+    };
+    assert_eq!(without(&[]), 4);
+    assert_eq!(without(&[1, 2, 3]), 4);
+    assert_eq!(without(&[4]), 3);
+    assert_eq!(without(&[1, 2, 3, 4]), 0);
+}
+
+#[test]
+fn last_signature_proves_no_altered_or_foreign_block() {
+    let real = with_data(chain(CHAINS[0])[..1].to_vec(), 4);
+    let mut altered = real[2].decode().unwrap();
+    let data = altered.data.as_mut().unwrap();
+    data.data.push(data.data[0].clone());
+    let mut rehashed = altered.clone();
+    rehashed.header.as_mut().unwrap().data_hash = block::block_data_hash(altered.data.as_ref().unwrap())
+        .to_vec()
+        .into();
+    let other_config = sealed(real[2].decode().unwrap(), 1).decode().unwrap();
+    for forged in [altered, rehashed, other_config, real[3].decode().unwrap()] {
+        let mut chain = real.clone();
+        chain[2] = SealedBlock::seal(&forged).unwrap();
+        assert_eq!(run_length(&chain), 1);
+    }
+}
+
+#[test]
+fn run_stops_before_a_config_block() {
+    let genesis = chain(CHAINS[0]).remove(0);
+    let config = sealed(reconfigured(&genesis, "3s"), 1);
+    assert_eq!(run_length(&with_data(vec![genesis.clone(), config], 2)), 0);
+    assert_eq!(
+        ChainVerifier::default().check_run(&with_data(vec![genesis], 2)),
+        0
+    );
+}

@@ -35,6 +35,13 @@ pub fn json(json: &str) -> String {
 }
 
 fn replace(text: &str, replacement: impl Fn(char) -> String) -> String {
+    // Without an early exit, the compiler checks many bytes at once.
+    if text
+        .bytes()
+        .fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'))
+    {
+        return text.to_owned();
+    }
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         if is_control(character) {

@@ -4,10 +4,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use prost::Message as _;
-use protos::envelope::Opened;
 use protos::wire::common::{ChannelHeader, HeaderType};
 use protos::wire::msp::SerializedIdentity;
 use protos::{SealedBlock, block};
+use sdk::blocks::{OpenedBlock, OpenedEntry};
 use serde::Serialize;
 
 /// Number of characters of envelope data shown in a table.
@@ -44,101 +44,95 @@ struct EnvelopeView {
     /// The envelope's data in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<String>,
-    #[serde(skip)]
-    preview: String,
 }
 
 impl BlockView {
-    /// `signer` returns the MSP ID of an envelope's validated signer.
-    pub(super) fn new(
-        sealed: &SealedBlock,
-        verified: bool,
-        signer: impl Fn(&Opened) -> Option<String>,
-    ) -> Self {
-        let decoded = sealed.decode().unwrap_or_default();
-        let config = block::is_config_block(&decoded);
-        let entries = decoded.data.iter().flat_map(|data| &data.data);
+    pub(super) fn new(opened: &OpenedBlock, verified: bool) -> Self {
+        let sealed = &opened.block;
+        let with_data = |entry: &OpenedEntry| {
+            let envelope = entry.envelope.as_ref().filter(|_| !opened.is_config);
+            EnvelopeView {
+                data: envelope.map(|envelope| STANDARD.encode(&envelope.data)),
+                ..EnvelopeView::without_data(entry)
+            }
+        };
         Self {
             number: sealed.number().0,
             hash: hex::encode(sealed.hash()),
             previous_hash: hex::encode(sealed.previous_hash()),
             data_hash: hex::encode(&sealed.header().data_hash),
             bytes: sealed.bytes().len(),
-            config,
+            config: opened.is_config,
             verified,
-            entries: entries
-                .map(|entry| EnvelopeView::new(entry, config, &signer))
-                .collect(),
+            entries: opened.entries.iter().map(with_data).collect(),
         }
-    }
-
-    /// Formats one line for the block and one line for each envelope.
-    pub(super) fn table(&self) -> String {
-        let lines = self.entries.iter().map(EnvelopeView::line);
-        [self.head()]
-            .into_iter()
-            .chain(lines)
-            .collect::<Vec<_>>()
-            .join("\n")
-    }
-
-    /// Formats the block's summary line.
-    pub(super) fn head(&self) -> String {
-        let count = self.entries.len();
-        let what = match (self.config, count) {
-            (true, _) => "config".to_owned(),
-            (false, 1) => "1 envelope".to_owned(),
-            (false, _) => format!("{count} envelopes"),
-        };
-        let verdict = if self.verified { "verified" } else { "not verified" };
-        format!(
-            "block {:<6} {what:<14} {:>9} bytes  {}  {verdict}",
-            self.number,
-            self.bytes,
-            self.hash.get(..16).unwrap_or_default()
-        )
     }
 }
 
-impl EnvelopeView {
-    fn new(entry: &bytes::Bytes, config: bool, signer: impl Fn(&Opened) -> Option<String>) -> Self {
-        let bytes = entry.len();
-        let Ok(opened) = Opened::open(entry.clone()) else {
-            return Self {
-                bytes,
-                preview: "(unreadable)".to_owned(),
-                ..Self::default()
-            };
+/// Formats one line for the block and one line for each envelope.
+pub(super) fn table(opened: &OpenedBlock, verified: bool) -> String {
+    let lines = opened.entries.iter().map(|entry| {
+        let preview = match &entry.envelope {
+            None => "(unreadable)".to_owned(),
+            Some(_) if opened.is_config => String::new(),
+            Some(envelope) => preview(&envelope.data),
         };
-        let creator = opened.signature_header().unwrap_or_default().creator;
-        let (msp_id, claimed_msp_id) = match signer(&opened) {
-            Some(msp_id) => (msp_id, String::new()),
-            None => (
+        EnvelopeView::without_data(entry).line(&preview)
+    });
+    let lines: Vec<_> = [head(&opened.block, verified)].into_iter().chain(lines).collect();
+    lines.join("\n")
+}
+
+/// Formats the block's summary line.
+pub(super) fn head(sealed: &SealedBlock, verified: bool) -> String {
+    let data = sealed.decode().unwrap_or_default().data.unwrap_or_default();
+    let what = if block::is_config_data(&data) {
+        "config".to_owned()
+    } else {
+        cli::output::counted(data.data.len(), "envelope")
+    };
+    let verdict = if verified { "verified" } else { "not verified" };
+    format!(
+        "block {:<6} {what:<14} {:>9} bytes  {}  {verdict}",
+        sealed.number().0,
+        sealed.bytes().len(),
+        hex::encode(&sealed.hash()[..8])
+    )
+}
+
+impl EnvelopeView {
+    fn without_data(entry: &OpenedEntry) -> Self {
+        let unreadable = Self {
+            bytes: entry.bytes,
+            ..Self::default()
+        };
+        let Some(opened) = &entry.envelope else {
+            return unreadable;
+        };
+        let (msp_id, claimed_msp_id) = if let Some(signer) = &entry.signer {
+            (signer.msp_id().to_owned(), String::new())
+        } else {
+            let creator = opened.signature_header().unwrap_or_default().creator;
+            (
                 String::new(),
                 SerializedIdentity::decode(creator).unwrap_or_default().mspid,
-            ),
+            )
         };
-        let header = opened.channel_header;
+        let header = &opened.channel_header;
         Self {
-            bytes,
-            kind: Some(kind_name(&header)),
+            kind: Some(kind_name(header)),
             time: header
                 .timestamp
                 .and_then(|at| Timestamp::new(at.seconds, at.nanos).ok())
                 .map(|at| format!("{at:.3}")),
             msp_id,
             claimed_msp_id,
-            tx_id: header.tx_id,
-            preview: if config {
-                String::new()
-            } else {
-                preview(&opened.data)
-            },
-            data: (!config).then(|| STANDARD.encode(&opened.data)),
+            tx_id: header.tx_id.clone(),
+            ..unreadable
         }
     }
 
-    fn line(&self) -> String {
+    fn line(&self, preview: &str) -> String {
         let time = self.time.as_deref().unwrap_or("-");
         let tx_id = self.tx_id.get(..12).unwrap_or("-");
         let kind = self.kind.as_deref().unwrap_or("-");
@@ -147,7 +141,7 @@ impl EnvelopeView {
         } else {
             "(unverified)"
         };
-        let line = format!("  {time}  {signer:<12} {tx_id}  {kind:<20} {}", self.preview);
+        let line = format!("  {time}  {signer:<12} {tx_id}  {kind:<20} {preview}");
         input::escape::line(line.trim_end())
     }
 }
@@ -173,27 +167,37 @@ fn preview(data: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use configtx::Bundle;
 
     use super::*;
     use crate::testing::signer;
 
-    fn block(data: &'static [u8]) -> BlockView {
-        signed_by(Some("Org1MSP"), data)
+    fn opened(entry: bytes::Bytes) -> OpenedBlock {
+        let block = protos::block::next(protos::BlockNumber(7), &[1; 32], vec![entry]);
+        OpenedBlock::new(SealedBlock::seal(&block).unwrap())
     }
 
-    fn signed_by(msp_id: Option<&str>, data: &'static [u8]) -> BlockView {
-        let envelope = signer().transaction(data.into()).bytes;
-        let block = protos::block::next(protos::BlockNumber(7), &[1; 32], vec![envelope]);
-        BlockView::new(&SealedBlock::seal(&block).unwrap(), true, |_| {
-            msp_id.map(str::to_owned)
-        })
+    fn unvalidated(data: &'static [u8]) -> OpenedBlock {
+        opened(signer().transaction(data.into()).bytes)
+    }
+
+    fn block(data: &'static [u8]) -> OpenedBlock {
+        let genesis = fakeorderer::recorded("ecdsa/chain/raft-three").remove(0);
+        let config = Bundle::from_block(&genesis.decode().unwrap()).unwrap();
+        let mut block = unvalidated(data);
+        block.entries[0].signer = Some(config.identify(signer().creator()).unwrap().into());
+        block
+    }
+
+    fn json(block: &OpenedBlock) -> serde_json::Value {
+        serde_json::to_value(BlockView::new(block, true)).unwrap()
     }
 
     #[test]
     fn unvalidated_signer_is_only_a_claim() {
-        let shown = signed_by(None, b"hello");
-        assert!(shown.table().contains("(unverified)") && !shown.table().contains("Org1MSP"));
-        let json = serde_json::to_value(shown).unwrap();
+        let shown = unvalidated(b"hello");
+        let (table, json) = (table(&shown, true), json(&shown));
+        assert!(table.contains("(unverified)") && !table.contains("Org1MSP"));
         assert_eq!(json["entries"][0].get("msp_id"), None);
         assert_eq!(json["entries"][0]["claimed_msp_id"], "Org1MSP");
     }
@@ -201,21 +205,19 @@ mod tests {
     #[test]
     fn preview_shows_text_or_binary_size() {
         let hello = block(b"hello");
-        let table = hello.table();
-        assert!(
-            table.starts_with("block 7") && table.contains("verified"),
-            "{table}"
-        );
-        assert!(table.contains("Org1MSP") && table.ends_with("hello"), "{table}");
-        assert_eq!(table.lines().next(), Some(hello.head().as_str()));
-        assert!(block(&[0xff, 1, 2]).table().ends_with("(3 bytes)"));
+        let text = table(&hello, true);
+        assert!(text.starts_with("block 7") && text.contains("verified"), "{text}");
+        assert!(text.contains("Org1MSP") && text.ends_with("hello"), "{text}");
+        assert_eq!(text.lines().next(), Some(head(&hello.block, true).as_str()));
+        assert!(table(&block(&[0xff, 1, 2]), true).ends_with("(3 bytes)"));
     }
 
     #[test]
     fn control_characters_of_an_envelope_are_escaped() {
-        let mut view = block("a\u{202e}b".as_bytes());
-        view.entries[0].tx_id = "\x1b[1A\n0123456789".to_owned();
-        let table = view.table();
+        let mut block = block("a\u{202e}b".as_bytes());
+        let envelope = block.entries[0].envelope.as_mut().unwrap();
+        envelope.channel_header.tx_id = "\x1b[1A\n0123456789".to_owned();
+        let table = table(&block, true);
         assert!(
             table.contains(r"\u{1b}[1A\n0123456") && table.ends_with(r"a\u{202e}b"),
             "{table}"
@@ -224,7 +226,7 @@ mod tests {
 
     #[test]
     fn json_contains_full_data() {
-        let json = serde_json::to_value(block(b"hello")).unwrap();
+        let json = json(&block(b"hello"));
         assert_eq!(json["entries"][0]["data"], "aGVsbG8=");
         assert_eq!(json["entries"][0]["type"], "ENDORSER_TRANSACTION");
         assert_eq!(json["previous_hash"], "01".repeat(32));
@@ -232,8 +234,6 @@ mod tests {
 
     #[test]
     fn unreadable_entry_is_marked() {
-        let block = protos::block::next(protos::BlockNumber(1), &[1; 32], vec!["junk".into()]);
-        let shown = BlockView::new(&SealedBlock::seal(&block).unwrap(), false, |_| None);
-        assert!(shown.table().contains("(unreadable)"));
+        assert!(table(&opened("junk".into()), false).contains("(unreadable)"));
     }
 }

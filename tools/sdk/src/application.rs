@@ -9,7 +9,7 @@ use protos::idempotent::Position;
 use protos::{BlockNumber, SealedBlock, TxId};
 use tokio::sync::watch;
 
-use crate::blocks::{Blocks, FirstBlock};
+use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::broadcast::{Acknowledge, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection_file::ConnectionFileError;
@@ -32,6 +32,7 @@ use crate::{ConnectionFile, Error, Options, Orderer, Receipt, SharedHistory, Sta
 pub struct Client {
     signer: EnvelopeSigner,
     stale_reads: StaleReads,
+    signatures: Signatures,
     allows_whole_block_proofs: bool,
     submissions: Arc<Mutex<Arc<Submissions>>>,
 }
@@ -73,6 +74,7 @@ impl Client {
             signer: channel.signer.clone(),
             submissions: Arc::new(Mutex::new(Arc::new(Submissions::new(channel)))),
             stale_reads: StaleReads::Allowed,
+            signatures: Signatures::OfEachBlock,
             allows_whole_block_proofs: false,
         })
     }
@@ -122,11 +124,20 @@ impl Client {
         Ok(self.channel().await.verified_config().await?)
     }
 
+    /// Speeds up [`blocks`](Self::blocks) for a reader that neither stores data blocks nor passes them on. Their headers
+    /// and data are as certain as before, but their metadata is not. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn discarding_blocks(mut self) -> Self {
+        self.signatures = Signatures::OfLastBlock;
+        self
+    }
+
     /// Like [`blocks`](Self::blocks), but verifies only BFT blocks. Not part of the API.
     #[doc(hidden)]
     pub async fn unverified_blocks(&self, first: u64) -> Result<Blocks, Error> {
         let first = FirstBlock::Unverified(BlockNumber(first));
-        Blocks::open(self.channel().await, first, self.stale_reads).await
+        Blocks::open(self.channel().await, first, self.stale_reads, self.signatures).await
     }
 
     /// Lists the certificate of [`signer`](Self::signer), and the TLS certificates in use. Not part of the API.
@@ -329,7 +340,7 @@ impl Client {
     /// preceding block must exist.
     pub async fn blocks(&self, first: u64) -> Result<Blocks, Error> {
         let first = FirstBlock::Number(BlockNumber(first));
-        Blocks::open(self.channel().await, first, self.stale_reads).await
+        Blocks::open(self.channel().await, first, self.stale_reads, self.signatures).await
     }
 
     /// Fetches a proof of the transaction at a position, which anyone can [verify](crate::proof::verify) offline. Fails with

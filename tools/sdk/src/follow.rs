@@ -6,17 +6,19 @@ use std::time::SystemTime;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
-use protos::envelope::Opened;
-use protos::{BlockNumber, ChannelId, SealedBlock, TxId, block};
+use protos::{BlockNumber, ChannelId, SealedBlock, TxId};
 use tokio::task::JoinSet;
 
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock, Signers};
+use crate::blocks::{Blocks, FirstBlock, OpenedBlock, OpenedEntry, Signatures, Signers};
 use crate::channel::{Channel, StaleReads};
 use crate::cursor::{Cursor, CursorPosition, error_for, no_file};
 use crate::proof::Signer;
 use crate::repeats::Repeats;
 use crate::reread::window_before;
+
+/// The signers of blocks up to this size are verified together, which occupies the caller's thread for a few milliseconds.
+pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
 
 /// The first transaction to deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,11 +86,13 @@ pub struct Transactions {
     blocks: Blocks,
     signers: Signers,
     cursor: Option<Cursor>,
-    /// A block that was received, but not yet entered.
-    received: Option<SealedBlock>,
+    /// Blocks that were received, but not yet opened.
+    received: Option<Vec<SealedBlock>>,
+    /// The blocks after the current one.
+    opened: IntoIter<OpenedBlock>,
     /// The current block; `entries` holds its remaining entries.
     block: Option<SealedBlock>,
-    entries: IntoIter<(usize, Bytes)>,
+    entries: IntoIter<(usize, OpenedEntry)>,
     /// Number of entries in that block that an earlier run has processed.
     processed: usize,
     /// The block and index of the last delivered transaction.
@@ -122,11 +126,12 @@ impl Transactions {
                 (first, Some(cursor))
             }
         };
-        let blocks = Blocks::open(channel.clone(), first, stale_reads).await?;
+        let blocks = Blocks::open(channel.clone(), first, stale_reads, Signatures::OfLastBlock).await?;
         Ok(Self {
             signers: blocks.signers(),
             blocks,
             received: None,
+            opened: IntoIter::default(),
             processed: 0,
             channel: channel.signer.channel().clone(),
             cursor,
@@ -170,22 +175,25 @@ impl Transactions {
                     return Ok(Some(found));
                 }
             }
-            if self.received.is_none() {
-                let next = self.blocks.next().await;
-                self.received = next.map_err(|error| error_for(self.cursor.as_ref(), error))?;
-            }
-            let Some(block) = self.received.clone() else {
-                return Ok(None);
-            };
-            if self.drops_repeats && self.window.is_none() {
+            if self.drops_repeats && self.window.is_none() && self.opened.len() > 0 {
                 let Some(window) = self.open_window().await? else {
                     return Ok(None);
                 };
                 self.window = Some(window);
             }
-            self.signers.enter(&block).await?;
+            if let Some(block) = self.opened.next() {
+                self.enter(block);
+                continue;
+            }
+            if self.received.is_none() {
+                let next = self.blocks.next_batch(BATCH_BYTES_MAX).await;
+                self.received = next.map_err(|error| error_for(self.cursor.as_ref(), error))?;
+            }
+            let Some(blocks) = &self.received else {
+                return Ok(None);
+            };
+            self.opened = self.signers.open(blocks).await?.into_iter();
             self.received = None;
-            self.enter(block)?;
         }
     }
 
@@ -230,20 +238,19 @@ impl Transactions {
         self.reread.join_next().await.and_then(Result::ok).transpose()
     }
 
-    fn enter(&mut self, block: SealedBlock) -> Result<(), Error> {
-        self.entries = entries(&block)?.into_iter();
+    fn enter(&mut self, opened: OpenedBlock) {
         let position = self.cursor.as_ref().and_then(Cursor::position);
-        let done = position.filter(|position| position.block == block.number().0);
+        let done = position.filter(|position| position.block == opened.block.number().0);
         self.processed = done.map_or(0, |position| position.index.saturating_add(1));
-        self.block = Some(block);
-        Ok(())
+        self.block = Some(opened.block.clone());
+        self.entries = opened.transactions().into_iter();
     }
 
     /// Decodes an entry of the current block, unless it is skipped. Orderers reject any envelope that does not decode.
-    fn read(&mut self, entry: Bytes, index: usize) -> Option<(Transaction, TransactionDetails)> {
-        let opened = Opened::open(entry).ok()?;
+    fn read(&mut self, entry: OpenedEntry, index: usize) -> Option<(Transaction, TransactionDetails)> {
+        let opened = entry.envelope?;
         let header = opened.signature_header().ok()?;
-        let signer = self.signers.signer(&opened).as_ref().map(Signer::new);
+        let signer = entry.signer.as_ref().map(Signer::new);
         let position = CursorPosition::new(&self.channel, self.block.as_ref()?, index);
         let window = self.window.as_mut();
         let is_repeat = window.is_some_and(|window| window.is_repeat(&opened, signer.is_some(), &position));
@@ -263,14 +270,4 @@ impl Transactions {
             .and_then(|time| time.try_into().ok());
         Some((transaction, TransactionDetails { signer, time }))
     }
-}
-
-/// Returns the entries of a block with their indexes, or none for a config block.
-pub(crate) fn entries(block: &SealedBlock) -> Result<Vec<(usize, Bytes)>, Error> {
-    let decoded = block.decode().map_err(|error| Error::Untrusted {
-        reason: error.to_string(),
-    })?;
-    let is_config = block.number() == BlockNumber::GENESIS || block::is_config_block(&decoded);
-    let entries = decoded.data.filter(|_| !is_config).unwrap_or_default().data;
-    Ok(entries.into_iter().enumerate().collect())
 }

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use protos::BlockNumber;
-use protos::envelope::Opened;
 use protos::wire::common::Status;
 
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock};
+use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::channel::{Channel, StaleReads};
 use crate::cursor::CursorPosition;
-use crate::follow::entries;
+use crate::follow::BATCH_BYTES_MAX;
 use crate::repeats::{Repeats, WINDOW};
 
 /// Bounds the time to rebuild a window of large transactions.
@@ -41,18 +40,22 @@ pub(crate) async fn window_before(channel: Arc<Channel>, mut end: u64) -> Result
 /// Returns the window of the blocks from `first` to below `end`, and adds their size to `bytes`.
 async fn read(channel: &Arc<Channel>, first: u64, end: u64, bytes: &mut usize) -> Result<Repeats, Error> {
     let start = FirstBlock::Number(BlockNumber(first));
-    let mut blocks = Blocks::open(Arc::clone(channel), start, StaleReads::AllowedUntilPruned).await?;
-    let (mut signers, mut part) = (blocks.signers(), Repeats::default());
-    for _ in first..end {
-        let Some(block) = blocks.next().await? else {
-            break;
-        };
-        signers.enter(&block).await?;
-        for (index, entry) in entries(&block)? {
-            *bytes += entry.len();
-            if let Ok(opened) = Opened::open(entry) {
-                let position = CursorPosition::new(channel.signer.channel(), &block, index);
-                part.is_repeat(&opened, signers.signer(&opened).is_some(), &position);
+    let stale_reads = StaleReads::AllowedUntilPruned;
+    let mut blocks = Blocks::open(Arc::clone(channel), start, stale_reads, Signatures::OfLastBlock).await?;
+    let (mut signers, mut part, mut next) = (blocks.signers(), Repeats::default(), first);
+    while next < end
+        && let Some(mut batch) = blocks.next_batch(BATCH_BYTES_MAX).await?
+    {
+        batch.retain(|block| block.number().0 < end);
+        next += batch.len() as u64;
+        for opened in signers.open(&batch).await? {
+            let block = opened.block.clone();
+            for (index, entry) in opened.transactions() {
+                *bytes += entry.bytes;
+                if let Some(envelope) = &entry.envelope {
+                    let position = CursorPosition::new(channel.signer.channel(), &block, index);
+                    part.is_repeat(envelope, entry.signer.is_some(), &position);
+                }
             }
         }
     }

@@ -2,29 +2,59 @@
 //!
 //! Orderers apply the same rules to blocks from each other ([`configtx::chain_verify`]).
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::chain_verify;
-use configtx::identity::AnyIdentity;
+use configtx::identity::{AnyIdentity, BatchVerifier};
 use configtx::signer::SignerError;
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 
 pub use configtx::chain_verify::ChainError as VerifyError;
 
+/// Larger batches are no faster, and their intermediate results would not fit into the CPU's cache.
+const SIGNATURES_PER_BATCH: usize = 128;
+
+/// Shared by all streams, so that a key's table is built once.
+static VERIFIER: LazyLock<BatchVerifier> = LazyLock::new(BatchVerifier::default);
+
 /// Returns the member that has signed an envelope for the channel of `config`, or the reason why there is none. Every
-/// reader calls this before it names a signer. Not part of the API.
+/// reader calls this or `envelope_signers` before it names a signer. Not part of the API.
 #[doc(hidden)]
 pub fn envelope_signer(envelope: &Opened, config: &Bundle) -> Result<AnyIdentity, String> {
+    let creator = valid_creator(envelope, config)?;
+    let is_signed = creator.verify(&envelope.payload, &envelope.signature);
+    is_signed.ok_or_else(|| "the transaction's signature is wrong".to_owned())?;
+    Ok(creator)
+}
+
+/// Returns the [`envelope_signer`] of each envelope, in a fraction of the time.
+pub(crate) fn envelope_signers(envelopes: &[&Opened], config: &Bundle) -> Vec<Option<AnyIdentity>> {
+    let mut signers = Vec::with_capacity(envelopes.len());
+    for batch in envelopes.chunks(SIGNATURES_PER_BATCH) {
+        let creators: Vec<_> = batch
+            .iter()
+            .map(|envelope| valid_creator(envelope, config).ok())
+            .collect();
+        let checks = batch.iter().zip(&creators).filter_map(|(envelope, creator)| {
+            Some(creator.as_ref()?.check(&envelope.payload, &envelope.signature))
+        });
+        let mut verdicts = VERIFIER.verify_each(&checks.collect::<Vec<_>>()).into_iter();
+        let verified = creators.into_iter();
+        signers.extend(verified.map(|creator| creator.filter(|_| verdicts.next() == Some(true))));
+    }
+    signers
+}
+
+fn valid_creator(envelope: &Opened, config: &Bundle) -> Result<AnyIdentity, String> {
     if envelope.channel_header.channel_id != config.channel_id().as_str() {
         return Err("the transaction names another channel".to_owned());
     }
-    config.envelope_signer(envelope).map_err(|error| match error {
-        SignerError::Signature => "the transaction's signature is wrong".to_owned(),
-        error => format!("the transaction's signer is not a member of the channel: {error}"),
-    })
+    let header = envelope.signature_header().map_err(SignerError::from);
+    let creator = header.and_then(|header| Ok(config.valid_creator(&header.creator)?));
+    creator.map_err(|error| format!("the transaction's signer is not a member of the channel: {error}"))
 }
 
 /// Whether `block`, which contradicts an earlier block, proves a fork of a Raft or solo channel with this config. Any
@@ -85,6 +115,13 @@ impl ChainVerifier {
             self.config = config;
         }
         Ok(())
+    }
+
+    /// Verifies the leading data blocks for a reader that does not store them, and returns their number. Not part of
+    /// the API.
+    #[doc(hidden)]
+    pub fn check_run(&mut self, blocks: &[SealedBlock]) -> usize {
+        self.chain.check_run(blocks)
     }
 
     /// Fails if `block` is a validly signed next block of another history of the channel. The caller should then stop,

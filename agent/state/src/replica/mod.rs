@@ -45,8 +45,8 @@ use source::{Source, Switched};
 
 pub use applier::BlockApplier;
 
-/// Maximum number of blocks applied per write while there is a backlog.
-const BLOCKS_PER_WRITE_MAX: usize = 64;
+/// While there is a backlog, the position is published after blocks of this size.
+const BATCH_BYTES_MAX: usize = 8 << 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The fold counts as behind after a continuous backlog of this duration.
 const BUSY_THRESHOLD: Duration = Duration::from_secs(2);
@@ -154,7 +154,7 @@ impl Replica {
         let gate = Gate::new(client.clone(), store.clone(), seen.clone());
         let changes = applier.changes.clone();
         let follower = Follower {
-            client,
+            client: client.discarding_blocks(),
             source: Source::new(gate.clone()),
             applier,
             position,
@@ -313,23 +313,18 @@ impl Follower {
 
     async fn apply_stream(&mut self, blocks: &mut Blocks) -> Result<String, Switched> {
         loop {
-            let next = if let Some(next) = blocks.next().now_or_never() {
+            let next = if let Some(next) = blocks.next_batch(BATCH_BYTES_MAX).now_or_never() {
                 next
             } else {
                 self.rest();
-                self.source.wait(blocks.next()).await?
+                self.source.wait(blocks.next_batch(BATCH_BYTES_MAX)).await?
             };
-            let mut together = match next {
-                Ok(Some(block)) => vec![block],
+            let together = match next {
+                Ok(Some(blocks)) => blocks,
                 Ok(None) => return Ok("the agent is shutting down".to_owned()),
                 Err(error) => return Ok(error.to_string()),
             };
             self.source.delivered();
-            while together.len() < BLOCKS_PER_WRITE_MAX
-                && let Some(Ok(Some(block))) = blocks.next().now_or_never()
-            {
-                together.push(block);
-            }
             self.busy.get_or_insert_with(Instant::now);
             let taken = {
                 let mut taking = std::pin::pin!(self.applier.take(together));

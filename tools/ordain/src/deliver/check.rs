@@ -43,7 +43,7 @@ async fn missing_block(node: &Node, first: BlockNumber, error: DeliverError) -> 
     }
 }
 
-/// Verifies blocks one by one.
+/// Verifies blocks in order.
 pub(super) struct Check {
     state: State,
     trust: String,
@@ -126,6 +126,15 @@ impl Check {
 
     pub(super) fn is_on(&self) -> bool {
         !matches!(self.state, State::Off)
+    }
+
+    /// Returns the number of leading blocks that may be printed, but not saved. The next one needs [`next`](Self::next).
+    pub(super) fn run(&mut self, blocks: &[SealedBlock]) -> usize {
+        match &mut self.state {
+            State::Off | State::BySource => blocks.len(),
+            State::Running(verifier) => verifier.check_run(blocks),
+            State::Waiting(_) => 0,
+        }
     }
 
     pub(super) fn next(&mut self, block: &SealedBlock) -> Result<(), Failure> {

@@ -9,16 +9,16 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use protos::envelope::Opened;
+use input::escape;
 use protos::{BlockNumber, SealedBlock};
-use sdk::blocks::{BlockSource, Signers};
+use sdk::blocks::{BlockSource, OpenedBlock, Signers};
 use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 
 use crate::arguments::duration;
 use crate::config_block::read_block;
 use crate::connect::{ConnectionArgs, Wait, choose};
 use crate::failover::{on_any_node, valid_copy};
-use crate::show::BlockView;
+use crate::show::{self, BlockView};
 use crate::{Failure, output};
 use check::{Check, block_before};
 use source::Source;
@@ -27,7 +27,8 @@ use source::Source;
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
 /// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
-/// verified. If no node has a valid copy of a block, the command exits with status 1.
+/// verified. If no node has a valid copy of a block, the command exits with status 1. Of the data blocks that arrive
+/// together, only the last needs valid signatures, because its hash links prove the others. --save checks each block's.
 ///
 /// An envelope's organisation is shown only if one of its valid members has signed the envelope.
 ///
@@ -162,7 +163,8 @@ impl Args {
             wait.until(&response, on_any_node(&nodes, find)).await??;
         }
         let block_wait = Wait::at_most(self.timeout);
-        let mut source = Source::open(&file, &reached, first, genesis.is_some(), block_wait).await?;
+        let saves = self.save.is_some();
+        let mut source = Source::open(&file, &reached, first, genesis.is_some(), saves, block_wait).await?;
         let mut check = if self.no_verify {
             Check::none()
         } else if source.is_verified {
@@ -175,23 +177,29 @@ impl Args {
             format,
             save: self.save,
             signers: source.signers(),
+            is_verified: check.is_on(),
+            timeout: self.timeout,
         };
+        let is_wanted = |number| last.is_none_or(|last| number <= last);
         let mut due = first;
-        let mut count = 0;
-        while last.is_none_or(|last| due <= last) {
-            let mut block = source.next(due).await?;
-            if let Err(failure) = check.next(&block) {
-                check.refuse_fork(&block)?;
-                block = valid_copy(&nodes, due, failure, |copy| check.next(copy)).await?;
+        while is_wanted(due) {
+            let mut blocks = source.next(due).await?;
+            blocks.retain(|block| is_wanted(block.number()));
+            let mut rest = &mut blocks[..];
+            while !rest.is_empty() {
+                let run = if saves { 0 } else { check.run(rest) };
+                if run == 0
+                    && let Err(failure) = check.next(&rest[0])
+                {
+                    check.refuse_fork(&rest[0])?;
+                    rest[0] = valid_copy(&nodes, due, failure, |copy| check.next(copy)).await?;
+                }
+                let (checked, later) = rest.split_at_mut(run.max(1));
+                printer.print(checked).await?;
+                (due, rest) = (checked[checked.len() - 1].number().next(), later);
             }
-            if format != Format::Blocks {
-                let entered = printer.signers.enter(&block);
-                Wait::at_most(self.timeout).until("the config", entered).await??;
-            }
-            printer.print(&block, check.is_on())?;
-            (due, count) = (due.next(), count + 1);
         }
-        cli::note!("{}", check.summary(first, count));
+        cli::note!("{}", check.summary(first, due.0 - first.0));
         let newest = last.filter(|_| self.to == EndBlock::Newest);
         newest.map_or(Ok(()), |last| {
             reached.require_complete(last.next().0, format!("read up to block {last}"))
@@ -231,17 +239,44 @@ struct Printer {
     format: Format,
     save: Option<PathBuf>,
     signers: Signers,
+    is_verified: bool,
+    timeout: Option<Duration>,
 }
 
 impl Printer {
-    fn print(&mut self, block: &SealedBlock, verified: bool) -> Result<(), Failure> {
-        let signer = |envelope: &Opened| Some(self.signers.signer(envelope)?.msp_id().to_owned());
-        let shown = BlockView::new(block, verified, signer);
-        match self.format {
-            Format::Table => output::lines(shown.table())?,
-            Format::Blocks => output::line(shown.head())?,
-            Format::Json => output::json(&shown)?,
-        }
+    async fn print(&mut self, blocks: &[SealedBlock]) -> Result<(), Failure> {
+        let is_verified = self.is_verified;
+        let lines: Vec<_> = match self.format {
+            Format::Blocks => blocks
+                .iter()
+                .map(|block| show::head(block, is_verified))
+                .collect(),
+            Format::Table => {
+                let opened = self.open(blocks).await?;
+                opened
+                    .iter()
+                    .map(|block| show::table(block, is_verified))
+                    .collect()
+            }
+            Format::Json => {
+                let opened = self.open(blocks).await?;
+                let json = |block| serde_json::to_string(&BlockView::new(block, is_verified));
+                let lines = opened
+                    .iter()
+                    .map(|block| json(block).map(|json| escape::json(&json)));
+                lines.collect::<Result<_, _>>()?
+            }
+        };
+        output::bytes((lines.join("\n") + "\n").as_bytes())?;
+        blocks.iter().try_for_each(|block| self.save(block))
+    }
+
+    async fn open(&mut self, blocks: &[SealedBlock]) -> Result<Vec<OpenedBlock>, Failure> {
+        let opening = self.signers.open(blocks);
+        Ok(Wait::at_most(self.timeout).until("the config", opening).await??)
+    }
+
+    fn save(&self, block: &SealedBlock) -> Result<(), Failure> {
         let Some(path) = &self.save else { return Ok(()) };
         let path = path.to_string_lossy().replace("{}", &block.number().to_string());
         std::fs::write(&path, block.bytes())

@@ -9,6 +9,9 @@ use tokio::time::timeout;
 use crate::connect::{ConnectedOrderer, NOTICE_DELAY, Wait, lenient_client};
 use crate::{Failure, admin_tls};
 
+/// Blocks up to this size are verified and printed together.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
 pub(super) struct Source {
     file: ConnectionFile,
     blocks: Blocks,
@@ -30,6 +33,7 @@ impl Source {
         reached: &ConnectedOrderer,
         first: BlockNumber,
         uses_genesis: bool,
+        saves_blocks: bool,
         mut wait: Wait,
     ) -> Result<Self, Failure> {
         let mut file = file.clone();
@@ -40,6 +44,9 @@ impl Source {
             if is_unverifiable && !uses_genesis {
                 (file.genesis, is_unverifiable) = (None, false);
                 client = client_at(&file, reached).await?;
+            }
+            if !saves_blocks {
+                client = client.discarding_blocks();
             }
             if let Some(blocks) = client.bft_blocks(first.0).await? {
                 return Ok((blocks, true));
@@ -67,22 +74,22 @@ impl Source {
         self.blocks.signers()
     }
 
-    /// Receives the next block, whose number is `due`.
-    pub(super) async fn next(&mut self, due: BlockNumber) -> Result<SealedBlock, Failure> {
+    /// Receives the next blocks, beginning with `due`.
+    pub(super) async fn next(&mut self, due: BlockNumber) -> Result<Vec<SealedBlock>, Failure> {
         let next = receive(&mut self.blocks, &mut self.is_stale);
-        let block = match self.wait.until(format_args!("block {due}"), next).await? {
+        let blocks = match self.wait.until(format_args!("block {due}"), next).await? {
             Err(Error::Refused { status, .. }) if status == "NOT_FOUND" => {
                 return Err(gap(&self.file, due).await);
             }
-            block => block?,
+            blocks => blocks?,
         };
-        let block = block.ok_or_else(|| Failure::new("the command is shutting down"))?;
+        let blocks = blocks.ok_or_else(|| Failure::new("the command is shutting down"))?;
         let from = self.blocks.orderer();
         if *from != self.from {
             cli::note!("{} stopped delivering blocks; continuing with {from}", self.from);
             self.from = from.clone();
         }
-        Ok(block)
+        Ok(blocks)
     }
 }
 
@@ -127,10 +134,10 @@ async fn first_stored(file: &ConnectionFile) -> Option<u64> {
     firsts.into_iter().min()
 }
 
-/// Receives the next block, and reports when ordering stalls or resumes in the meantime.
-async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<SealedBlock>, Error> {
+/// Receives the next blocks, and reports when ordering stalls or resumes in the meantime.
+async fn receive(blocks: &mut Blocks, is_stale: &mut bool) -> Result<Option<Vec<SealedBlock>>, Error> {
     loop {
-        match timeout(NOTICE_DELAY, blocks.next()).await {
+        match timeout(NOTICE_DELAY, blocks.next_batch(BATCH_BYTES_MAX)).await {
             Ok(Err(Error::Unavailable { .. })) if blocks.may_be_stale() => {}
             Ok(next) => return next,
             Err(_) => {}

@@ -57,6 +57,14 @@ impl BlockVerifier {
             .is_some_and(|config| crate::verify::proves_fork(block, config))
     }
 
+    /// Verifies the leading data blocks by the last one's signatures, and returns their number.
+    pub(super) fn run(&mut self, blocks: &[SealedBlock]) -> usize {
+        match blocks {
+            [first, ..] if !self.ancestry.covers(first.number()) => self.chain.check_run(blocks),
+            _ => 0,
+        }
+    }
+
     /// Verifies the next block. After an error, the same block number is expected again.
     pub(super) async fn next(
         &mut self,

@@ -4,9 +4,11 @@
 //! safe. [`BlockSource`] is intended for tools that verify blocks themselves or read from peers.
 
 mod check;
+mod queue;
 mod signers;
 mod source;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +18,6 @@ use configtx::block_verify::BlockVerifyError;
 use configtx::chain_verify::ChainError;
 use protos::block::{Hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
-use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,15 +25,15 @@ use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::connection::{Address, Connection};
 use crate::consensus::{CONFIG_TTL, Trust, first_agreed};
 use crate::cursor::CursorPosition;
-use crate::deliver::{DeliverStream, Position, Resume, Seek};
+use crate::deliver::{DeliverStream, Position, Resume, Seek, memory_bytes};
 use crate::{Backoff, Error};
 use check::BlockVerifier;
 #[doc(hidden)]
-pub use signers::Signers;
+pub use signers::{OpenedBlock, OpenedEntry, Signers};
 pub use source::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 
-/// Maximum number of blocks to read ahead. With typical settings, a block is at most 10 MB and usually far smaller.
-const AHEAD_MAX: usize = 4;
+/// Blocks that arrive together are verified together, up to this size. That takes a few milliseconds.
+const RUN_BYTES_MAX: usize = 1 << 20;
 /// Maximum wait for a block after a quorum has acknowledged one of its envelopes.
 const BLOCK_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -52,10 +53,19 @@ pub(crate) enum FirstBlock {
     Next,
 }
 
+/// The blocks whose signatures a stream verifies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signatures {
+    /// For a reader that may store the blocks, or pass them on.
+    OfEachBlock,
+    /// Config blocks, and the last of the data blocks that arrive together. Its hash links prove the others' content.
+    OfLastBlock,
+}
+
 /// A stream that yields each of a channel's blocks exactly once, in order.
 #[derive(Debug)]
 pub struct Blocks {
-    ahead: mpsc::Receiver<Result<SealedBlock, Error>>,
+    ahead: queue::Receiver,
     channel: Arc<Channel>,
     is_stale: Arc<AtomicBool>,
     /// The config before the first block, if the verification has established it.
@@ -69,6 +79,7 @@ impl Blocks {
         mut channel: Arc<Channel>,
         first: FirstBlock,
         stale_reads: StaleReads,
+        signatures: Signatures,
     ) -> Result<Self, Error> {
         let mut rotation = Rotation::new(&channel, stale_reads);
         let (connection, next, trust, check) = loop {
@@ -96,14 +107,16 @@ impl Blocks {
             connections,
             next,
             check,
+            signatures,
             previous: None,
             trust_expires: trust_expiry(&trust),
             stream: None,
+            received: VecDeque::new(),
             is_stale: is_stale.clone(),
             checked_at: Instant::now(),
             stale_reported_at: Instant::now(),
         };
-        let (sender, ahead) = mpsc::channel(AHEAD_MAX);
+        let (sender, ahead) = queue::queue();
         let mut task = JoinSet::new();
         task.spawn(reader.run(sender, stale_reads));
         Ok(Self {
@@ -121,14 +134,30 @@ impl Blocks {
     /// While no orderer is ordering the channel, returns the existing blocks first, and then [`Error::Unavailable`]
     /// each time [`Options::patience`](crate::Options::patience) elapses.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, Error> {
-        let next = self.ahead.recv().await;
+        let next = self.ahead.next().await;
         if let Some(channel) = self.channel.replacement() {
             self.channel = channel;
         }
-        next.transpose()
+        next
     }
 
-    /// Returns a tracker that must enter every block of this stream. Not part of the API.
+    /// Like [`next`](Self::next), but adds the blocks that are ready until they reach `bytes_max`. Not part of the API.
+    #[doc(hidden)]
+    pub async fn next_batch(&mut self, bytes_max: usize) -> Result<Option<Vec<SealedBlock>>, Error> {
+        let Some(first) = self.next().await? else {
+            return Ok(None);
+        };
+        let (mut bytes, mut batch) = (memory_bytes(&first), vec![first]);
+        while bytes < bytes_max
+            && let Some(block) = self.ahead.next_ready()
+        {
+            bytes += memory_bytes(&block);
+            batch.push(block);
+        }
+        Ok(Some(batch))
+    }
+
+    /// Returns a tracker that must open every block of this stream. Not part of the API.
     #[doc(hidden)]
     pub fn signers(&self) -> Signers {
         Signers::new(Arc::clone(&self.channel), self.first_config.clone())
@@ -226,7 +255,7 @@ async fn other_source(channel: &Arc<Channel>, own: usize, next: BlockNumber) -> 
 }
 
 enum StreamEvent {
-    Block(SealedBlock),
+    Blocks(Vec<SealedBlock>),
     /// No block arrived in time; the other orderers should be checked.
     Silence,
     /// No block yet, but another orderer has the next one.
@@ -244,12 +273,15 @@ struct Reader {
     /// The position where an earlier run stopped. Cleared once that block is verified.
     position: Option<CursorPosition>,
     check: Option<BlockVerifier>,
+    signatures: Signatures,
     /// Whether the caller verifies Raft blocks. Only the caller can then distinguish a fork from an invalid block.
     caller_verifies: bool,
     /// Header hash of the last delivered block.
     previous: Option<Hash>,
     trust_expires: Option<Instant>,
     stream: Option<DeliverStream>,
+    /// The blocks of `stream` that are not verified yet.
+    received: VecDeque<SealedBlock>,
     is_stale: Arc<AtomicBool>,
     /// When the other orderers were last checked.
     checked_at: Instant,
@@ -258,20 +290,20 @@ struct Reader {
 }
 
 impl Reader {
-    async fn run(mut self, blocks: mpsc::Sender<Result<SealedBlock, Error>>, stale_reads: StaleReads) {
+    async fn run(mut self, blocks: queue::Sender, stale_reads: StaleReads) {
         loop {
             if let Some(next) = self.channel.replacement() {
                 self.leave();
                 self.connections = vec![None; next.targets.len()];
                 (self.rotation, self.channel) = (Rotation::new(&next, stale_reads), next);
             }
-            let next = match self.receive().await {
-                Ok(StreamEvent::Block(block)) => Ok(block),
+            let next = match self.next_event().await {
+                Ok(StreamEvent::Blocks(blocks)) => Ok(blocks),
                 Ok(StreamEvent::OtherSource) => continue,
                 // Another orderer could continue the stream, but only the operators know which history is kept.
                 Ok(StreamEvent::Fork) => {
                     self.leave();
-                    while blocks.send(Err(self.fork_error())).await.is_ok() {
+                    while blocks.send(Err(self.fork_error())).await {
                         sleep(RETRY_DELAY).await;
                     }
                     return;
@@ -294,7 +326,7 @@ impl Reader {
                 }
             };
             let has_failed = next.is_err();
-            if blocks.send(next).await.is_err() {
+            if !blocks.send(next).await {
                 return;
             }
             if has_failed {
@@ -303,6 +335,31 @@ impl Reader {
         }
     }
 
+    async fn next_event(&mut self) -> Result<StreamEvent, NodeError> {
+        if self.received.is_empty() {
+            match self.receive().await? {
+                StreamEvent::Blocks(blocks) => self.received = blocks.into(),
+                event => return Ok(event),
+            }
+        }
+        let first = self.received[0].clone();
+        let connection = self.connection(self.rotation.node()).await?;
+        self.renew_trust(&connection).await?;
+        if self.is_fork(&first) {
+            return Ok(StreamEvent::Fork);
+        }
+        let count = self.verify(&first, &connection).await?;
+        if self.contradicts_cursor(&first) {
+            return Ok(StreamEvent::Fork);
+        }
+        let last = &self.received[count - 1];
+        (self.previous, self.next) = (Some(*last.hash()), last.number().next());
+        self.position = None;
+        self.rotation.succeeded(&self.channel);
+        Ok(StreamEvent::Blocks(self.received.drain(..count).collect()))
+    }
+
+    /// Returns at least one unverified block, or another event.
     async fn receive(&mut self) -> Result<StreamEvent, NodeError> {
         let mut wait_max = self.channel.options.silence;
         if self.stream.is_none() {
@@ -316,37 +373,20 @@ impl Reader {
         };
         let response = tokio::select! {
             biased;
-            response = timeout(wait_max, stream.next()) => response,
+            response = timeout(wait_max, stream.next_run(RUN_BYTES_MAX)) => response,
             node = other_source(&self.channel, self.rotation.node(), self.next) => {
                 self.leave();
                 self.rotation.switch_to(node, false);
                 return Ok(StreamEvent::OtherSource);
             }
         };
-        let ended = || NodeError::Temporary("the orderer closed the deliver stream".to_owned());
-        let block = response
-            .ok()
-            .transpose()?
-            .map(|block| block.ok_or_else(ended))
-            .transpose()?;
+        let blocks = response.ok().transpose()?;
+        if blocks.as_ref().is_some_and(Vec::is_empty) {
+            let reason = "the orderer closed the deliver stream";
+            return Err(NodeError::Temporary(reason.to_owned()));
+        }
         self.set_stale(self.rotation.best_effort());
-        let Some(block) = block else {
-            return Ok(StreamEvent::Silence);
-        };
-        let connection = self.connection(self.rotation.node()).await?;
-        self.renew_trust(&connection).await?;
-        if self.is_fork(&block) {
-            return Ok(StreamEvent::Fork);
-        }
-        self.verify(&block, &connection).await?;
-        if self.contradicts_cursor(&block) {
-            return Ok(StreamEvent::Fork);
-        }
-        self.previous = Some(*block.hash());
-        self.position = None;
-        self.next = block.number().next();
-        self.rotation.succeeded(&self.channel);
-        Ok(StreamEvent::Block(block))
+        Ok(blocks.map_or(StreamEvent::Silence, StreamEvent::Blocks))
     }
 
     fn fork_error(&self) -> Error {
@@ -377,14 +417,15 @@ impl Reader {
             && self.check.as_ref().is_none_or(|check| check.proves_fork(block))
     }
 
-    async fn verify(&mut self, block: &SealedBlock, connection: &Connection) -> Result<(), NodeError> {
+    /// Verifies `block`, which is the first received one, and possibly more. Returns their number.
+    async fn verify(&mut self, block: &SealedBlock, connection: &Connection) -> Result<usize, NodeError> {
         let Some(check) = &mut self.check else {
             // A config block may migrate the channel, which a stream without a verifier would not otherwise detect.
             if self.previous.is_some() && block.decode().is_ok_and(|block| is_config_block(&block)) {
                 self.channel.expire_config();
                 self.trust_expires = Some(Instant::now());
             }
-            return Ok(());
+            return Ok(1);
         };
         // A renewed verifier has no record of previously delivered blocks.
         if self
@@ -394,7 +435,12 @@ impl Reader {
             let number = block.number();
             return Err(ChainError::from(BlockVerifyError::PreviousHash { number }).into());
         }
-        check.next(block, &self.channel, connection).await
+        if self.signatures == Signatures::OfLastBlock
+            && let count @ 1.. = check.run(self.received.make_contiguous())
+        {
+            return Ok(count);
+        }
+        check.next(block, &self.channel, connection).await.map(|()| 1)
     }
 
     /// Switches to BFT verification if the channel has migrated. The orderer serving this stream could otherwise hide
@@ -513,5 +559,6 @@ impl Reader {
 
     fn leave(&mut self) {
         self.stream = None;
+        self.received.clear();
     }
 }

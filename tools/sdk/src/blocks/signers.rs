@@ -11,17 +11,63 @@ use protos::{BlockNumber, SealedBlock};
 use crate::Error;
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::history::{header, whole};
-use crate::verify::envelope_signer;
+use crate::verify::envelope_signers;
+
+/// A block with its decoded entries. Not part of the API.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OpenedBlock {
+    pub block: SealedBlock,
+    pub is_config: bool,
+    pub entries: Vec<OpenedEntry>,
+}
+
+/// An entry of an [`OpenedBlock`]. Not part of the API.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OpenedEntry {
+    pub bytes: usize,
+    /// `None` if the entry is no envelope.
+    pub envelope: Option<Opened>,
+    /// The valid member that has signed the envelope.
+    pub signer: Option<AnyIdentity>,
+}
+
+impl OpenedBlock {
+    /// Decodes the entries, and leaves their signers unknown.
+    pub fn new(block: SealedBlock) -> Self {
+        // Only bytes that decode can be sealed.
+        let decoded = block.decode().unwrap_or_default();
+        let is_config = is_config_block(&decoded);
+        let entries = decoded.data.unwrap_or_default().data.into_iter();
+        let entries = entries.map(|entry| OpenedEntry {
+            bytes: entry.len(),
+            envelope: Opened::open(entry).ok(),
+            signer: None,
+        });
+        Self {
+            block,
+            is_config,
+            entries: entries.collect(),
+        }
+    }
+
+    /// Returns the entries with their indexes, or none for a config block.
+    pub(crate) fn transactions(self) -> Vec<(usize, OpenedEntry)> {
+        if self.is_config || self.block.number() == BlockNumber::GENESIS {
+            return Vec::new();
+        }
+        self.entries.into_iter().enumerate().collect()
+    }
+}
 
 /// Tracks the config along the blocks of one stream. Not part of the API.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Signers {
     channel: Arc<Channel>,
-    /// The config before the current block. `None` if there is no readable one.
-    current: Option<Arc<Bundle>>,
-    /// The config after the current block.
-    next: Option<Arc<Bundle>>,
+    /// The config before the next block. `None` if there is no readable one.
+    config: Option<Arc<Bundle>>,
     is_started: bool,
 }
 
@@ -30,28 +76,39 @@ impl Signers {
     pub(super) fn new(channel: Arc<Channel>, first: Option<Arc<Bundle>>) -> Self {
         Self {
             channel,
-            current: None,
             is_started: first.is_some(),
-            next: first,
+            config: first,
         }
     }
 
-    /// Moves to the stream's next block. Cancel safe, and can be repeated after an error.
-    pub async fn enter(&mut self, block: &SealedBlock) -> Result<(), Error> {
-        if !self.is_started && block.number() != BlockNumber::GENESIS {
-            self.next = Box::pin(self.fetch_config_before(block)).await?;
+    /// Decodes the stream's next blocks, and finds their signers. Cancel safe, and can be repeated after an error.
+    pub async fn open(&mut self, blocks: &[SealedBlock]) -> Result<Vec<OpenedBlock>, Error> {
+        if let Some(first) = blocks.first().filter(|_| !self.is_started) {
+            if first.number() != BlockNumber::GENESIS {
+                self.config = Box::pin(self.fetch_config_before(first)).await?;
+            }
+            self.is_started = true;
         }
-        self.is_started = true;
-        self.current.clone_from(&self.next);
-        if let Some(block) = block.decode().ok().filter(is_config_block) {
-            self.next = Bundle::from_block(&block).ok().map(Arc::new);
+        let mut opened: Vec<_> = blocks.iter().cloned().map(OpenedBlock::new).collect();
+        for blocks in opened.split_inclusive_mut(|block| block.is_config) {
+            self.find_signers(blocks);
+            if let Some(last) = blocks.last().filter(|last| last.is_config) {
+                let config = last.block.decode().ok();
+                self.config = config.and_then(|config| Bundle::from_block(&config).ok().map(Arc::new));
+            }
         }
-        Ok(())
+        Ok(opened)
     }
 
-    /// Returns the member that has signed an envelope of the current block.
-    pub fn signer(&self, envelope: &Opened) -> Option<AnyIdentity> {
-        envelope_signer(envelope, self.current.as_ref()?).ok()
+    fn find_signers(&self, blocks: &mut [OpenedBlock]) {
+        let Some(config) = &self.config else { return };
+        let entries = blocks.iter_mut().flat_map(|block| &mut block.entries);
+        let (envelopes, signers): (Vec<_>, Vec<_>) = entries
+            .filter_map(|entry| Some((entry.envelope.as_ref()?, &mut entry.signer)))
+            .unzip();
+        for (signer, found) in signers.into_iter().zip(envelope_signers(&envelopes, config)) {
+            *signer = found;
+        }
     }
 
     async fn fetch_config_before(&self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, Error> {

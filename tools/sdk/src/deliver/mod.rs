@@ -12,7 +12,7 @@ mod tests;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use protos::wire::common::{self, HeaderType};
@@ -128,6 +128,8 @@ pub struct DeliverStream {
     next: Option<BlockNumber>,
     tries: u32,
     ended: bool,
+    /// The error that followed the last run of blocks.
+    deferred: Option<DeliverError>,
 }
 
 #[derive(Debug)]
@@ -162,6 +164,7 @@ impl DeliverStream {
             next: None,
             tries: 0,
             ended: false,
+            deferred: None,
         }
     }
 
@@ -173,6 +176,7 @@ impl DeliverStream {
 
     /// Returns the next block, or `None` after the last one. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<SealedBlock>, DeliverError> {
+        self.deferred.take().map_or(Ok(()), Err)?;
         loop {
             if self.ended || self.is_past_stop() {
                 return Ok(None);
@@ -199,6 +203,24 @@ impl DeliverStream {
                 }
             }
         }
+    }
+
+    /// Waits for the next block, and adds those that have already arrived until they reach `bytes_max`. Returns no
+    /// blocks after the last one. Cancel safe.
+    pub(crate) async fn next_run(&mut self, bytes_max: usize) -> Result<Vec<SealedBlock>, DeliverError> {
+        let (mut next, mut run, mut bytes) = (self.next().await?, Vec::new(), 0);
+        while let Some(block) = next.take() {
+            bytes += memory_bytes(&block);
+            run.push(block);
+            if bytes < bytes_max {
+                match self.next().now_or_never() {
+                    Some(Ok(block)) => next = block,
+                    Some(Err(error)) => self.deferred = Some(error),
+                    None => {}
+                }
+            }
+        }
+        Ok(run)
     }
 
     fn accept(&mut self, bytes: Bytes) -> Result<SealedBlock, DeliverError> {
@@ -297,6 +319,11 @@ impl DeliverStream {
         tokio::time::sleep(self.resume.delay(self.tries)).await;
         Ok(())
     }
+}
+
+/// Includes the fixed size, because a faulty node can send blocks of a few bytes.
+pub(crate) fn memory_bytes(block: &SealedBlock) -> usize {
+    size_of::<SealedBlock>() + block.bytes().len()
 }
 
 enum Failure {

@@ -160,3 +160,29 @@ async fn peer_delivers_blocks_for_same_request() {
         .unwrap();
     assert_eq!(Some(&block), orderer.blocks().last());
 }
+
+#[tokio::test]
+async fn error_after_a_run_follows_its_blocks() {
+    let faults = Faults {
+        pruned: Some(5),
+        ..Faults::default()
+    };
+    let (orderer, address) = FakeOrderer::start(faults, 8, None).await;
+    let connection = target(address).connect().await.unwrap();
+    let mut stream = DeliverStream::new(
+        &connection,
+        signer(),
+        Seek::follow(Position::Oldest),
+        Resume::NEVER,
+    );
+    let mut got = Vec::new();
+    let error = loop {
+        match stream.next_run(usize::MAX).await {
+            Ok(run) if run.is_empty() => panic!("the error was lost"),
+            Ok(run) => got.extend(run),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(got, orderer.blocks()[..5]);
+    assert!(matches!(error, DeliverError::Refused { status: 404 }), "{error}");
+}

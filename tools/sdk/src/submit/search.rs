@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::Prepared;
 use super::attempt::overlapping_quorum;
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock};
+use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::channel::{Channel, NodeError, StaleReads};
 
 /// How long the remaining orderers are awaited once enough have reported their heights.
@@ -102,7 +102,13 @@ impl Searches {
                 return Ok(None);
             }
             let first = FirstBlock::Number(BlockNumber(transaction.height.0));
-            let blocks = Blocks::open(Arc::clone(&self.channel), first, StaleReads::Never).await;
+            let blocks = Blocks::open(
+                Arc::clone(&self.channel),
+                first,
+                StaleReads::Never,
+                Signatures::OfLastBlock,
+            )
+            .await;
             blocks.map(|blocks| Some((permit, blocks, end)))
         };
         let started = tokio::select! {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::Receipt;
 use crate::Error;
-use crate::blocks::{Blocks, FirstBlock};
+use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::channel::{Channel, StaleReads};
 
 /// The waiters, keyed by payload, because an orderer can alter the rest of an envelope without invalidating the
@@ -34,7 +34,13 @@ pub struct Watch {
 
 impl Watch {
     pub(crate) async fn open(channel: Arc<Channel>) -> Result<Self, Error> {
-        let blocks = Blocks::open(channel, FirstBlock::Next, StaleReads::Never).await?;
+        let blocks = Blocks::open(
+            channel,
+            FirstBlock::Next,
+            StaleReads::Never,
+            Signatures::OfLastBlock,
+        )
+        .await?;
         let waiting = Waiters::default();
         let mut task = JoinSet::new();
         task.spawn(scan_blocks(blocks, waiting.clone()));
