@@ -13,7 +13,7 @@ const FIRST: &str = "7f6f75e";
 /// The archives use the same ports, so they are tested one after another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_resume_from_data_stored_by_each_version() {
-    for version in [FIRST, "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"] {
+    for version in [FIRST, "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] {
         println!("version {version}");
         resume_from(version).await;
     }
