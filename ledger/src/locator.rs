@@ -159,10 +159,13 @@ impl RecordLocator {
         let segment_start = RecordStart::segment_start(self.segment_containing(number));
         let is_usable_start =
             |start: &RecordStart| start.segment == segment_start.segment && start.number <= number;
-        let read = last(self.recent_reads().iter().copied().filter(is_usable_start));
-        if let Some(start) = read.filter(|start| start.number == number) {
+        let reads = self.recent_reads();
+        let usable = reads.iter().copied().filter(is_usable_start);
+        if let Some(start) = usable.clone().rfind(|start| start.number == number) {
             return start;
         }
+        let read = last(usable);
+        drop(reads);
         let indexed = self.index.nearest(&self.channel, number).ok().flatten();
         let indexed = indexed.map(|(number, location)| RecordStart::at(number, &location));
         let indexed = indexed.filter(is_usable_start);
