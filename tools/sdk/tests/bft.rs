@@ -777,18 +777,12 @@ async fn checkpoint_does_not_help_a_member_to_forge_blocks() {
 #[tokio::test]
 async fn reader_that_discards_blocks_gets_no_forged_run() {
     let members = Members::start(&[Faults::default(); 4]).await;
-    let start = members.raft.bft_from_genesis();
-    let real = start
-        .clone()
-        .with_data(20, "real")
-        .with_updates(1)
-        .with_data(20, "real")
-        .blocks;
-    let mut forged = start.with_data(30, "forged").blocks;
-    for block in &mut forged[1..] {
+    let real = members.migrated().with_data(40, "real").blocks;
+    let mut forged = members.migrated().with_data(30, "forged").blocks;
+    for block in &mut forged[8..] {
         *block = with_two_signatures(block);
     }
-    let spliced = [&forged[..10], &real[10..]].concat();
+    let spliced = [&forged[..20], &real[20..]].concat();
     for served in [forged, spliced] {
         members.serve(&served, &real);
         let client = members.client(4, true, LONG_TIMEOUT).listed_orderers_only();
@@ -799,7 +793,7 @@ async fn reader_that_discards_blocks_gets_no_forged_run() {
 #[tokio::test]
 async fn blocks_that_may_be_stored_each_have_valid_signatures() {
     let members = Members::start(&[Faults::default(); 4]).await;
-    let real = members.raft.bft_from_genesis().with_data(20, "real").blocks;
+    let real = members.raft.clone().with_data(20, "real").blocks;
     members.serve(&SignedChain::without_signatures(&real, 10), &real);
     let client = members.client(4, true, LONG_TIMEOUT).listed_orderers_only();
     let mut blocks = client.blocks(0).await.unwrap();
