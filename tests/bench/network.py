@@ -107,10 +107,10 @@ class Network:
         wait_for(f"{node.home.name} to start", lambda: http(node.admin, "/participation/v1/channels"))
         return process
 
-    def restart(self, node: Node, how: signal.Signals) -> None:
+    def restart(self, node: Node, how: signal.Signals, **variables: str) -> None:
         self.processes[node].send_signal(how)
         self.processes[node].wait()
-        self.processes[node] = self.start(node)
+        self.processes[node] = self.start(node, **variables)
 
     def generate_block(self, channel: str) -> None:
         self.ordain("genesis", "--config", "configtx.yaml", "--profile", "Bench", "--channel", channel)

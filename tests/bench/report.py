@@ -61,6 +61,17 @@ def comparison(table: Table, results: Results) -> Iterator[list[str]]:
             yield [row.title if system == ORDAIN else "", system, *cells]
 
 
+def transposed(table: Table, results: Results) -> Iterator[list[str]]:
+    rows = list(filter(results.__contains__, table.rows))
+    yield ["µs per envelope", "System", *(row.title for row in rows)]
+    yield ["---", "---", *("--:" for _ in rows)]
+    for figure, title in table.columns.items():
+        for system in dict.fromkeys(system for row in rows for system in results[row]):
+            cells = [cell(results[row].get(system, [{}]), figure) for row in rows]
+            if any(cells):
+                yield [title if system == ORDAIN else "", system, *cells]
+
+
 def listing(runs: list[Figures]) -> Iterator[list[str]]:
     yield ["Measurement", "Result"]
     yield ["---", "--:"]
@@ -95,6 +106,8 @@ def format_table(lines: Iterator[list[str]]) -> str:
 
 
 def markdown(table: Table, results: Results) -> str:
+    if table.is_transposed:
+        return format_table(transposed(table, results))
     return format_table(comparison(table, results) if table.columns else listing(results[table.rows[0]][ORDAIN]))
 
 

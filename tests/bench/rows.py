@@ -15,6 +15,7 @@ Dimension = Literal["members", "readers", "channels", "history", "blocks", "upda
 class Load:
     kind: (
         Literal["order", "read", "catch-up", "stop", "kill", "overload", "flap", "agent", "application", "packages"]
+        | Literal["reading"]
         | Dimension
     ) = "order"
     others: tuple[str, ...] = (BASELINE, FABRIC)
@@ -55,6 +56,10 @@ def with_default_timeouts(load: Load) -> Load:
     return replace(load, batch_timeout="200ms" if load.consensus == "BFT" else "2s", short_timeouts=False)
 
 
+def on_bft(load: Load) -> Load:
+    return replace(load, consensus="BFT", nodes=4)
+
+
 def for_fabric(load: Load) -> Load:
     acknowledge = "accepted" if load.kind in ("stop", "kill") else load.acknowledge
     return replace(load, acknowledge=acknowledge, batch_timeout=load.fabric_batch_timeout or load.batch_timeout)
@@ -82,6 +87,8 @@ class Table(NamedTuple):
     rows: list[Row]
     pairs: int = 3
     has_ratios: bool = True
+    # Whether the page shows each row as a column.
+    is_transposed: bool = False
 
 
 class Headline(NamedTuple):
@@ -257,6 +264,27 @@ PACKAGES = [
     Row("packages-raft", "Raft, 3 nodes", PACKAGE),
     Row("packages-bft", "BFT, 4 nodes", replace(PACKAGE, consensus="BFT", nodes=4)),
 ]
+SMALL_BLOCKS = Load(kind="reading", block_envelopes=1, connections=1, in_flight=500, size=5000)
+LARGE_BLOCKS = replace(SMALL_BLOCKS, block_envelopes=500, connections=4, size=30_000)
+READERS = [
+    Row("read-small", "Raft, small blocks", SMALL_BLOCKS),
+    Row("read-large", "Raft, large blocks", LARGE_BLOCKS),
+    Row("read-bft-small", "BFT, small blocks", replace(on_bft(SMALL_BLOCKS), others=(BASELINE,), size=2000)),
+    Row("read-bft-large", "BFT, large blocks", replace(on_bft(LARGE_BLOCKS), others=(BASELINE,), size=15_000)),
+]
+READER_COSTS = {
+    "unverified": "`ordain deliver --format blocks --no-verify`",
+    "blocks": "`ordain deliver --format blocks`",
+    "json": "`ordain deliver --json`",
+    "rust": "Rust `follow`",
+    "rust_repeats": "Rust `follow`, keeping repeats",
+    "python": "Python `follow`",
+    "node": "Node.js `follow`",
+    "ledger": "The node serves from its ledger",
+    "ledger_elapsed": "The same, elapsed time",
+    "archive": "The node serves from an object store",
+    "archive_elapsed": "The same, elapsed time",
+}
 # The rows of the README's table.
 HEADLINES = [
     Headline("defaults-raft", "Application, 10 per second, default timeouts", "p50"),
@@ -295,6 +323,7 @@ TABLES = [
     Table("growth", CPU | {"memory": "Memory, MB", "start": "Start, ms"}, GROWTH, pairs=1, has_ratios=False),
     Table("packages", PACKAGE_CPU, PACKAGES),
     Table("agent", {}, [Row("agent", "Agent", Load(kind="agent", others=()))]),
+    Table("readers", READER_COSTS, READERS, is_transposed=True),
     Table("elections", {"elections": "Elections"}, ELECTIONS),
 ]
 # These tables take hours and belong to no page, so they are measured only if they are named.

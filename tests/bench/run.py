@@ -18,6 +18,7 @@ import signal
 import sys
 import time
 from contextlib import ExitStack
+from functools import cached_property
 from pathlib import Path
 
 import namespace
@@ -26,7 +27,9 @@ from etcd import Etcd
 from growth import DIMENSIONS, Growth
 from jetstream import JetStream
 from network import Network
+from objects import ObjectStore
 from packages import measure_packages
+from readers import FOLLOW, measure_readers
 from report import (
     Results,
     Runs,
@@ -52,7 +55,7 @@ from rows import (
     Table,
     program_name,
 )
-from servers import BenchError, Servers, call, install_node_packages
+from servers import BenchError, Servers, call, install_node_packages, install_python_packages
 from services import measure_agent
 from settings import SHORT_TCP_SETTINGS
 
@@ -64,11 +67,16 @@ SECONDS = 10
 
 
 class Benchmark:
-    def __init__(self, options: argparse.Namespace) -> None:
-        self.options = options
+    def __init__(self, options: argparse.Namespace, cleanup: ExitStack) -> None:
+        self.options, self.cleanup = options, cleanup
         given = {BASELINE: options.baseline, FABRIC: options.fabric, NATS: options.nats, ETCD: options.etcd}
         self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
         self.results: Results = {}
+
+    @cached_property
+    def object_store(self) -> ObjectStore | None:
+        """All runs share the server, because it starts slowly."""
+        return ObjectStore(Servers(self.cleanup, 0), self.options.weed) if self.options.weed else None
 
     def run_once(self, system: str, load: Load, earlier: list[Figures]) -> Figures:
         if load.kind == "agent":
@@ -89,6 +97,8 @@ class Benchmark:
                 if load.kind == "application":
                     cleanup.enter_context(namespace.tcp_settings(SHORT_TCP_SETTINGS if load.short_timeouts else {}))
                     return measure_application(network, self.options.peer, seconds)
+                if load.kind == "reading":
+                    return measure_readers(network, int(load.size * seconds / SECONDS), self.object_store)
                 if load.kind == "packages":
                     return measure_packages(network)
                 if load.kind in DIMENSIONS:
@@ -175,6 +185,7 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument("--fabric", type=existing, help="Fabric's orderer")
     parser.add_argument("--peer", type=existing, help="Fabric's peer")
     parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
+    parser.add_argument("--weed", type=existing, help="SeaweedFS, the object store of the table `readers`")
     parser.add_argument("--nats", type=existing, help="nats-server; the table `logs` needs 2.10 or newer")
     parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
     parser.add_argument("--pairs", type=int, help="runs of each system (default: 3, and 1 for the table `growth`)")
@@ -200,12 +211,18 @@ def main() -> None:
     kinds = {row.load.kind for row in chosen}
     if "application" in kinds and not options.peer:
         parser.error("the application needs Fabric's peer; pass --peer, or select other tables")
-    if kinds & {"application", "readers", "packages"}:
+    if "reading" in kinds and not (options.binaries / FOLLOW).exists():
+        print(f"not measuring the Rust SDK: {options.binaries / FOLLOW} does not exist", file=sys.stderr)
+    if kinds & {"application", "readers", "reading", "packages"}:
         install_node_packages()
+    if kinds & {"reading", "packages"}:
+        install_python_packages()
     if "application" in kinds:
         namespace.enter()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    if failed := Benchmark(options).run(chosen):
+    with ExitStack() as cleanup:
+        failed = Benchmark(options, cleanup).run(chosen)
+    if failed:
         sys.exit(f"FAILED: {' '.join(row.name for row in failed)}")
 
 

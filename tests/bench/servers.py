@@ -23,7 +23,8 @@ TIMEOUT_SECONDS = 180
 # `ordain bench` keeps all envelopes of a run in memory.
 RUN_BYTES_MAX = 2 << 30
 ENVELOPE_OVERHEAD_BYTES = 1200
-NODE_PROGRAMS = Path(__file__).resolve().parent / "node"
+HERE = Path(__file__).resolve().parent
+NODE_PROGRAMS = HERE / "node"
 OPENER = build_opener(ProxyHandler({}))
 
 
@@ -68,6 +69,16 @@ def install_node_packages() -> None:
 
 def node_command(program: str, *arguments: object) -> list[object]:
     return [shutil.which("node"), NODE_PROGRAMS / program, *arguments]
+
+
+def install_python_packages() -> str:
+    """Return the interpreter that has them."""
+    return call(HERE.parent / "interop/lib/python.sh", "grpcio==1.81.1", "cryptography==48.0.0").strip()
+
+
+def python_command(program: str, *arguments: object) -> list[object]:
+    package = HERE.parents[1] / "clients/python"
+    return ["env", f"PYTHONPATH={package}", install_python_packages(), "-B", HERE / program, *arguments]
 
 
 def end(process: subprocess.Popen[bytes], load: Load) -> None:
