@@ -1,11 +1,4 @@
 //! The `orderer` binary: command line, configuration, logging and exit codes.
-//!
-//! | exit code | meaning |
-//! |---|---|
-//! | 0 | clean shutdown, or the requested output was printed |
-//! | 1 | invalid command line or configuration, or a listener cannot start |
-//! | 2 | invalid node identity, data folder, logging spec or logging format; or SIGQUIT |
-//! | 143, 130 | a second SIGTERM or SIGINT before shutdown finished |
 
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
@@ -38,17 +31,14 @@ Get started without a config file:
 Run a node:
   orderer --config /etc/my-node/orderer.yaml
 
-Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current directory, or /etc/hyperledger/fabric, in
-that order. The file uses the same keys as Hyperledger Fabric's orderer.yaml. Environment variables override them:
-ORDERER_GENERAL_LISTENPORT overrides General.ListenPort. All effective settings are logged at startup.
+Without --config, the node reads orderer.yaml from $FABRIC_CFG_PATH, the current directory, or \
+/etc/hyperledger/fabric, in that order. The file uses the same keys as Hyperledger Fabric's orderer.yaml. Environment \
+variables override them: ORDERER_GENERAL_LISTENPORT overrides General.ListenPort. FABRIC_LOGGING_SPEC and \
+FABRIC_LOGGING_FORMAT configure the log on standard error.
 
-Use ordain or osnadmin to join, list and remove channels through the admin listener (Admin.ListenAddress):
-  ordain channel join --admin 127.0.0.1:9443 --block genesis.block --ca ... --client-cert ... --client-key ...
+Join channels with ordain channel join or osnadmin, through the admin listener (Admin.ListenAddress).
 
-Show help and examples for a command: orderer COMMAND --help
-
-Logs are written to standard error. FABRIC_LOGGING_SPEC sets the log levels, and FABRIC_LOGGING_FORMAT sets the format:
-  FABRIC_LOGGING_SPEC=info:orderer.common.broadcast=debug FABRIC_LOGGING_FORMAT=json orderer";
+Help, examples and exit statuses of a command: orderer COMMAND --help";
 
 /// An ordering service node: accepts envelopes, agrees on their order with the other orderers, and serves blocks.
 #[derive(Debug, Parser)]
@@ -63,30 +53,31 @@ struct CommandLine {
 }
 
 const TEACHING_START: &str = "\
-Reads orderer.yaml, opens the channels in the data directory, and serves them until SIGTERM. The node then stops
-accepting envelopes, orders the pending envelopes, and transfers leadership. A second SIGTERM stops the node
+Reads orderer.yaml, opens the channels in the data directory, and serves them until SIGTERM. The node then stops \
+accepting envelopes, orders the pending envelopes, and transfers leadership. A second SIGTERM stops the node \
 immediately. SIGUSR1 logs a report on its threads and channels.
 
 Examples:
   FABRIC_CFG_PATH=/etc/my-node orderer start
-  ORDERER_GENERAL_LISTENPORT=7050 orderer start        override a key of orderer.yaml
-  FABRIC_LOGGING_SPEC=debug orderer start              enable debug logging
+  # override a key of orderer.yaml
+  ORDERER_GENERAL_LISTENPORT=7050 orderer start
+  FABRIC_LOGGING_SPEC=debug orderer start  # enable debug logging
 
-To run on the volume of a stopped Fabric orderer, set ORDERER_FILELEDGER_FABRICDATA=take-over. The value hand-back
+To run on the volume of a stopped Fabric orderer, set ORDERER_FILELEDGER_FABRICDATA=take-over. The value hand-back \
 returns the volume to Fabric.
 
 The node is ready when it logs `Beginning to serve requests`. To generate an orderer.yaml, run orderer quickstart.
 
-Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 invalid identity, data
-directory, logging spec or logging format; 143 after a second SIGTERM.";
+Exit status: 0 after SIGTERM; 1 invalid command line or settings, or a listener cannot start; 2 invalid identity, data \
+directory, logging spec or logging format, or after SIGQUIT; 143 or 130 after a second SIGTERM or SIGINT.";
 
 const TEACHING_CONFIG: &str = "\
 Examples:
-  orderer config check                            check the file that orderer start would use
+  orderer config check  # check the file that orderer start would use
   FABRIC_CFG_PATH=/etc/my-node orderer config check --json";
 
 const TEACHING_HEALTH: &str = "\
-Requests /healthz at the address in the node's settings. A node without a quorum is healthy, because a restart would
+Requests /healthz at the address in the node's settings. A node without a quorum is healthy, because a restart would \
 not help.
 
 Examples:
@@ -104,7 +95,8 @@ Examples:
 const TEACHING_COMPLETIONS: &str = "\
 Examples:
   orderer completions bash > ~/.local/share/bash-completion/completions/orderer
-  orderer completions zsh > ~/.zfunc/_orderer          with fpath+=~/.zfunc before compinit in ~/.zshrc
+  # with fpath+=~/.zfunc before compinit in ~/.zshrc
+  orderer completions zsh > ~/.zfunc/_orderer
   orderer completions fish > ~/.config/fish/completions/orderer.fish";
 
 const TEACHING_MAN_PAGES: &str = "\
@@ -114,18 +106,18 @@ Examples:
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a node (the default command)
-    #[command(after_help = TEACHING_START)]
+    #[command(after_long_help = TEACHING_START)]
     Start(Start),
     /// Check the configuration
-    #[command(subcommand, after_help = TEACHING_CONFIG)]
+    #[command(subcommand, after_long_help = TEACHING_CONFIG)]
     Config(config_check::Command),
     /// Diagnose this node and suggest fixes
     Doctor(doctor::Arguments),
     /// Check that the node on this machine is alive
-    #[command(after_help = TEACHING_HEALTH)]
+    #[command(after_long_help = TEACHING_HEALTH)]
     Health,
     /// Print the version, commit and platform
-    #[command(after_help = TEACHING_VERSION)]
+    #[command(after_long_help = TEACHING_VERSION)]
     Version {
         /// Print the output as a single JSON object
         #[arg(long)]
@@ -135,13 +127,13 @@ enum Command {
     Quickstart(quickstart::Arguments),
     Ledger(ledger::Arguments),
     /// Print a completion script for a shell
-    #[command(after_help = TEACHING_COMPLETIONS)]
+    #[command(after_long_help = TEACHING_COMPLETIONS)]
     Completions {
         /// The shell to generate completions for
         shell: cli::Shell,
     },
     /// Write a man page for each command
-    #[command(hide = true, after_help = TEACHING_MAN_PAGES)]
+    #[command(hide = true, after_long_help = TEACHING_MAN_PAGES)]
     ManPages {
         /// The directory for the pages
         folder: PathBuf,

@@ -52,6 +52,7 @@ use std::process::ExitCode;
 
 use ::settings::environment;
 use clap::{Parser, Subcommand};
+use cli::help::{Group, SubcommandGroups as _};
 use cli::{Failure, convention, output};
 use logging::LoggerNames;
 use services::arbitrator::Extensions;
@@ -84,6 +85,14 @@ const LOGGERS: LoggerNames = LoggerNames(&[
     ("alloy_transport_ws", "ethereum"),
 ]);
 
+const GROUPS: &[Group] = &[
+    ("Accounts", "account balance statement asset events"),
+    ("Payments", "payment swap relay"),
+    ("Channel", "setup resolutions listeners escrow module"),
+    ("Operate", "status state doctor health backup restore"),
+    ("Other", "demo version completions"),
+];
+
 /// An agent for a member of an ordering channel: manages the member's account and makes its payments.
 ///
 /// Without a command, the agent runs until SIGTERM. Commands connect to a running agent.
@@ -91,19 +100,22 @@ const LOGGERS: LoggerNames = LoggerNames(&[
 #[command(
     name = "ordain-agent",
     version,
+    subcommand_groups(GROUPS),
     after_help = "Start here, in a directory with the connection.json of a channel:
-  ordain-agent account                 create the key of the agent's account
-  ordain-agent                         run the agent
-  ordain-agent doctor                  check the agent, from another terminal
+  ordain-agent account  # create the key of the agent's account
+  ordain-agent          # run the agent
+  ordain-agent doctor   # check the agent, from another terminal
 
 To create a test channel with two agents that can pay each other:
   ordain network init pay --agents
 
-Settings are in agent.yaml, and each has an environment variable: Channel.Connection is ORDAIN_AGENT_CHANNEL_CONNECTION.
+Settings are in agent.yaml, or in the file that --config names. Each has an environment variable: \
+Channel.Connection is ORDAIN_AGENT_CHANNEL_CONNECTION. \
 FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT configure logging, as for the orderer.
 
 Help and examples for a command: ordain-agent COMMAND --help
-Exit status: 0 success or requested shutdown; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found;
+
+Exit status: 0 success or requested shutdown; 1 refused or failed; 2 invalid command line; 3 (doctor) problems were found; \
 4 undecided: funds may have moved or may still move; 5 unknown: like 4, but repeating will not reveal the outcome"
 )]
 struct Cli {
@@ -139,7 +151,9 @@ enum Command {
     Backup(commands::backup::Args),
     Restore(commands::backup::RestoreArgs),
     Doctor(commands::doctor::Args),
-    /// Check that the agent on this machine is alive, at the address in its settings.
+    /// Check that the agent on this machine is alive.
+    ///
+    /// Connects to the address in the agent's settings.
     #[command(after_long_help = "Example:
   ordain-agent health")]
     Health,
@@ -150,8 +164,10 @@ enum Command {
     Version,
     /// Print a completion script for a shell, such as bash, zsh or fish.
     #[command(after_long_help = "Examples:
-  ordain-agent completions bash > ~/.local/share/bash-completion/completions/ordain-agent
-  ordain-agent completions zsh > ~/.zfunc/_ordain-agent          with fpath+=~/.zfunc before compinit in ~/.zshrc
+  ordain-agent completions bash \\
+      > ~/.local/share/bash-completion/completions/ordain-agent
+  # with fpath+=~/.zfunc before compinit in ~/.zshrc
+  ordain-agent completions zsh > ~/.zfunc/_ordain-agent
   ordain-agent completions fish > ~/.config/fish/completions/ordain-agent.fish")]
     Completions {
         /// Shell to generate the script for.

@@ -5,13 +5,15 @@
 //! | `doctests` | the crates that switch off doctests |
 //! | `edges` | the dependency tables of `docs/architecture.md` |
 //! | `features` | the dependency features that let test commands share a build |
-//! | `links` | links between pages and to files |
+//! | `help` | the layout of the help of every command |
+//! | `links` | links between pages and to files, and the length of the manual |
 //! | `reference` | the generated pages, and the examples of the admin API |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
 mod doctests;
 mod edges;
 mod features;
+mod help;
 mod links;
 mod reference;
 mod troubleshoot;

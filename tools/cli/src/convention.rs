@@ -13,9 +13,11 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser};
 
-use crate::{Failure, output};
+use crate::{Failure, help, output};
 
 const JSON: &str = "json";
+/// Longer lines of help are hard to read.
+const HELP_COLUMNS_MAX: usize = 100;
 
 /// Each conventional flag, with the other flags and positional arguments that mean the same thing.
 const SYNONYMS: [(&str, &[&str]); 4] = [
@@ -34,7 +36,9 @@ pub fn command<P: CommandFactory>() -> Command {
         .action(ArgAction::SetTrue)
         .help_heading(None)
         .help("Print the result as JSON, and errors as JSON on standard error");
-    P::command().arg(json)
+    let program = P::command().arg(json).max_term_width(HELP_COLUMNS_MAX);
+    let name = program.get_name().to_owned();
+    help::shorten(program, &name)
 }
 
 /// A lookalike in an argument is no error, because the argument may be a payload or a file name.

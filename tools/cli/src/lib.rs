@@ -8,12 +8,14 @@
 //! | [`table`] | rows in columns, colours |
 //! | [`prompt`] | confirmation of irreversible actions |
 //! | [`progress`] | progress bars |
+//! | [`help`] | the short form of help, and groups of subcommands |
 //! | [`manual`] | completions and man pages, and the rules for help texts |
 //!
 //! Results go to standard output, everything else to standard error.
 
 pub mod convention;
 pub mod failure;
+pub mod help;
 pub mod manual;
 pub mod output;
 pub mod progress;

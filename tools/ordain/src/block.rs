@@ -20,8 +20,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_mins(1);
 /// Show one block as JSON, unverified (to verify blocks: deliver).
 ///
 /// Reads the block from a file, or fetches it from the channel by number. Like ordain decode common.Block, it decodes
-/// envelopes, headers, transactions and configs. Block files are written by ordain genesis, ordain channel fetch,
-/// ordain deliver --save and peer channel fetch. The block is not verified; use ordain deliver for that.
+/// envelopes, headers, transactions and configs.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain block mychannel.block

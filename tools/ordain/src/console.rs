@@ -21,15 +21,16 @@ const ADMIN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Browse a channel in a web console.
 ///
-/// Serves the console on this machine and prints its link. The console shows new blocks, envelopes, the config and who
-/// may change it, and the nodes, and can search for blocks and transactions. It reads from Ordain or Fabric orderers,
-/// or from Fabric peers, which also report transaction validity. Any identity that may read the channel is sufficient.
-/// The console is read-only.
+/// Serves the console on this machine and prints its link. It reads from Ordain or Fabric orderers, or from Fabric
+/// peers, which also report transaction validity. Any identity that may read the channel is sufficient. The console is
+/// read-only.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain console -c ordain-quickstart/connection.json
-  ordain console --peer peer0.org1.example.com:7051 --channel mychannel --msp user/msp --msp-id Org1MSP --ca tlsca.pem
-  ordain console -c connection.json --listen 10.0.0.5:8420 --tls-cert console.crt --tls-key console.key")]
+  ordain console --peer peer0.org1.example.com:7051 --channel mychannel \\
+      --msp user/msp --msp-id Org1MSP --ca tlsca.pem
+  ordain console -c connection.json --listen 10.0.0.5:8420 \\
+      --tls-cert console.crt --tls-key console.key")]
 pub(super) struct Args {
     /// Local port of the console; 0 picks a free port.
     #[arg(long, value_name = "PORT", default_value_t = 0, conflicts_with = "listen")]

@@ -8,15 +8,16 @@ use super::{Failure, output};
 /// Convert a protobuf message to JSON (like configtxlator).
 ///
 /// Nested messages are also decoded, including a block's envelopes, their payloads and headers, and a config's values
-/// and policies. The output can be edited with jq and converted back with ordain encode. The JSON format matches
-/// configtxlator's. Signatures, certificates and hashes remain base64-encoded.
+/// and policies. The output can be edited with jq and converted back with ordain encode. Signatures, certificates and
+/// hashes remain base64-encoded.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain decode common.Block --input mychannel.block
   ordain decode common.Config --input config.pb --output config.json
   ordain decode common.Envelope < update.pb | jq .payload.header
-  ordain decode common.Block --lenient --input 7.block       for data of an unknown type
-  ordain decode --list                                       all types")]
+  # for data of an unknown type
+  ordain decode common.Block --lenient --input 7.block
+  ordain decode --list  # all types")]
 pub(super) struct Args {
     /// Full name of the message's type, such as common.Block, common.Config or common.Envelope.
     #[arg(value_name = "TYPE", required_unless_present_any = ["list", "type_flag"])]

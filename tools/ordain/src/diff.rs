@@ -15,20 +15,22 @@ use super::{Failure, decode};
 /// Edit a copy of the current config, then compute the common.ConfigUpdate to submit. Version numbers in the edited
 /// file are ignored and computed automatically. The update is not signed or wrapped in an envelope. The output is
 /// identical to configtxlator's.
-///
-/// Use this command in scripts written for configtxlator. Otherwise use ordain config diff, which also reads JSON,
-/// checks the result, and writes a file that ordain config sign accepts.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb
-  ordain diff --channel mychannel --original config.pb --updated edited.pb --json
+  ordain diff --channel mychannel --original config.pb --updated edited.pb \\
+      --output update.pb
+  ordain diff --channel mychannel --original config.pb --updated edited.pb \\
+      --json
 
   Complete workflow, from the newest config block:
-    ordain block config.block | jq .data.data[0].payload.data.config > config.json
-    jq '.channel_group.groups.Orderer.values.BatchTimeout.value.timeout = \"1s\"' config.json > edited.json
+    ordain block config.block | jq .data.data[0].payload.data.config \\
+        > config.json
+    jq '.channel_group.groups.Orderer.values.BatchTimeout.value
+      .timeout = \"1s\"' config.json > edited.json
     ordain encode common.Config --input config.json --output config.pb
     ordain encode common.Config --input edited.json --output edited.pb
-    ordain diff --channel mychannel --original config.pb --updated edited.pb --output update.pb")]
+    ordain diff --channel mychannel --original config.pb --updated edited.pb \\
+        --output update.pb")]
 pub(super) struct Args {
     /// Name of the channel to update.
     #[arg(long, value_name = "NAME", alias = "channel_id")]

@@ -13,12 +13,14 @@ use super::files::{Input, Output};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain encode common.Config --input config.json --output config.pb
-  jq '.channel_group.values.Capabilities.value.capabilities.V3_0 = {}' config.json |
+  jq '.channel_group.values.Capabilities.value.capabilities.V3_0 = {}' \\
+      config.json |
     ordain encode common.Config --output edited.pb
 
   Wrap a config update from ordain diff in an envelope:
     ordain decode common.ConfigUpdate --input update.pb |
-      jq '{payload: {header: {channel_header: {channel_id: .channel_id, type: 2}}, data: {config_update: .}}}' |
+      jq '{payload: {data: {config_update: .},
+        header: {channel_header: {channel_id: .channel_id, type: 2}}}}' |
       ordain encode common.Envelope --output update-envelope.pb")]
 pub(super) struct Args {
     /// Full name of the message's type, such as common.Config or common.Envelope.

@@ -31,10 +31,11 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 /// A block also contains the Fabric transactions that peers reject. With --peer, the result includes the validation code.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 -c connection.json
+  ordain find 3f2a9c51b0e84d7766a1f0c2d95e7b3810c4a6de52f79b08c3d1e6f7a8b90124 \\
+      -c connection.json
   ordain find $TXID -c connection.json --json | jq .block
 
-Exit status: 0 found; 1 not found, or the node rejected the request; 4 not found in the available blocks, but no node is
+Exit status: 0 found; 1 not found, or the node rejected the request; 4 not found in the available blocks, but no node is \
 ordering the channel or earlier blocks are pruned, so the transaction may be committed.")]
 pub(super) struct Args {
     /// Transaction id or block hash, or a unique prefix of at least 4 digits.

@@ -63,8 +63,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use cli::help::SubcommandGroups as _;
 use cli::{Failure, convention, output, prompt, table};
-use help::SubcommandGroups as _;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -98,8 +98,10 @@ Set up and change a network:
 Without -c, commands use the file in ORDAIN_CONNECTION, or ./connection.json.
 
 Help and examples for a command: ordain COMMAND --help
-Exit codes: 0 done, 1 refused or failed, 2 invalid command line,
-3 (status, doctor) problems were found, 130 interrupted by Ctrl-C"
+
+Exit status: 0 success; 1 refused or failed; 2 invalid command line; 3 (status, doctor, can-stop) problems were found; \
+4 (backup, deliver, find, proof) the result may be incomplete, because no node is ordering the channel or blocks are \
+pruned; 130 interrupted by Ctrl-C."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -135,7 +137,8 @@ enum Command {
     /// Print a completion script for a shell, such as bash, zsh or fish.
     #[command(after_long_help = "Examples:
   ordain completions bash > ~/.local/share/bash-completion/completions/ordain
-  ordain completions zsh > ~/.zfunc/_ordain          with fpath+=~/.zfunc before compinit in ~/.zshrc
+  # with fpath+=~/.zfunc before compinit in ~/.zshrc
+  ordain completions zsh > ~/.zfunc/_ordain
   ordain completions fish > ~/.config/fish/completions/ordain.fish")]
     Completions {
         /// The shell to generate completions for.

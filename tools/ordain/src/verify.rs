@@ -19,15 +19,15 @@ const CONFIG_HINT: &str =
 
 /// Verify a proof offline, without an identity or a connection file.
 ///
-/// Proofs are written by ordain proof. Get the genesis block or its hash from a source that you trust, not from the
-/// sender of the proof. To rule out keys that the channel has revoked or replaced, also get the current config's hash
-/// from that source and pass it to --config-hash. The key of a removed Raft node stays valid until its certificate is
-/// revoked.
+/// Get the genesis block or its hash from a source that you trust, not from the sender of the proof. To rule out keys
+/// that the channel has revoked or replaced, also get the current config's hash from that source and pass it to
+/// --config-hash. The key of a removed Raft node stays valid until its certificate is revoked.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain verify order.proof --genesis mychannel.block
   ordain verify order.proof --trusted-config config.block --require-bft
-  ordain verify order.proof --genesis $HASH --json | jq -r .payload_base64 | base64 -d
+  ordain verify order.proof --genesis $HASH --json | jq -r .payload_base64 \\
+      | base64 -d
 
 Exit status: 0 if the proof is valid and meets the requirements; 1 if it does not.")]
 pub(super) struct Args {

@@ -106,7 +106,7 @@ fn every_form_of_help_groups_the_commands() {
     }
 }
 
-/// The help is not wrapped, and a list whose lines the terminal breaks is hard to scan.
+/// A list whose entries take several lines is hard to scan.
 #[test]
 fn command_summaries_fit_in_80_columns() {
     for command in commands().into_iter().chain([Vec::new()]) {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::AgentArgs;
 use crate::{key_file, owner};
 
-/// Show this agent's account, creating the account key if it does not exist.
+/// Show this agent's account, and create its key if necessary.
 ///
 /// Other members need the account to send funds to this agent. The letter case encodes a checksum that detects typos.
 /// The key is stored in the file specified by the `AccountKey` setting, readable only by its owner. Anyone with the key

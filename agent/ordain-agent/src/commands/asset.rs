@@ -19,7 +19,8 @@ use crate::api::v1::{ChannelRequest, IssueRequest, RedeemRequest, TransferReques
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent asset list
-  ordain-agent asset transfer eur 500 --to 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c")]
+  ordain-agent asset transfer eur 500 \\
+      --to 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c")]
 pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,
@@ -38,7 +39,7 @@ enum Action {
     },
     /// Issue an amount of an asset (issuer only).
     #[command(after_long_help = "Examples:
-  ordain-agent asset issue eur 100000                  to the agent's own account
+  ordain-agent asset issue eur 100000  # to the agent's own account
   ordain-agent asset issue eur 100000 --to ACCOUNT")]
     Issue {
         /// Name of the asset.
@@ -61,8 +62,10 @@ enum Action {
     ///
     /// Ctrl-C cancels the transfer if it has not left the agent. `ordain-agent statement` lists pending transfers.
     #[command(after_long_help = "Examples:
-  ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'    to a partner listed in Channel.Partners
-  ordain-agent asset transfer eur 500 --to ACCOUNT --key invoice-17    safe to repeat")]
+  # to a partner listed in Channel.Partners
+  ordain-agent asset transfer eur 500 --to shop --note 'invoice 17'
+  # safe to repeat
+  ordain-agent asset transfer eur 500 --to ACCOUNT --key invoice-17")]
     Transfer {
         /// Name of the asset.
         asset: String,

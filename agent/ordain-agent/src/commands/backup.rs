@@ -26,7 +26,9 @@ const BATCH_SIZE: usize = 1000;
 /// An upper bound that sorts after every key, because all keys begin with a letter.
 const END: &[u8] = &[0xff];
 
-/// Back up the account key, the agent's local records and a snapshot of the channel's state to a new directory.
+/// Back up the agent to a new directory.
+///
+/// The backup contains the account key, the agent's local records and a snapshot of the channel's state.
 ///
 /// Run this command on the agent's machine. The agent may keep running: it provides a consistent view of its records,
 /// and payments continue. With the snapshot, a restored agent needs only the blocks ordered since the backup. Anyone
@@ -39,8 +41,9 @@ pub(crate) struct Args {
     folder: OutputPath,
 }
 
-/// Restore a backup to the data directory specified in the settings. The directory must not have been used by an agent
-/// before.
+/// Restore a backup to the agent's data directory.
+///
+/// The directory is specified in the settings, and must not have been used by an agent before.
 ///
 /// A restored agent has no record of the states it signed after the backup, so it signs nothing further in its existing
 /// payment channels. It requests the latest states from its partners and guards, and closes each payment channel with

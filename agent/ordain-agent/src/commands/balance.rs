@@ -14,7 +14,8 @@ use crate::api::v1::{Balance, ListBalancesRequest, PaymentChannel};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent balance
-  ordain-agent balance 8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c
+  ordain-agent balance \\
+      8a88e3dd7409f195fd52db2d3cba5d72ca6709bf1d94121bf3748801b40f6f5c
   ordain-agent balance --json | jq .balances.eur")]
 pub(crate) struct Args {
     /// Account to show, or a partner's name [default: the agent's own].

@@ -25,8 +25,9 @@ use crate::{finding, key_file, orderers, owner};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent doctor
-  ordain-agent doctor --leaving ShopMSP               check the effect of removing ShopMSP
-  ordain-agent doctor --json | jq -r '.findings[] | select(.severity != \"ok\") | .what'
+  ordain-agent doctor --leaving ShopMSP  # check the effect of removing ShopMSP
+  ordain-agent doctor --json \\
+      | jq -r '.findings[] | select(.severity != \"ok\") | .what'
 
 Exit status: 0 no problems; 1 the check failed; 2 invalid command line; 3 problems or warnings.")]
 pub(crate) struct Args {

@@ -40,7 +40,8 @@ enum Action {
     /// The voter uses its release key to sign the hash that `escrow show` prints. The hash is signed without a message
     /// prefix.
     #[command(after_long_help = "Example:
-  ordain-agent escrow sign eth 2 \"$(cast wallet sign --no-hash --account release 0xHASH)\"")]
+  ordain-agent escrow sign eth 2 \\
+      \"$(cast wallet sign --no-hash --account release 0xHASH)\"")]
     Sign {
         /// Name of the asset.
         asset: String,

@@ -9,14 +9,17 @@ use super::AgentArgs;
 use crate::api::v1::{Event, ReadEventsRequest};
 use crate::messages;
 
-/// Print the events of the channel's modules, one JSON object each: bookings, setups and payment channel changes.
+/// Print the events of the channel's modules as JSON.
+///
+/// Prints one object for each booking, setup and payment channel change.
 ///
 /// Accounts, ids and hashes are printed in hexadecimal. The event data of custom modules is printed in base64.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent events
   ordain-agent events --first 120 --follow
-  ordain-agent events --module asset | jq -c 'select(.kind == \"ordain.asset.Redeemed\") | .data'")]
+  ordain-agent events --module asset | jq \\
+      -c 'select(.kind == \"ordain.asset.Redeemed\") | .data'")]
 pub(crate) struct Args {
     /// Number of the first event.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]

@@ -8,14 +8,15 @@ use crate::api::v1::listener::State;
 use crate::api::v1::{ChannelRequest, Listener};
 use crate::format::duration;
 
-/// Show the state of this agent's listeners, and how far each lags behind its source.
+/// Show the state and the lag of this agent's listeners.
 ///
 /// Listeners observe external events, such as deposits on Ethereum, and vote for them. The `Channel.Listeners` setting
 /// selects the listeners to run.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent listeners
-  ordain-agent listeners --json | jq '.listeners[] | select(.state == \"failed\") | .failure'")]
+  ordain-agent listeners --json \\
+      | jq '.listeners[] | select(.state == \"failed\") | .failure'")]
 pub(crate) struct Args {
     /// Print a JSON object.
     #[arg(long)]

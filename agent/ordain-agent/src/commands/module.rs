@@ -34,7 +34,8 @@ enum Action {
     /// SAME.
     #[command(after_long_help = "Examples:
   ordain-agent module send notes note.bin
-  echo 'title: \"greeting\"' | protoc --encode Note notes.proto | ordain-agent module send notes -")]
+  echo 'title: \"greeting\"' | protoc --encode Note notes.proto | ordain-agent \\
+      module send notes -")]
     Send {
         /// Name of the module. Built-in modules have their own commands.
         module: String,

@@ -17,7 +17,9 @@ use crate::api::v1::{
 };
 use crate::lookup::partner;
 
-/// Pay another member through a payment channel. Payments complete in milliseconds, without waiting for a block.
+/// Pay another member through a payment channel.
+///
+/// Payments complete in milliseconds, without waiting for a block.
 ///
 /// Both parties deposit funds into a payment channel and can then pay each other any number of times. The ordering
 /// channel records only its opening and closing. Refer to a payment channel by partner, id, or an id prefix of at
@@ -38,7 +40,8 @@ enum Action {
     /// Open a payment channel with another member.
     #[command(after_long_help = "Examples:
   ordain-agent payment open south eur --own 10000
-  ordain-agent payment open south eur --own 10000 --theirs 10000 --window 6h --key south-2026")]
+  ordain-agent payment open south eur --own 10000 --theirs 10000 --window 6h \\
+      --key south-2026")]
     Open {
         /// Name of the partner, as in the agent's settings.
         partner: String,

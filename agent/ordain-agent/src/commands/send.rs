@@ -19,9 +19,11 @@ use crate::api::v1::{PayCheckedInvoiceRequest, Payment, RunOnceRequest, SinglePa
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent payment send south 250
-  ordain-agent payment send south 250 --asset eur --reference 'order 17' --key order-17
+  ordain-agent payment send south 250 --asset eur --reference 'order 17' \\
+      --key order-17
   ordain-agent payment send south 250 --invoice $INVOICE
-  ordain-agent payment send ACCOUNT 250 --asset eur --invoice $INVOICE --via bank,shop")]
+  ordain-agent payment send ACCOUNT 250 --asset eur --invoice $INVOICE \\
+      --via bank,shop")]
 pub(super) struct Args {
     /// Payment channel: partner, id or id prefix. With --invoice, the expected payee: partner or account.
     #[arg(required_unless_present = "invoice", requires = "amount")]

@@ -43,13 +43,13 @@ const RAISED: &str = "\
 # forced.
 ";
 
-/// Manage the channel's service settings: tickers, assets and limits.
+/// Manage the channel's service settings: tickers, assets, limits.
 ///
 /// A channel has no assets before its first setup. Administrators agree on a setup file and sign it, as required by the
 /// /Channel/Application/Admins policy. Any agent can then submit the setup, which applies to all members.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain-agent setup make > setup.yaml                 then edit it
+  ordain-agent setup make > setup.yaml  # then edit it
   ordain-agent setup sign setup.yaml -c connection.json
   ordain-agent setup submit setup.yaml
   ordain-agent setup show")]
@@ -95,7 +95,8 @@ enum Action {
     /// signature that does not satisfy the policy in the genesis block is added with a warning.
     #[command(after_long_help = "Examples:
   ordain-agent setup sign setup.yaml -c connection.json
-  ordain-agent setup sign setup.yaml -c connection.json --msp-id BankMSP --msp bank/users/Admin@bank.example.com/msp")]
+  ordain-agent setup sign setup.yaml -c connection.json --msp-id BankMSP \\
+      --msp bank/users/Admin@bank.example.com/msp")]
     Sign {
         /// Setup file.
         file: PathBuf,

@@ -15,7 +15,7 @@ use super::channel_files::FILE;
 use super::{AgentArgs, arguments, snapshot};
 use crate::api::v1::{ChannelStatus, GetStatusRequest};
 
-/// Show the agent's progress, or export, import or rebuild its copy of the channel's state.
+/// Show, export, import or rebuild the agent's copy of the state.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent state show
@@ -54,7 +54,8 @@ enum Action {
     /// version 3. This member's own snapshot needs no verification. Run this command on the agent's machine.
     #[command(after_long_help = "Examples:
   ordain-agent state import state.snapshot
-  ordain-agent state import /mnt/backup/agent-2026-01-31/mychannel/state.snapshot")]
+  ordain-agent state import \\
+      /mnt/backup/agent-2026-01-31/mychannel/state.snapshot")]
     Import {
         /// Snapshot file.
         file: PathBuf,

@@ -27,7 +27,9 @@ const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'
 /// commas.
 const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 
-/// Print an account statement as CSV, or as one JSON object per booking with --json.
+/// Print an account statement as CSV or JSON.
+///
+/// With --json, prints one object per booking.
 ///
 /// Days begin at midnight UTC. Dates are supplied by the senders, unless the agent has seen the block on another day. Lines are in
 /// channel order. Payments within
@@ -38,7 +40,7 @@ const CELL_ENDS: [char; 6] = [',', ';', '"', '\t', '\r', '\n'];
 /// '=1+1.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain-agent statement                                             this month
+  ordain-agent statement  # this month
   ordain-agent statement --from 2026-01-01 --to 2026-01-31 > january.csv
   ordain-agent statement --from 2026-01-01 --to 2026-01-31 --account ACCOUNT
   ordain-agent statement --from 2026-01-01 --to 2026-01-31 --excel > january.csv

@@ -20,7 +20,9 @@ use crate::{format, lookup};
 
 type Api = SwapsClient<Channel>;
 
-/// Exchange assets between two ordering channels, with a partner that is a member of both.
+/// Exchange assets between two ordering channels.
+///
+/// The partner must be a member of both.
 ///
 /// Both parties deposit funds into a swap channel and can then exchange them any number of times, without waiting for a
 /// block. Write amounts as ASSET=AMOUNT, or as CHANNEL/ASSET=AMOUNT if both channels have the asset. Refer to a swap
@@ -29,7 +31,8 @@ type Api = SwapsClient<Channel>;
 #[command(after_long_help = "Examples:
   ordain-agent swap open south --own eur=10000 --theirs usd=12000
   ordain-agent swap offer south --give eur=1000 --get usd=1100
-  ordain-agent swap accept north --give usd=1100 --get eur=1000      run on the partner's agent
+  # run on the partner's agent
+  ordain-agent swap accept north --give usd=1100 --get eur=1000
   ordain-agent swap finish south")]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -41,7 +44,8 @@ enum Action {
     /// Open a swap channel with another member, and print its id.
     #[command(after_long_help = "Examples:
   ordain-agent swap open south --own eur=10000 --theirs usd=12000
-  ordain-agent swap open south --own paris/eur=500 --own rome/eur=500 --window 1h")]
+  ordain-agent swap open south --own paris/eur=500 --own rome/eur=500 \\
+      --window 1h")]
     Open {
         /// Name of the partner, as in the agent's settings of either channel.
         partner: String,
@@ -62,7 +66,8 @@ enum Action {
     },
     /// Offer an exchange to the partner, replacing any earlier offer.
     #[command(after_long_help = "Example:
-  ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m --key deal-17")]
+  ordain-agent swap offer south --give eur=1000 --get usd=1100 --valid-for 1m \\
+      --key deal-17")]
     Offer {
         #[command(flatten)]
         terms: Terms,

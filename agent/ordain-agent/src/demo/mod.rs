@@ -45,8 +45,9 @@ use payments::PaymentsDemo;
 const MEMBERS: [&str; 4] = ["bank", "customer", "shop", "courier"];
 const ASSET: &str = "eur";
 
-/// Start a local channel with four members, make 100,000 payments, and show what happens when a member crashes or
-/// cheats
+/// Demonstrate payments on a local channel with four members.
+///
+/// Makes 100,000 payments, and shows what happens when a member crashes or cheats.
 #[derive(Debug, clap::Args)]
 #[command(
     after_long_help = "The demo uses a temporary directory and loopback addresses, and cleans up when it exits.

@@ -31,16 +31,16 @@ use crate::config::{Config, ConfigError, Environment, locate};
 use report::{Report, problem, warning};
 
 const AFTER_HELP: &str = "\
-Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its
-origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup
-requirements: files are readable, keys match their certificates, certificates are valid, directories are writable, and
-addresses belong to this machine. Tests signing with the HSM and access to the archive. Prints no secrets and
+Reads orderer.yaml and the ORDERER_* variables as the node does at startup. Prints each effective setting and its \
+origin: file and line, variable, default, or the setting that it is derived from. Then checks the startup \
+requirements: files are readable, keys match their certificates, certificates are valid, directories are writable, and \
+addresses belong to this machine. Tests signing with the HSM and access to the archive. Prints no secrets and \
 changes nothing, so it can run while the node is running.
 
 Examples:
-  orderer config check                                       check the file that the node would use
+  orderer config check  # check the file that the node would use
   FABRIC_CFG_PATH=/etc/my-node orderer config check
-  ORDERER_GENERAL_LISTENPORT=7055 orderer config check       try a variable
+  ORDERER_GENERAL_LISTENPORT=7055 orderer config check  # try a variable
   orderer config check --json | jq '.findings[] | select(.level != \"ok\")'
 
 Exit status: 0 the node would start, possibly with warnings; 1 it would not, and all reasons are listed.";
@@ -49,7 +49,7 @@ Exit status: 0 the node would start, possibly with warnings; 1 it would not, and
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Check orderer.yaml and the environment, and print the effective settings
-    #[command(after_help = AFTER_HELP)]
+    #[command(after_long_help = AFTER_HELP)]
     Check(Arguments),
 }
 

@@ -35,25 +35,27 @@ use crate::config::{Config, Environment, locate};
 const FOUND: u8 = 2;
 
 const AFTER_HELP: &str = "\
-Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel problems
-that the running node reports; the current config of each channel; whether this node's certificates match those in
-the configs; and whether every other consenter can be reached with this node's certificate.
-Each finding gives the problem, its location and the next step, most severe first. The command changes nothing. Run
+Runs all checks of orderer config check, then checks: which processes use the node's ports; the channel problems \
+that the running node reports; the current config of each channel; whether this node's certificates match those in \
+the configs; and whether every other consenter can be reached with this node's certificate. \
+Each finding gives the problem, its location and the next step, most severe first. The command changes nothing. Run \
 it as the same user as the node.
 
 Examples:
-  orderer doctor                                         use the file that the node would use
+  orderer doctor  # use the file that the node would use
   FABRIC_CFG_PATH=/etc/my-node orderer doctor
-  orderer doctor --block mychannel.block                 if the node does not start, use another node's config from
-                                                         ordain channel fetch mychannel config -o mychannel.block
+  # if the node does not start, use the config from another node
+  ordain channel fetch mychannel config -o mychannel.block
+  orderer doctor --block mychannel.block
   orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'
 
 Exit status: 0 no problems; 1 invalid command line; 2 problems or warnings.
+
 To diagnose a whole cluster remotely, use ordain doctor.";
 
 /// Arguments of `orderer doctor`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_long_help = AFTER_HELP)]
 pub struct Arguments {
     /// Use this channel config block instead of querying the running node; may be repeated
     #[arg(long, value_name = "FILE")]

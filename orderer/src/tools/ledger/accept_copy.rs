@@ -9,17 +9,17 @@ use super::folder::FolderArguments;
 use super::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
-A node votes only when it runs from its original data directory. If the directory is a copy (cp, rsync, tar, a restored backup),
-voting is disabled: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy
-as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or
+A node votes only when it runs from its original data directory. If the directory is a copy (cp, rsync, tar, a restored backup), \
+voting is disabled: an old copy lacks recent votes and blocks, and could undo committed blocks. This command accepts the copy \
+as the original, for all channels of the node. It also starts a new log for each BFT channel whose log is lost or \
 incomplete.
 
-DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the directory was
-copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped.
+DANGER: committed envelopes are lost if the copy is old. Use the command only if the node was stopped when the directory was \
+copied, and has not run since. If all members are restored, their copies must have been taken while all were stopped. \
 On a Raft channel, if in doubt or if other members are running, remove this node from the consenters and add it again instead.
 
-A BFT member needs the command only if there is no quorum without it; otherwise it recovers as new blocks are ordered.
-First run all members until they reach the same height. The member may then contradict a vote that it has forgotten, so it
+A BFT member needs the command only if there is no quorum without it; otherwise it recovers as new blocks are ordered. \
+First run all members until they reach the same height. The member may then contradict a vote that it has forgotten, so it \
 counts as faulty until two more blocks are ordered.
 
 Examples:

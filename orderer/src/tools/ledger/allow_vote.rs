@@ -8,21 +8,21 @@ use super::folder::FolderArguments;
 use super::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
-A Raft member without its log does not vote, because it could help to elect a leader that lacks committed blocks. This
-command lets it vote until a leader sends it entries. It cannot be elected itself until it has caught up. Use the command
+A Raft member without its log does not vote, because it could help to elect a leader that lacks committed blocks. This \
+command lets it vote until a leader sends it entries. It cannot be elected itself until it has caught up. Use the command \
 if the channel has no leader although all consenters are running, for example after one of two members has lost its log.
 
-If a config block has left this node as the only consenter, and the removed node cannot be started to complete its
+If a config block has left this node as the only consenter, and the removed node cannot be started to complete its \
 removal, the command lets this node continue alone.
 
-DANGER: committed envelopes are lost if the elected member lacks them. The command is safe on a channel with two members,
+DANGER: committed envelopes are lost if the elected member lacks them. The command is safe on a channel with two members, \
 if the other member has its log. With more members, follow docs/operating/recover.md#no-quorum-without-the-member.
 
 Examples:
   orderer ledger allow-vote mychannel
   orderer ledger allow-vote mychannel --config /etc/ordain/orderer.yaml
 
-Exit status: 0 done, or nothing to do; 1 invalid command line, the node is running or is not a Raft consenter of the
+Exit status: 0 done, or nothing to do; 1 invalid command line, the node is running or is not a Raft consenter of the \
 channel, or an I/O error occurred.";
 
 /// Arguments of `orderer ledger allow-vote`.

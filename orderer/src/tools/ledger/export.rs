@@ -18,10 +18,10 @@ use super::replaced::ReplacedFile;
 use super::{damaged, print_json, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
-The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it
-into another data directory. The file is written atomically and is readable only by its owner. If a node is running on the
-directory, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification.
-Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first
+The output uses Fabric's block file format, so Fabric's tools can read it, and `orderer ledger import` can load it \
+into another data directory. The file is written atomically and is readable only by its owner. If a node is running on the \
+directory, its durable blocks are exported. Export verifies checksums and hash links; import performs a full verification. \
+Pruned blocks are read from FileLedger.Archive. If they are unavailable, the command fails and reports the first \
 available block, which you can pass to --from.
 
 An existing file is replaced only if the export contains all of its blocks, because it may be their last copy.
@@ -30,9 +30,10 @@ Examples:
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger export mychannel -o - | zstd > mychannel.blocks.zst
   orderer ledger export mychannel --from 1000 --to 1999 -o part.blocks
-  orderer ledger export mychannel --location /var/ordain -o mychannel.blocks --json
+  orderer ledger export mychannel --location /var/ordain -o mychannel.blocks \\
+      --json
 
-Exit status: 0 the file was written; 1 invalid command line, I/O error, or the existing file has other blocks;
+Exit status: 0 the file was written; 1 invalid command line, I/O error, or the existing file has other blocks; \
 2 a block is corrupt.";
 
 /// Owner-only file mode, because blocks are confidential.

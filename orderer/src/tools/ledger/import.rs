@@ -21,28 +21,27 @@ use super::{damaged, progress};
 use crate::server::foreign;
 
 pub(super) const AFTER_HELP: &str = "\
-Imports files created by `orderer ledger export` or `ordain backup`, or the block files of a Fabric orderer. The files
-must form a contiguous chain that starts at block 0; they may overlap, as archive objects do. All hash links, data
-hashes and signatures are verified against the channel's own configs. The import is atomic, and fails if the channel
+Imports files created by `orderer ledger export` or `ordain backup`, or the block files of a Fabric orderer. The files \
+must form a contiguous chain that starts at block 0; they may overlap, as archive objects do. All hash links, data \
+hashes and signatures are verified against the channel's own configs. The import is atomic, and fails if the channel \
 already has blocks. Stop the node first; after a restart it serves the channel as if it had joined it.
 
-If the node has a raft log for the channel, that log is reused. Otherwise a consenter fetches the log from other members
-before it votes; if it has lost its log, remove it from the consenters and add it again. Use --all-stopped-at only if
-all members of the channel are stopped and none of them has its log any more: they start a new log together, at the
-same block.
+If the node has a raft log for the channel, that log is reused. A consenter that has lost its log must be removed \
+from the consenters and added again, unless all members use --all-stopped-at.
 
---fabric copies all channels, or those named with --channel, from the data directory of a Fabric orderer (its
-FileLedger.Location). The source is not modified, and a repeated import continues where it stopped. It drops
-Fabric's consensus logs, so prefer `orderer ledger take-over`. docs/operating/recover.md has examples for all cases.
+With --fabric, a repeated import continues where it stopped. It drops Fabric's consensus logs, so prefer `orderer \
+ledger take-over`. docs/operating/recover.md has examples for all cases.
 
 Examples:
   orderer ledger import mychannel.blocks
   zstd -dc mychannel.blocks.zst | orderer ledger import -
-  orderer ledger import mychannel.blocks --genesis mychannel.block --location /var/ordain
+  orderer ledger import mychannel.blocks --genesis mychannel.block \\
+      --location /var/ordain
   orderer ledger import --fabric /var/hyperledger/production/orderer --dry-run
-  orderer ledger import --fabric /var/hyperledger/production/orderer --all-stopped-at mychannel@12@5ac01dc39d2ee0f1
+  orderer ledger import --fabric /var/hyperledger/production/orderer \\
+      --all-stopped-at mychannel@12@5ac01dc39d2ee0f1
 
-Exit status: 0 the channels were imported; 1 invalid command line or I/O error; 2 the blocks
+Exit status: 0 the channels were imported; 1 invalid command line or I/O error; 2 the blocks \
 are corrupt or forged, and nothing was imported.";
 
 /// Arguments of `orderer ledger import`.

@@ -70,20 +70,18 @@ const BAR: &str = "{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}"
 
 const AFTER_HELP: &str = "\
 Examples:
-  orderer ledger verify                                 all channels in the directory set in orderer.yaml
+  orderer ledger verify  # all channels in the directory set in orderer.yaml
   orderer ledger verify --location /var/ordain mychannel --json
   orderer ledger export mychannel -o mychannel.blocks
   orderer ledger import mychannel.blocks
-  orderer ledger take-over --dry-run
-
-Exit status: 0 success; 1 invalid command line or I/O error; 2 corruption was found.";
+  orderer ledger take-over --dry-run";
 
 /// Verify, copy and restore the blocks on this machine's disk
 ///
 /// verify and export are read-only and can be used while the node is running. Stop the node before running import,
 /// hand-back, accept-copy, allow-vote or force-recovery.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = AFTER_HELP)]
+#[command(after_long_help = AFTER_HELP)]
 pub struct Arguments {
     #[command(subcommand)]
     action: Action,
@@ -92,26 +90,26 @@ pub struct Arguments {
 #[derive(Clone, Debug, Subcommand)]
 enum Action {
     /// Verify the blocks, signatures, index and raft log in a data directory
-    #[command(after_help = verify::AFTER_HELP)]
+    #[command(after_long_help = verify::AFTER_HELP)]
     Verify(verify::Arguments),
     /// Export the blocks of a channel to a single file
-    #[command(after_help = export::AFTER_HELP)]
+    #[command(after_long_help = export::AFTER_HELP)]
     Export(export::Arguments),
     /// Import a channel from a backup file or from the data directory of a Fabric orderer
-    #[command(after_help = import::AFTER_HELP)]
+    #[command(after_long_help = import::AFTER_HELP)]
     Import(import::Arguments),
     /// Take over the volume of a Fabric orderer in place, as the same member
     TakeOver(conversion::TakeOverArguments),
     /// Return a volume that was taken over to Fabric
     HandBack(conversion::HandBackArguments),
     /// Let a node vote again after its data directory was moved or restored, or its BFT log was lost
-    #[command(after_help = accept_copy::AFTER_HELP)]
+    #[command(after_long_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),
     /// Let a Raft member vote without its log, if the channel cannot elect a leader otherwise
-    #[command(after_help = allow_vote::AFTER_HELP)]
+    #[command(after_long_help = allow_vote::AFTER_HELP)]
     AllowVote(allow_vote::Arguments),
     /// Replace the consenters of a Raft channel whose majority is permanently lost
-    #[command(after_help = force_recovery::AFTER_HELP)]
+    #[command(after_long_help = force_recovery::AFTER_HELP)]
     ForceRecovery(force_recovery::Arguments),
 }
 

@@ -22,20 +22,21 @@ use super::witnesses::{self, Witnesses};
 use super::{DAMAGED, print_json, print_line, progress};
 
 pub(super) const AFTER_HELP: &str = "\
-Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates
-each config against the previous config. Also checks that blocks reference the correct config block and raft members,
-that the index and raft log match the blocks, and whether joins or removals are pending. Checking the raft log requires
+Verifies the checksums, numbers, hash links, data hashes and signatures of all blocks in each channel, and validates \
+each config against the previous config. Also checks that blocks reference the correct config block and raft members, \
+that the index and raft log match the blocks, and whether joins or removals are pending. Checking the raft log requires \
 orderer.yaml (Consensus.WALDir).
 
-The command is read-only. If a node is running on the directory, its durable blocks are checked, but not its
+The command is read-only. If a node is running on the directory, its durable blocks are checked, but not its \
 index and raft log. A stopped node cannot start until the check has finished.
 
 Examples:
   orderer ledger verify
   orderer ledger verify mychannel --config /etc/ordain/orderer.yaml
-  orderer ledger verify --location /var/ordain --json | jq '.channels[].problems[]'
+  orderer ledger verify --location /var/ordain --json \\
+      | jq '.channels[].problems[]'
 
-Exit status: 0 no corruption; 1 invalid command line, or a directory cannot be read; 2 corruption was found (each
+Exit status: 0 no corruption; 1 invalid command line, or a directory cannot be read; 2 corruption was found (each \
 problem is listed with its location and a suggested fix).";
 
 const CORRUPTION_ADVICE: &str = "start the node to fetch the blocks from other nodes of the channel; if no node has them, restore them from \

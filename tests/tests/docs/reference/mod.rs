@@ -93,12 +93,17 @@ fn check_tables(page: &str, generate: impl Fn(&str) -> String) {
 
 /// Joins lines into the text of one table cell.
 fn cell<'a>(lines: impl IntoIterator<Item = &'a str>) -> String {
+    inline(lines).replace('|', "\\|")
+}
+
+/// Joins lines into one line of Markdown.
+fn inline<'a>(lines: impl IntoIterator<Item = &'a str>) -> String {
     let words: Vec<_> = lines.into_iter().flat_map(str::split_whitespace).collect();
     let mut spans: Vec<_> = words.join(" ").split('`').map(str::to_owned).collect();
     for outside_code in spans.iter_mut().step_by(2) {
         *outside_code = outside_code.replace('<', "&lt;").replace('*', "\\*");
     }
-    spans.join("`").replace('|', "\\|")
+    spans.join("`")
 }
 
 /// Returns the comment that directly precedes the last line of the Rust code `before`.

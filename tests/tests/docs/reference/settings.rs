@@ -29,8 +29,9 @@ pub(super) fn page() -> String {
     let descriptions = descriptions();
     let config = Config::parse(Path::new("/etc/ordain/orderer.yaml"), "", &Environment::new())
         .expect("valid defaults");
+    let effective = || KEYS.iter().filter(|key| matches!(key.effect, Effect::Full));
     let mut sections: Vec<_> = Vec::new();
-    for section in KEYS.iter().map(section) {
+    for section in effective().map(section) {
         if !sections.contains(&section) {
             sections.push(section);
         }
@@ -42,12 +43,8 @@ pub(super) fn page() -> String {
             writeln!(page, "{description}\n").unwrap();
         }
         page.push_str(HEADER);
-        for key in KEYS.iter().filter(|key| section(key) == name) {
-            let description = match key.effect {
-                Effect::Full => descriptions.get(key.path).cloned(),
-                Effect::Ignored => Some("No effect.".to_owned()),
-                Effect::Unsupported(reason) => Some(format!("No effect: {reason}.")),
-            };
+        for key in effective().filter(|key| section(key) == name) {
+            let description = descriptions.get(key.path);
             let description =
                 description.unwrap_or_else(|| panic!("the sample has no comment for {}", key.path));
             let (path, kind, default) = (
@@ -58,7 +55,20 @@ pub(super) fn page() -> String {
             writeln!(page, "| `{path}` | {kind} | {default} | {description} |").unwrap();
         }
     }
-    page
+    page + &keys_without_effect()
+}
+
+fn keys_without_effect() -> String {
+    let mut list =
+        "\n## Keys without effect\n\nThe node accepts these keys of Fabric, and ignores them.\n\n".to_owned();
+    for key in KEYS {
+        match key.effect {
+            Effect::Full => {}
+            Effect::Ignored => writeln!(list, "- `{}`", key.path).unwrap(),
+            Effect::Unsupported(reason) => writeln!(list, "- `{}`: {reason}.", key.path).unwrap(),
+        }
+    }
+    list
 }
 
 pub(super) fn agent_table(name: &str) -> String {

@@ -64,35 +64,37 @@ const NO_OTHER_NODE: &str = "--kill-leader requires at least 3 nodes, so that an
 const FOLDER: &str = "ordain-quickstart";
 
 const TEACHING: &str = "\
-The quickstart creates identities, a genesis block and settings in a directory, starts the nodes as separate
-processes, and joins them to the channel `quickstart`. It then orders signed envelopes, verifies every block,
+The quickstart creates identities, a genesis block and settings in a directory, starts the nodes as separate \
+processes, and joins them to the channel `quickstart`. It then orders signed envelopes, verifies every block, \
 reports the throughput, and keeps serving until Ctrl-C. Run the same command again to resume the chain.
 
-A single node runs without replication. Several nodes use Raft, and stay available while a majority is running. With
---consensus bft, four nodes tolerate one crashed or Byzantine node. A table shows the leader, the term (BFT: view),
-and the height of each node. A killed node is restarted after a few seconds.
+With several nodes, a table shows the leader, the term (BFT: view), and the height of each node. A killed node is \
+restarted after a few seconds.
 
 Examples:
-  orderer quickstart                       start a single node
-  orderer quickstart --nodes 3             three nodes with Raft
-  orderer quickstart --console             watch the blocks in the browser
-  orderer quickstart --kill-leader --exit  three nodes; the leader is killed during the load test
-  orderer quickstart --consensus bft --kill-leader --exit    the same with BFT and four nodes
-  orderer quickstart --exit                check that everything works, then stop: exit status 0 or 1
-  orderer quickstart --count 100000        run a longer load test
-  orderer quickstart --count 0             start the nodes without a load test
-  orderer quickstart --dir my-network      store all files in another directory
+  orderer quickstart                   # start a single node
+  orderer quickstart --nodes 3         # three nodes with Raft
+  orderer quickstart --console         # watch the blocks in the browser
+  # three nodes; the leader is killed during the load test
+  orderer quickstart --kill-leader --exit
+  # the same with BFT and four nodes
+  orderer quickstart --consensus bft --kill-leader --exit
+  # check that everything works, then stop: exit status 0 or 1
+  orderer quickstart --exit
+  orderer quickstart --count 100000    # run a longer load test
+  orderer quickstart --count 0         # start the nodes without a load test
+  orderer quickstart --dir my-network  # store all files in another directory
 
-Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope was delivered exactly
-once in a verified block. With several nodes, each ledger must also contain each envelope exactly once, and all
-blocks must have identical headers and data. With --kill-leader, another node must have taken over, and the
+Exit status: 0 after Ctrl-C while serving, or with --exit if every acknowledged envelope was delivered exactly \
+once in a verified block. With several nodes, each ledger must also contain each envelope exactly once, and all \
+blocks must have identical headers and data. With --kill-leader, another node must have taken over, and the \
 killed node must have caught up. 1 on any failure; 130 if interrupted before the load test finished.
 
 To start over, remove the directory. Its keys are for testing only.";
 
 /// Arguments of `orderer quickstart`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = TEACHING)]
+#[command(after_long_help = TEACHING)]
 pub struct Arguments {
     /// Set the number of nodes, each a separate process [default: 1, or the number in the directory; 3 with --kill-leader,
     /// 4 with --consensus bft]

@@ -31,24 +31,22 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 ///
 /// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
 /// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may
-/// use a different node; a node is rejected if the newest block that it shares with the backup differs. Any identity
-/// with read access to the channel can back it up. If no node is ordering the channel, the available blocks are copied,
-/// and the exit status is 4.
-/// `orderer ledger import` loads the backup into a node's data directory. The file uses Fabric's block file format.
+/// use a different node; a node is rejected if the newest block that it shares with the backup differs. `orderer ledger
+/// import` loads the backup into a node's data directory. The file uses Fabric's block file format.
 ///
-/// If a node fails, is missing a block or sends an invalid one, the command continues with the next node. Nodes serve
-/// pruned blocks from their archives. If no node can serve the block, the command fails and reports the first available
-/// block, which you can pass to --from.
+/// If a node fails, is missing a block or sends an invalid one, the command continues with the next node. If no node
+/// can serve the block, the command fails and reports the first available block, which you can pass to --from.
 #[derive(Debug, clap::Args)]
 // Other commands use -o for the orderer; here it is the output file.
 #[command(mut_arg("orderer", |orderer| orderer.short(None)))]
 #[command(after_long_help = "Examples:
   ordain backup -c connection.json -o mychannel.blocks
   ordain backup -c connection.json -o mychannel.blocks --to 999
-  ordain backup -c connection.json --channel other --orderer localhost:7060 -o other.blocks --json
+  ordain backup -c connection.json --channel other --orderer localhost:7060 \\
+      -o other.blocks --json
 
-Exit status: 0 if the backup is complete; 1 if the node rejects the request, a block fails verification, or the file
-cannot be written; 4 if newer blocks may be missing, because no node is ordering the channel. In each case, the blocks in
+Exit status: 0 if the backup is complete; 1 if the node rejects the request, a block fails verification, or the file \
+cannot be written; 4 if newer blocks may be missing, because no node is ordering the channel. In each case, the blocks in \
 the file are valid.")]
 pub(super) struct Args {
     /// Backup file; created if it does not exist.

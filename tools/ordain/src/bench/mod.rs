@@ -44,28 +44,22 @@ const PAYLOAD_BYTES_MAX: u64 = 100 << 20;
 /// --rate from the scheduled time, so that it includes waiting for a stalled node.
 ///
 /// Signed envelopes are kept in memory until they are sent: about 2.1 KiB each with the default payload of 1 KiB, 106
-/// MB for 50,000 (--memory sets the limit). The load generator also uses CPU: on the node's machine, it competes with
-/// the node.
-///
-/// On BFT channels each envelope goes to all orderers, and is acknowledged once a quorum has accepted it.
-///
-/// With --one-by-one, each envelope uses its own stream, as with Fabric's gateway, and the streams share a few
-/// connections. This is several times more expensive for a node than persistent streams.
-///
-/// With --read, nothing is sent: the command measures how fast existing chains can be read, starting at block 0.
+/// MB for 50,000 (--memory sets the limit).
 ///
 /// Ctrl-C stops sending, waits for the envelopes in flight, and reports on them.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain bench -c ordain-quickstart/connection.json
   ordain bench -c connection.json -n 200000 --streams 8 --acknowledge committed
-  ordain bench -c connection.json --rate 5000 --payload 256 --json     latency at a fixed rate
+  # latency at a fixed rate
+  ordain bench -c connection.json --rate 5000 --payload 256 --json
   ordain bench -c connection.json --key p256 --channel one --channel two
-  ordain bench -c connection.json --payload 16384 -n 20000             large envelopes
-  ordain bench -c connection.json --one-by-one --connections 4 --in-flight 32 --pid \"$(pgrep -xo orderer)\"
-  ordain bench -c connection.json --read --no-verify                   block delivery speed
+  ordain bench -c connection.json --payload 16384 -n 20000  # large envelopes
+  ordain bench -c connection.json --one-by-one --connections 4 --in-flight 32 \\
+      --pid \"$(pgrep -xo orderer)\"
+  ordain bench -c connection.json --read --no-verify  # block delivery speed
 
-Exit status: 0 if every acknowledged envelope was delivered exactly once; 1 if an envelope was lost, duplicated or
+Exit status: 0 if every acknowledged envelope was delivered exactly once; 1 if an envelope was lost, duplicated or \
 rejected, or another error occurred; 2 if the command line is invalid; 130 after Ctrl-C.")]
 pub(super) struct Args {
     /// Total number of envelopes to send across all streams and channels.
@@ -116,7 +110,7 @@ pub(super) struct Args {
     /// Memory limit for signed envelopes, in MiB.
     #[arg(long, value_name = "MIB", default_value_t = load::MEMORY_BYTES_MAX >> 20, value_parser = between::<u64>(1, 1 << 30))]
     memory: u64,
-    /// Read the channels instead of writing to them.
+    /// Read the channels from block 0 instead of writing to them.
     #[arg(long, conflicts_with_all = ["envelopes", "payload", "streams", "one_by_one", "connections", "in_flight", "pid", "acknowledge", "rate", "patience", "memory"])]
     read: bool,
     /// With --read: do not verify links, hashes and signatures.

@@ -38,15 +38,13 @@ const MAY_BE_ORDERED: &str = "the unanswered envelopes may or may not be ordered
 /// prints the reason. It continues with the next node if one cannot accept envelopes, and waits for maintenance mode
 /// to end. It does not resend an envelope that may have been accepted, except with --in-flight 1 --acknowledge
 /// committed: it then retries after any failure, and the nodes order each envelope once, in the order of the input.
-///
-/// On a BFT channel, each envelope is sent to all nodes in the connection file, and is acknowledged once a quorum has
-/// accepted it.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
   ordain broadcast -c connection.json --acknowledge committed report.pdf
   seq 1000 | ordain broadcast -c connection.json --in-flight 100
-  seq 10 | ordain broadcast -c connection.json --in-flight 1 --acknowledge committed --position")]
+  seq 10 | ordain broadcast -c connection.json --in-flight 1 \\
+      --acknowledge committed --position")]
 pub(super) struct Args {
     /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,

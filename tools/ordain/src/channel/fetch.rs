@@ -15,16 +15,17 @@ use super::arguments::AdminArgs;
 
 /// Fetch one block of a channel from a node.
 ///
-/// The block is written exactly as the node stores it, as a serialized common.Block. It can be read with ordain block
-/// and ordain config, and another node can join with the newest config block. The block is not verified; use ordain
-/// deliver for that.
+/// The block is written exactly as the node stores it, as a serialized common.Block. The block is not verified; use
+/// ordain deliver for that.
 ///
 /// The block is fetched from a node that is ordering the channel. If there is none, it is fetched from another
 /// consenter, with a warning that newer blocks may exist.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain channel fetch mychannel config -o mychannel_config.block --admin localhost:7053
-  ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 && ordain block newest.block
+  ordain channel fetch mychannel config -o mychannel_config.block \\
+      --admin localhost:7053
+  ordain channel fetch mychannel newest -o newest.block --admin localhost:7053 \\
+      && ordain block newest.block
   ordain channel fetch 0 -o genesis.block -c connection.json
 
 Exit status: 0 if the block was written; 1 if no node has the block or channel, or no node responds.")]

@@ -39,21 +39,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// If the channel's members, endpoints or CAs have changed since the block, the newest verified config block is used.
 ///
-/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected, as is
-/// one that would start a channel with a config that could halt peers. So is one that would start a second chain:
-/// the channel has run before, no reachable node serves it, and the joined nodes alone would be a quorum. To detect
-/// this, the command records each join beside the block, in FILE.joined.
+/// Only one node can join a solo channel. A genesis block whose consenters could never reach a quorum is rejected, as
+/// is one that would start a channel with a config that could halt peers. So is one that would start a second chain;
+/// see docs/operating/recover.md#losses-that-a-node-cannot-detect.
 ///
-/// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next. After ordain
-/// network init-member, join the first channel with ordain network join instead, which verifies the genesis block
-/// against the member files or a hash.
+/// Joining does not change the consenters; to add the node to them, run ordain config add-consenter next.
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("admin", as_osnadmin),
     after_long_help = "Examples:
-  ordain channel join                  all nodes of ./connection.json, using its genesis block
+  ordain channel join  # all nodes of ./connection.json, using its genesis block
   ordain channel join --block mychannel.block --admin localhost:7053
-  ordain channel join --recent --admin localhost:7053         without the old blocks"
+  ordain channel join --recent --admin localhost:7053  # without the old blocks"
 )]
 pub(super) struct Args {
     /// Block file, for example from ordain genesis [default: the genesis block specified in the connection file].

@@ -45,8 +45,8 @@ pub(super) use join::{join_listed, wait_for_listeners};
   ordain channel create payments
   ordain channel list -c ordain-quickstart/connection.json
   ordain channel info mychannel -c ordain-quickstart/connection.json --json
-  ordain channel join --block mychannel.block --admin localhost:7053 --ca ca.crt \\
-      --client-cert admin.crt --client-key admin.key")]
+  ordain channel join --block mychannel.block --admin localhost:7053 \\
+      --ca ca.crt --client-cert admin.crt --client-key admin.key")]
 pub(super) struct Args {
     #[command(subcommand)]
     action: Action,
@@ -75,10 +75,8 @@ enum Action {
     },
     /// Show one node's state in a channel (all nodes: ordain status).
     ///
-    /// The first line shows the node's role, status and height. On a Raft or BFT channel, the second line shows the
-    /// node's id, the leader, the term or view, the active members, and for BFT the quorum. Further lines list
-    /// unreachable members, problems that stop the channel or the node, maintenance mode, and the range of pruned and
-    /// archived blocks. The channel defaults to the one in the connection file.
+    /// Shows the node's role, status and height, the leader and the active members, any problems, and the range of
+    /// pruned and archived blocks. The channel defaults to the one in the connection file.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
@@ -97,18 +95,14 @@ enum Action {
     /// Submit a signed update without waiting (prefer config submit).
     ///
     /// Before submitting, the command checks that the file is an update for CHANNEL and that the node has that channel,
-    /// and checks the resulting config as ordain config submit does.
-    /// The node responds before the update is committed; ordain channel info shows when the height has increased. A
-    /// node that does not accept config updates rejects the request. The command waits only if the update adds a
-    /// consenter that is in the connection file and has joined the channel: it then fails unless that node votes within
-    /// a minute.
-    ///
-    /// Use this command in scripts written for osnadmin. Otherwise use ordain config submit, which shows the update,
-    /// waits until it is committed, and accepts plans.
+    /// and checks the resulting config as ordain config submit does. As with osnadmin, the node responds before the
+    /// update is committed. The command waits only if the update adds a consenter that is in the connection file and
+    /// has joined the channel: it then fails unless that node votes within a minute.
     #[command(
         mut_arg("admin", as_osnadmin),
         after_long_help = "Example:
-  ordain channel update mychannel --envelope update.envelope --admin localhost:7053"
+  ordain channel update mychannel --envelope update.envelope \\
+      --admin localhost:7053"
     )]
     Update {
         #[command(flatten)]

@@ -18,13 +18,12 @@ use crate::{Failure, output, prompt};
 
 /// Delete old blocks of a channel from the disk of one node.
 ///
-/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive), from which the
-/// node continues to serve them. Without an archive, the blocks must be available from another orderer. The node keeps
-/// the newest file, the blocks needed to verify the chain, and blocks that another consenter has not yet received. To
-/// prune automatically, set FileLedger.Retain.
+/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive) or on another
+/// orderer. docs/operating/retention.md lists the blocks that stay. To prune automatically, set FileLedger.Retain.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain channel prune mychannel --older-than 30d --admin localhost:7053 --dry-run
+  ordain channel prune mychannel --older-than 30d --admin localhost:7053 \\
+      --dry-run
   ordain channel prune mychannel --older-than 30d --admin localhost:7053
 
 Exit status: 0 if all eligible blocks (if any) were pruned; 1 if the node rejects the request or does not respond.")]

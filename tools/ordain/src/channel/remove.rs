@@ -26,7 +26,7 @@ use crate::{Failure, output, prompt};
     mut_arg("admin", as_osnadmin),
     after_long_help = "Examples:
   ordain channel remove mychannel --admin localhost:7053
-  ordain channel remove mychannel --admin localhost:7053 --yes       in a script"
+  ordain channel remove mychannel --admin localhost:7053 --yes  # in a script"
 )]
 pub(super) struct Args {
     #[command(flatten)]

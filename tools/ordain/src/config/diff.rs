@@ -23,8 +23,6 @@ use crate::lookup::session::{Login, Session};
 ///
 /// Configs can be JSON (as written by fetch), protobuf, or config blocks. If only one file is specified, it is compared
 /// with the current config. On a BFT channel, the `BlockValidation` policy is derived from the consenters.
-///
-/// To review an existing update file, use ordain config explain. For the raw output of configtxlator, use ordain diff.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config diff edited.json -c connection.json --output update.pb

@@ -14,8 +14,7 @@ use crate::{Failure, output};
 
 /// Show the changes and signatures of an update or plan.
 ///
-/// Lists the signatures that the file requires and those that it already has. To compare two configs, use ordain config
-/// diff.
+/// Lists the signatures that the file requires and those that it already has.
 #[derive(Debug, clap::Args)]
 // In this command, --config specifies a channel config, not a connection file.
 #[command(mut_arg("connection", |connection| connection.visible_alias(None)))]

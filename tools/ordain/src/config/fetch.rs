@@ -11,13 +11,13 @@ use crate::lookup::session::Login;
 use crate::{Failure, output};
 
 /// Fetch the config, or refresh the connection file.
-///
-/// For a block other than the newest config block, use ordain block or ordain channel fetch.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain config fetch -c connection.json | jq .channel_group.groups.Orderer.values.BatchSize.value
+  ordain config fetch -c connection.json \\
+      | jq .channel_group.groups.Orderer.values.BatchSize.value
   ordain config fetch --refresh -c connection.json
-  ordain config fetch --refresh -c connection.json --orderer o1.example.com:7050     if all known nodes are gone")]
+  # if all known nodes are gone
+  ordain config fetch --refresh -c connection.json --orderer o1.example.com:7050")]
 pub(super) struct Args {
     /// Fetch the whole config block instead of the config alone.
     #[arg(long)]

@@ -69,9 +69,10 @@ mod verdict;
 mod votes;
 
 use clap::Subcommand;
+use cli::help::SubcommandGroups as _;
 
 use crate::Failure;
-use crate::help::{self, SubcommandGroups as _};
+use crate::help;
 use edits::Task;
 
 pub(super) use executor::Executor;
@@ -89,11 +90,12 @@ pub(super) use votes::check_move;
 ///
 /// Use a task if one fits, and otherwise a single edit. Both fetch the current config, show the change along with the
 /// required signatures, sign it, ask for confirmation, submit it, and wait until the new config is committed. If
-/// several organisations must sign, use --output to write the update to a file; each organisation then signs it with
-/// the sign command, and one of them submits it with the submit command.
+/// several organisations must sign, write the update with --output, and continue with sign and submit.
 ///
 /// Without --sign-as and --msp, the commands use the administrators associated with the connection file: the
-/// administrator of its organisation, and the administrator whose TLS certificate is in `admin_tls`.
+/// administrator of its organisation, and the administrator whose TLS certificate is in `admin_tls`. The commands
+/// rotate, maintenance, migrate-to-raft and migrate-to-bft also connect as the latter; without it, pass --msp and
+/// --msp-id of an orderer organisation.
 #[derive(Debug, clap::Args)]
 #[command(subcommand_groups(help::CONFIG))]
 #[command(after_long_help = "Examples:
@@ -101,7 +103,8 @@ pub(super) use votes::check_move;
     ordain config set-batch -c connection.json --max-messages 200
 
   A change that two organisations must approve:
-    ordain config add-org application Org3MSP --org-msp org3/msp -c connection.json --sign-as org1/admin/msp --output add-org3.pb
+    ordain config add-org application Org3MSP --org-msp org3/msp \\
+        -c connection.json --sign-as org1/admin/msp --output add-org3.pb
     ordain config sign add-org3.pb -c connection.json --sign-as org2/admin/msp
     ordain config submit add-org3.pb -c connection.json
 
@@ -133,10 +136,12 @@ enum Action {
     /// Run ordain config fetch to see all options, under `ConsensusType`. Members that run Fabric apply
     /// new Raft options only after a restart.
     #[command(after_long_help = "Examples:
-  ordain config set-options leader_heartbeat_timeout=3s request_pool_size=5000 -c connection.json --sign-as admin/msp
+  ordain config set-options leader_heartbeat_timeout=3s request_pool_size=5000 \\
+      -c connection.json --sign-as admin/msp
 
   On a Raft channel:
-    ordain config set-options election_tick=20 -c connection.json --sign-as admin/msp")]
+    ordain config set-options election_tick=20 -c connection.json \\
+        --sign-as admin/msp")]
     SetOptions(Task<edits::SetOptions>),
     AddMember(plan::members::Add),
     UpdateMember(plan::update_member::Args),
@@ -144,29 +149,25 @@ enum Action {
     ReplaceCa(replace_ca::Args),
     /// Add an organisation only (with nodes: add-member).
     ///
-    /// Adds an MSP directory with the default policies to one part of the config, and adds no consenter. If the
-    /// organisation has sent you its member file, use ordain config add-member, which also adds its nodes.
+    /// Adds an MSP directory with the default policies to one part of the config, and adds no consenter.
     #[command(after_long_help = "Example:
   ordain config add-org application Org3MSP --org-msp org3/msp \\
       -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
     AddOrg(Task<edits::AddOrg>),
     /// Remove an organisation only (with nodes: remove-member).
     ///
-    /// Removes the organisation from one part of the config, and removes no consenter. To remove it from the whole
-    /// channel together with its consenters, use ordain config remove-member.
+    /// Removes the organisation from one part of the config, and removes no consenter.
     #[command(after_long_help = "Example:
-  ordain config remove-org application Org3MSP \\
-      -c connection.json --sign-as org1/admin/msp --sign-as org2/admin/msp")]
+  ordain config remove-org application Org3MSP -c connection.json \\
+      --sign-as org1/admin/msp --sign-as org2/admin/msp")]
     RemoveOrg(Task<edits::RemoveOrg>),
     /// Replace an organisation's MSP (new CAs: replace-ca).
     ///
     /// Replaces the whole MSP (CAs, administrators and roles) with the directory's content, except for its revocation
-    /// lists. To change CAs without downtime, first use a directory with both the old and the new CAs, and later one
-    /// with only the new CAs. Delete the Certificate lines in the directory's config.yaml, which bind the roles to one
-    /// CA, and run the second step with identities from the new CA. ordain config replace-ca performs all these steps
-    /// for a root CA.
+    /// lists. To change CAs without downtime, follow docs/operating/replace-ca.md.
     #[command(after_long_help = "Example:
-  ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json --sign-as org1/admin/msp")]
+  ordain config set-org-msp Org1MSP --org-msp org1/new-msp -c connection.json \\
+      --sign-as org1/admin/msp")]
     SetOrgMsp(Task<edits::SetOrgMsp>),
     Revoke(revoke::Args),
     /// Replace the anchor peers of an application organisation.
@@ -184,25 +185,25 @@ enum Action {
     SetEndpoints(Task<edits::SetEndpoints>),
     /// Add a node that has joined (new node: network add-node).
     ///
-    /// Makes the node a consenter of a Raft or BFT channel. Start the node and join it to the channel first: until it
-    /// has caught up, it counts as a failed node. Add or remove one consenter at a time. ordain network add-node
-    /// performs all these steps and generates the node's files.
-    ///
-    /// For the nodes of a new organisation, use ordain config add-member.
+    /// Start the node and join it to the channel first: until it has caught up, it counts as a failed node. Add or
+    /// remove one consenter at a time. ordain network add-node performs all these steps and generates the node's files.
     #[command(after_long_help = "Examples:
-  ordain config add-consenter orderer3.example.com:7050 --tls-cert orderer3/tls/server.crt \\
-      -c connection.json --sign-as admin/msp
+  ordain config add-consenter orderer3.example.com:7050 \\
+      --tls-cert orderer3/tls/server.crt -c connection.json --sign-as admin/msp
 
   On a BFT channel:
-    ordain config add-consenter orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
-        --identity OrdererMSP:orderer4/msp/signcerts/cert.pem -c connection.json --sign-as admin/msp")]
+    ordain config add-consenter orderer4.example.com:7050 \\
+        --tls-cert orderer4/tls/server.crt \\
+        --identity OrdererMSP:orderer4/msp/signcerts/cert.pem \\
+        -c connection.json --sign-as admin/msp")]
     AddConsenter(Task<edits::AddConsenter>),
     /// Remove a consenter from a Raft or BFT channel.
     ///
     /// Keep the node running until it is a follower, because its vote may be needed. It keeps its blocks; ordain
     /// channel remove deletes them. If another node takes its place, use ordain config replace-consenter instead.
     #[command(after_long_help = "Example:
-  ordain config remove-consenter orderer3.example.com:7050 -c connection.json --sign-as admin/msp")]
+  ordain config remove-consenter orderer3.example.com:7050 -c connection.json \\
+      --sign-as admin/msp")]
     RemoveConsenter(Task<edits::RemoveConsenter>),
     /// Replace a consenter's node, address or BFT identity.
     ///
@@ -216,7 +217,8 @@ enum Action {
     /// If only the keys of a node change, use ordain config rotate. With a directory from ordain network, prefer ordain
     /// config update-member. Both update all channels.
     #[command(after_long_help = "Example:
-  ordain config replace-consenter orderer3.example.com:7050 orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
+  ordain config replace-consenter orderer3.example.com:7050 \\
+      orderer4.example.com:7050 --tls-cert orderer4/tls/server.crt \\
       -c connection.json --sign-as admin/msp")]
     ReplaceConsenter(edits::ReplaceConsenter),
     Rotate(rotate::Args),
@@ -226,21 +228,22 @@ enum Action {
     /// certificate once the update is committed. Use this command if the node runs Fabric, or if you cannot reach its
     /// admin listener. Otherwise use ordain config rotate, which updates all channels of the node without a restart.
     #[command(after_long_help = "Example:
-  ordain config rotate-consenter-cert orderer0.example.com:7050 --tls-cert new/server.crt \\
-      -c connection.json --sign-as admin/msp")]
+  ordain config rotate-consenter-cert orderer0.example.com:7050 \\
+      --tls-cert new/server.crt -c connection.json --sign-as admin/msp")]
     RotateConsenterCert(Task<edits::RotateConsenterCert>),
     /// Set a policy.
     ///
     /// A rule is either ANY, ALL or MAJORITY followed by the name of a sub-policy, or an expression that combines roles
     /// with AND, OR and `OutOf`.
     #[command(after_long_help = "Example:
-  ordain config set-policy /Channel/Application/Endorsement \"OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')\" \\
+  ordain config set-policy /Channel/Application/Endorsement \\
+      \"OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')\" \\
       -c connection.json --sign-as org1/admin/msp")]
     SetPolicy(Task<edits::SetPolicy>),
     /// Replace the capabilities that a group requires.
     #[command(after_long_help = "Example:
-  ordain config set-capability channel V3_0 \\
-      -c connection.json --sign-as org1/admin/msp --sign-as ordererorg/admin/msp")]
+  ordain config set-capability channel V3_0 -c connection.json \\
+      --sign-as org1/admin/msp --sign-as ordererorg/admin/msp")]
     SetCapability(Task<edits::SetCapability>),
     /// Set the policy for an application resource.
     #[command(after_long_help = "Example:
@@ -250,8 +253,7 @@ enum Action {
     /// Switch maintenance mode on or off.
     ///
     /// In maintenance mode, the channel accepts only config updates by orderer organisations, and only they can read
-    /// it. The command connects as the nodes' administrator if the connection file refers to one; otherwise pass --msp
-    /// and --msp-id.
+    /// it.
     #[command(after_long_help = "Example:
   ordain config maintenance on -c connection.json")]
     Maintenance(Task<edits::Maintenance>),

@@ -26,7 +26,7 @@ use crate::{Failure, peers, shares};
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Preflight {
     /// Continue even if the update locks out identities, organisations or administrators.
-    #[arg(long, help_heading = None)]
+    #[arg(long, help_heading = "Approval")]
     pub(super) allow_lockout: bool,
 }
 

@@ -29,8 +29,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(20);
 /// confirmation.
 ///
 /// The update and its existing signatures are preserved byte for byte, as are the file's permissions. Of a plan, only
-/// the pending steps are signed, and the folder FILE.steps gets a copy for Fabric's tools. A node is required only to look up the MSP id of an MSP directory, or to determine
-/// which administrators in the connection file must sign.
+/// the pending steps are signed, and the folder FILE.steps gets a copy for Fabric's tools.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config sign update.pb --sign-as Org2MSP=org2/admin/msp

@@ -23,12 +23,10 @@ use crate::{Failure, consenters, output};
 /// Shows the update and asks for confirmation. The connection's identity submits the update but does not sign it. If
 /// another update was ordered first, the command reports the conflict.
 ///
-/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. If your
-/// organisation has signed it, each step is shown in one line. The command joins your own nodes to the channels that add them, and
-/// updates your connection files if your nodes change. It also uses the signatures that Fabric's tools have added in the folder
-/// FILE.steps. It stops before a step for which Fabric's peers must restart.
-///
-/// Prefer this command to ordain channel update, which is for scripts written for osnadmin and does not wait.
+/// The steps of a plan are submitted one at a time, and repeating the command resumes the plan. The command joins your
+/// own nodes to the channels that add them, and updates your connection files if your nodes change. It also uses the
+/// signatures that Fabric's tools have added in the folder FILE.steps. It stops before a step for which Fabric's peers
+/// must restart.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config submit update.pb -c connection.json --yes")]

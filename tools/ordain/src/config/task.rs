@@ -27,16 +27,16 @@ use crate::send::SendArgs;
 pub(super) struct ChangeArgs {
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
-    #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
+    #[arg(long, value_name = "IDENTITY", help_heading = "Approval")]
     pub(super) sign_as: Vec<SignAs>,
     /// Write the update to this file for others to sign (ordain config sign), and do not submit it.
-    #[arg(long, value_name = "FILE", help_heading = "Signing")]
+    #[arg(long, value_name = "FILE", help_heading = "Approval")]
     pub(super) output: Option<PathBuf>,
     /// Show the change and exit.
-    #[arg(long, conflicts_with_all = ["output", "yes"])]
+    #[arg(long, conflicts_with_all = ["output", "yes"], help_heading = "Approval")]
     pub(super) dry_run: bool,
     /// Do not ask for confirmation.
-    #[arg(short, long)]
+    #[arg(short, long, help_heading = "Approval")]
     pub(super) yes: bool,
     #[command(flatten)]
     pub(super) preflight: Preflight,

@@ -98,7 +98,7 @@ pub(super) struct ReadArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
     /// Read from this Fabric peer instead of the orderers; may be repeated.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "orderer")]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "orderer", help_heading = None)]
     peer: Vec<String>,
 }
 
@@ -144,6 +144,7 @@ pub(super) struct NodeArgs {
 }
 
 #[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "TLS")]
 pub(super) struct TlsArgs {
     /// TLS CA certificates to trust (PEM). If none are specified, TLS is disabled.
     #[arg(long, value_name = "FILE", visible_alias = "ca-file")]

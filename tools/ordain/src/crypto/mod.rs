@@ -35,8 +35,9 @@ const FLAGS_TREE: &str = "crypto";
 #[command(
     args_conflicts_with_subcommands = true,
     after_long_help = "Examples:
-  One orderer organisation with three nodes, one application organisation with two users:
-    ordain crypto --orderer-org OrdererMSP:example.com:nodes=3 --org Org1MSP:org1.example.com:users=2
+  An organisation with three nodes, and another with two users:
+    ordain crypto --orderer-org OrdererMSP:example.com:nodes=3 \\
+        --org Org1MSP:org1.example.com:users=2
     ordain genesis --channel mychannel --crypto crypto
 
   Another host name for the nodes' TLS certificates:
@@ -63,22 +64,24 @@ enum Action {
     Extend(Extend),
     Renew(renew::Args),
     /// Print an annotated crypto-config.yaml.
-    ///
-    /// Example: ordain crypto template > crypto-config.yaml
-    #[command(visible_alias = "showtemplate")]
+    #[command(
+        visible_alias = "showtemplate",
+        after_long_help = "Example:
+  ordain crypto template > crypto-config.yaml"
+    )]
     Template,
 }
 
 /// Create organisations from flags, a config file or the template.
 ///
 /// Without --config or organisation flags, the template is used. With a config file, keys default to ECDSA (P-256).
-/// With flags, they default to P-256 for orderer organisations and Ed25519 for the others; --key overrides this. When a
-/// config file is used, the command prints the domain of each peer organisation.
+/// When a config file is used, the command prints the domain of each peer organisation.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto generate --config crypto-config.yaml --output crypto-config
-  ordain crypto generate                    # uses the default template
-  ordain crypto generate --orderer-org OrdererMSP:example.com --org Org1MSP:org1.example.com
+  ordain crypto generate  # uses the default template
+  ordain crypto generate --orderer-org OrdererMSP:example.com \\
+      --org Org1MSP:org1.example.com
 
 Create them again, keeping the old ones as crypto-config/.../DOMAIN.old:
   ordain crypto generate --config crypto-config.yaml --replace")]
@@ -101,8 +104,6 @@ struct Generate {
 ///
 /// The existing CAs issue the new certificates. Roles and additional names such as localhost are copied from the
 /// organisation's other nodes, regardless of the file. Existing files are not changed.
-///
-/// To add a node to a network in one step, use ordain network add-node. For a user, use ordain network add-user.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   Increase a Count value or add an organisation in crypto-config.yaml, then run:

@@ -26,20 +26,19 @@ use source::Source;
 /// Read the blocks of a channel, and verify them.
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
-/// that block, starting from the genesis block if the connection file specifies one. The last line reports what was
-/// verified. If no node has a valid copy of a block, the command exits with status 1. Of the data blocks that arrive
-/// together, only the last needs valid signatures, because its hash links prove the others. --save checks each block's.
+/// that block, starting from the genesis block if the connection file specifies one. Without --save, the last of several
+/// linked blocks provides the signatures for all. If no node has a valid copy of a block, the command exits with status 1.
 ///
 /// An envelope's organisation is shown only if one of its valid members has signed the envelope.
 ///
-/// Blocks are read from a node that is ordering the channel. If no such node is available, for example after quorum
-/// loss, they are read from any node that stores them, and a read up to the newest block exits with status 4, because
-/// newer blocks may exist. --follow instead waits until ordering resumes.
+/// If no node is ordering the channel, a read up to the newest block exits with status 4, because newer blocks may
+/// exist. --follow instead waits until ordering resumes.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain deliver -c ordain-quickstart/connection.json                    all existing blocks
-  ordain deliver -c connection.json --from newest --follow               the newest block, and all new ones
-  ordain deliver -c connection.json --format blocks | less               one line per block
+  ordain deliver -c ordain-quickstart/connection.json  # all existing blocks
+  # the newest block, and all new ones
+  ordain deliver -c connection.json --from newest --follow
+  ordain deliver -c connection.json --format blocks | less  # one line per block
   ordain deliver -c connection.json --from 5 --to 9 --json | jq .entries[].tx_id
   ordain deliver -c connection.json --from 5 --to 5 --save block-5.block")]
 pub(super) struct Args {

@@ -39,16 +39,18 @@ use crate::{Failure, output};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain doctor -c ordain-quickstart/connection.json
-  ordain doctor -c connection.json --json | jq -r '.findings[] | select(.severity != \"ok\") | .what'
-  ordain doctor --operations node1:8443 --admin node1:9443 --ca tlsca.pem --client-cert a.crt --client-key a.key
+  ordain doctor -c connection.json --json \\
+      | jq -r '.findings[] | select(.severity != \"ok\") | .what'
+  ordain doctor --operations node1:8443 --admin node1:9443 --ca tlsca.pem \\
+      --client-cert a.crt --client-key a.key
 
 Exit status: 0 no problems; 1 the check failed; 2 invalid command line; 3 problems or warnings.")]
 pub(super) struct Args {
-    #[command(flatten)]
-    nodes: NodesArgs,
     /// Print all findings as one JSON object.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    nodes: NodesArgs,
 }
 
 impl Args {

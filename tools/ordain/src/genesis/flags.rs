@@ -68,8 +68,7 @@ pub(super) struct FlagArgs {
     /// Consensus type [default: solo for one node, etcdraft for several, bft with --identity].
     #[arg(long, value_enum)]
     consensus: Option<ConsensusArg>,
-    /// Capability that peers must support to join the channel. `V2_0` also admits Fabric 2.5 peers, but allows only
-    /// P-256 keys.
+    /// Capability that peers must support to join the channel.
     #[arg(long, value_enum, value_name = "NAME", default_value_t = ChannelCapability::default())]
     capability: ChannelCapability,
     #[command(flatten)]

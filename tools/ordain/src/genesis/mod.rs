@@ -22,45 +22,48 @@ use from_file::FileArgs;
 
 /// Create the genesis block of a channel (like configtxgen).
 ///
-/// With flags, the organisations come from a directory created by ordain crypto, or from MSP directories. Everything else uses
-/// defaults: clients of every organisation may write, a majority of the administrators can change the config, and a
-/// block needs the signature of any orderer, or of a quorum with BFT.
-///
-/// Alternatively, use a profile from configtx.yaml (see below).
+/// Without --profile, the organisations come from a directory created by ordain crypto, or from MSP directories.
+/// Everything else uses defaults: clients of every organisation may write, a majority of the administrators can change
+/// the config, and a block needs the signature of any orderer, or of a quorum with BFT.
 ///
 /// The command refuses certificates that could halt peers, and two different MSPs with one MSP id. Other problems that
-/// would prevent nodes from joining with the block are reported as warnings on standard error. To join nodes to the
-/// channel, run ordain channel join. To create and join a channel with the same members as an existing one, use ordain
-/// channel create. For organisations that do not share their keys, use ordain network assemble.
+/// would prevent nodes from joining with the block are reported as warnings on standard error. Continue with ordain
+/// channel join.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "configtx.yaml:
-  Without --config and --config-path the file is looked up in the directory FABRIC_CFG_PATH, in the current directory, and in
-  /etc/hyperledger/fabric. Paths in it are relative to its directory. Environment variables override keys that are in
-  the file: CONFIGTX_PROFILES_TWOORGS_ORDERER_BATCHTIMEOUT=500ms.
+#[command(
+    after_long_help = "Without --config and --config-path, configtx.yaml is looked up in the directory \
+FABRIC_CFG_PATH, in the current directory, and in /etc/hyperledger/fabric. Paths in it are relative to its directory. \
+Environment variables override keys that are in the file: CONFIGTX_PROFILES_TWOORGS_ORDERER_BATCHTIMEOUT=500ms.
 
 Examples:
   A channel for one node on this machine:
-    ordain genesis --channel mychannel --crypto crypto --node orderer0.example.com=localhost:7050
+    ordain genesis --channel mychannel --crypto crypto \\
+        --node orderer0.example.com=localhost:7050
 
   Raft over three nodes, blocks of at most 200 envelopes or 500 ms:
     ordain genesis --channel mychannel --crypto crypto --consensus etcdraft \\
-        --node orderer0.example.com=h0:7050 --node orderer1.example.com=h1:7050 \\
-        --node orderer2.example.com=h2:7050 --batch-max-count 200 --batch-timeout 500ms
+        --node orderer0.example.com=h0:7050 \\
+        --node orderer1.example.com=h1:7050 \\
+        --node orderer2.example.com=h2:7050 --batch-max-count 200 \\
+        --batch-timeout 500ms
 
   BFT over four nodes, of which one may crash or be Byzantine:
-    ordain crypto --orderer-org OrdererMSP:example.com:nodes=4 --org Org1MSP:org1.example.com
+    ordain crypto --orderer-org OrdererMSP:example.com:nodes=4 \\
+        --org Org1MSP:org1.example.com
     ordain genesis --channel mychannel --crypto crypto --consensus bft
 
   Without ordain crypto:
-    ordain genesis --channel mychannel --orderer-org OrdererMSP=ord/msp --endpoint localhost:7050 \\
-        --org Org1MSP=org1/msp
+    ordain genesis --channel mychannel --orderer-org OrdererMSP=ord/msp \\
+        --endpoint localhost:7050 --org Org1MSP=org1/msp
 
   From the profile TwoOrgs of config/configtx.yaml:
-    ordain genesis --channel mychannel --profile TwoOrgs --config-path config --output mychannel.block
+    ordain genesis --channel mychannel --profile TwoOrgs --config-path config \\
+        --output mychannel.block
 
-  An organisation of that file as JSON, to be added to a channel; a block as JSON:
+  An organisation of that file as JSON, to add to a channel; a block as JSON:
     ordain genesis --print-org Org3 --config-path config > org3.json
-    ordain genesis --inspect mychannel.block")]
+    ordain genesis --inspect mychannel.block"
+)]
 pub(super) struct Args {
     /// Name of the channel. Must start with a lower-case letter and contain only lower-case letters, digits, dots and
     /// dashes.

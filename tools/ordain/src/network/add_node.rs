@@ -38,11 +38,11 @@ const SYSTEM_CHANNEL_STEPS: &str = "follow docs/operating/system-channel.md#add-
 /// This changes one channel. For all channels, or to replace or move a node, pass --only-files, --replace or --move, and
 /// continue with ordain config update-member.
 ///
-/// For a node that has its files and has already joined the channel, use ordain config add-consenter. To admit another
-/// organisation with its nodes, use ordain config add-member.
+/// For a node that has its files and has already joined the channel, use ordain config add-consenter.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain network add-node                                     in the directory of the network; then start the node elsewhere
+  # in the directory of the network; then start the node elsewhere
+  ordain network add-node
   ordain network add-node --address o4.example.com:7050
 
 In two steps, as in a script:

@@ -29,13 +29,12 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(25);
 ///
 /// Run the command in the directory of your organisation or network. It creates the self-contained directory users/NAME
 /// for the user's machine, and changes no channel. A generated CA needs its key; with your own CAs, pass --csr.
-///
-/// To withdraw access, use ordain config revoke. To admit another organisation, use ordain config add-member.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain network add-user alice
-  ordain network add-user bob --request bob.csr           the key stays on Bob's machine
-  ordain network add-user carol --admin --csr             with your own CAs")]
+  # the key stays on Bob's machine
+  ordain network add-user bob --request bob.csr
+  ordain network add-user carol --admin --csr  # with your own CAs")]
 pub(super) struct Args {
     /// Name of the user, without the domain.
     #[arg(value_parser = user_name)]

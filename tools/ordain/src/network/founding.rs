@@ -34,7 +34,8 @@ use crate::{Failure, files, output, shares};
 /// members may read and write, all their nodes are consenters, and a majority of the members can change the config.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
-  ordain network assemble ShopMSP.json CarrierMSP.json --channel trade --consensus bft")]
+  ordain network assemble ShopMSP.json CarrierMSP.json --channel trade \\
+      --consensus bft")]
 pub(super) struct Assemble {
     /// Member files of the other organisations.
     #[arg(value_name = "MEMBER_FILE", required = true)]
@@ -49,15 +50,16 @@ pub(super) struct Assemble {
 /// Verify a genesis block, and join your organisation to its channel.
 ///
 /// Run the command in the directory that ordain network init-member created. It assembles the block again, and refuses
-/// any difference. Get each member file from its owner, not from the sender of the block. The verified block becomes the
-/// genesis block of your connection file. A member without nodes gets the other members' endpoints in that file.
+/// any difference. Get each member file from its owner, not from the sender of the block. The verified block becomes
+/// the genesis block of your connection file.
 ///
-/// Use this command for your organisation's first channel. To join a node to a channel that your organisation already
-/// uses, use ordain channel join.
+/// For your organisation's further channels and nodes, use ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain network join trade.block BankMSP.json CarrierMSP.json --channel trade --consensus bft
-  ordain network join trade.block --hash $HASH             as a member that was admitted later")]
+  ordain network join trade.block BankMSP.json CarrierMSP.json --channel trade \\
+      --consensus bft
+  # as a member that was admitted later
+  ordain network join trade.block --hash $HASH")]
 pub(super) struct Join {
     /// The genesis block.
     #[arg(value_name = "BLOCK")]

@@ -25,8 +25,10 @@ use crate::{Failure, organisation, output};
 /// member file to the other organisations, and keep everything else private. In production, keep the CA keys offline.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain network init-member bank --org BankMSP:bank.example --nodes o1.bank.example:7050,o2.bank.example:7050
-  ordain network init-member bank --org BankMSP:bank.example --nodes o1.bank.example:7050 --csr")]
+  ordain network init-member bank --org BankMSP:bank.example \\
+      --nodes o1.bank.example:7050,o2.bank.example:7050
+  ordain network init-member bank --org BankMSP:bank.example \\
+      --nodes o1.bank.example:7050 --csr")]
 pub(super) struct InitMember {
     /// New or empty directory.
     #[arg(value_name = "DIR")]

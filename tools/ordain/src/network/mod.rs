@@ -68,8 +68,7 @@ enum Action {
 /// Create all files of a network, with all keys in one directory.
 ///
 /// Creates identities, the genesis block of a Raft or BFT channel, a directory with settings and keys for each node,
-/// and a connection file, and prints the commands to start the network. By default the network has one node on this
-/// machine; add more with ordain network add-node.
+/// and a connection file, and prints the commands to start the network.
 ///
 /// Each node's directory is self-contained: to run the node on another machine, copy the directory there. Keep the crypto
 /// directory private and, in production, its CA keys offline.
@@ -82,8 +81,10 @@ enum Action {
   ordain network init my-network --nodes 4 --consensus bft
   ordain network init my-network --capability V2_0
   ordain network init pay --agents
-  ordain network init my-network --channel trade --org BuyerMSP:buyer.example --org SellerMSP:seller.example
-  ordain network init my-network --nodes o1.example.com:7050,o2.example.com:7050,o3.example.com:7050")]
+  ordain network init my-network --channel trade --org BuyerMSP:buyer.example \\
+      --org SellerMSP:seller.example
+  ordain network init my-network \\
+      --nodes o1.example.com:7050,o2.example.com:7050,o3.example.com:7050")]
 struct Init {
     /// New or empty directory.
     #[arg(value_name = "DIR", default_value = "network")]

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
   ordain node can-stop orderer2:7050 -c connection.json --timeout 1m
   ordain node can-stop --operations localhost:8443 && systemctl restart orderer
 
-Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, they do not respond, or the
+Exit status: 0 the nodes can stop; 2 invalid command line; 3 a channel needs them, they do not respond, or the \
 command cannot tell.")]
 pub(super) struct Args {
     /// The nodes to stop together, named as in ordain status [default: the only listed node].

@@ -33,8 +33,8 @@ enum Action {
     #[command(after_long_help = "Examples:
   ordain node log-level -c connection.json
   ordain node log-level debug -c connection.json
-  ordain node log-level info:orderer.consensus=debug --operations node1:8443 --ca tlsca.pem \\
-      --client-cert admin.crt --client-key admin.key")]
+  ordain node log-level info:orderer.consensus=debug --operations node1:8443 \\
+      --ca tlsca.pem --client-cert admin.crt --client-key admin.key")]
     LogLevel {
         /// A default level (debug, info, warn, error), optionally followed by colon-separated LOGGER=LEVEL overrides.
         #[arg(value_name = "SPEC")]

@@ -30,22 +30,20 @@ const DAYS_FEW: i64 = 30;
 ///
 /// A node without either listener, such as another organisation's, is shown as external if it delivers blocks.
 ///
-/// LAG is the number of blocks by which the node trails another node. ACTIVE is the number of members that respond to
-/// the leader; for BFT, the quorum size is also shown. VIEW is the BFT equivalent of TERM. Problems and warnings are
-/// listed below the table with suggested fixes; run ordain doctor for more checks.
+/// LAG is the number of blocks by which the node trails another node. ACTIVE is the number of members that participate
+/// in consensus; for BFT, the quorum size is also shown. VIEW is the BFT equivalent of TERM.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain status -c ordain-quickstart/connection.json
   ordain status -c connection.json --once
   ordain status -c connection.json --json | jq -r .verdict
-  ordain status --operations node1:8443 --operations node2:8443 --ca tlsca.pem --client-cert a.crt --client-key a.key
+  ordain status --operations node1:8443 --operations node2:8443 --ca tlsca.pem \\
+      --client-cert a.crt --client-key a.key
 
-Exit status: 0 all channels are ready and have all their members; 1 a node does not respond; 2 invalid command line; 3 all
-respond, but a node or a channel is not ready, a member is missing, a channel is in maintenance mode, or no node has the
+Exit status: 0 all channels are ready and have all their members; 1 a node does not respond; 2 invalid command line; 3 all \
+respond, but a node or a channel is not ready, a member is missing, a channel is in maintenance mode, or no node has the \
 connection file's channel.")]
 pub(super) struct Args {
-    #[command(flatten)]
-    nodes: NodesArgs,
     /// Refresh at this interval, even if standard output is not a terminal.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     watch: Option<u64>,
@@ -55,6 +53,8 @@ pub(super) struct Args {
     /// Print everything as JSON, one object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    nodes: NodesArgs,
 }
 
 impl Args {

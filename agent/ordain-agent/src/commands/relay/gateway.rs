@@ -15,8 +15,9 @@ use crate::config::ASSET_METADATA;
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain-agent relay gateway weather --highest-price eur=3 --stake eur=5000
-  ordain-agent relay gateway weather --highest-price eur=3 --listen 127.0.0.1:9055
-  curl http://127.0.0.1:9055/today                               in another terminal")]
+  ordain-agent relay gateway weather --highest-price eur=3 \\
+      --listen 127.0.0.1:9055
+  curl http://127.0.0.1:9055/today  # in another terminal")]
 pub(super) struct Args {
     /// Name of the service.
     service: String,

@@ -33,7 +33,9 @@ enum Action {
     /// remaining.
     #[command(after_long_help = "Examples:
   ordain-agent resolutions list
-  ordain-agent resolutions list --json | jq -r '.resolutions[] | select(.stage == \"open\") | .missing[]' | sort | uniq -c")]
+  ordain-agent resolutions list --json \\
+      | jq -r '.resolutions[] | select(.stage == \"open\") | .missing[]' | sort \\
+      | uniq -c")]
     List {
         /// Print a JSON object.
         #[arg(long)]

@@ -15,32 +15,33 @@ use crate::tools::ledger::fabric_data::CHAINS;
 use crate::tools::ledger::folder::read_settings;
 
 const TAKE_OVER_HELP: &str = "\
-Copies the blocks and converts the consensus logs, so that this node is the same member in all channels. Fabric cannot
-start on the volume until it is handed back. A node that starts with ORDERER_FILELEDGER_FABRICDATA=take-over performs
+Copies the blocks and converts the consensus logs, so that this node is the same member in all channels. Fabric cannot \
+start on the volume until it is handed back. A node that starts with ORDERER_FILELEDGER_FABRICDATA=take-over performs \
 the same steps. Use the user, settings and working directory of the Fabric orderer. The command is safe to repeat.
 
 Examples:
-  orderer ledger take-over --dry-run        check the volume while Fabric runs
-  orderer ledger take-over --prepare        copy the blocks while Fabric runs
-  orderer ledger take-over                  after stopping Fabric
+  orderer ledger take-over --dry-run  # check the volume while Fabric runs
+  orderer ledger take-over --prepare  # copy the blocks while Fabric runs
+  orderer ledger take-over            # after stopping Fabric
 
 Exit status: 0 success; 1 the volume was refused, or an I/O error occurred; 2 a block is corrupt.";
 
 const HAND_BACK_HELP: &str = "\
-Adds the new blocks to Fabric's files and converts the consensus logs, so that Fabric starts as the same member. A node
-that starts with ORDERER_FILELEDGER_FABRICDATA=hand-back performs the same steps, and then idles. Stop the node first,
+Adds the new blocks to Fabric's files and converts the consensus logs, so that Fabric starts as the same member. A node \
+that starts with ORDERER_FILELEDGER_FABRICDATA=hand-back performs the same steps, and then idles. Stop the node first, \
 and use its user, settings and working directory. The command is safe to repeat.
 
 Examples:
-  orderer ledger hand-back --dry-run        check the volume and orderer.yaml while the node runs
+  # check the volume and orderer.yaml while the node runs
+  orderer ledger hand-back --dry-run
   orderer ledger hand-back
   orderer ledger hand-back --fabric-version 3
 
-Exit status: 0 success; 1 the volume was refused, or an I/O error occurred; 2 a block is corrupt; 3 the dry run has
+Exit status: 0 success; 1 the volume was refused, or an I/O error occurred; 2 a block is corrupt; 3 the dry run has \
 accepted the volume, but Fabric would refuse keys of orderer.yaml.";
 
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = TAKE_OVER_HELP)]
+#[command(after_long_help = TAKE_OVER_HELP)]
 pub(in crate::tools::ledger) struct TakeOverArguments {
     /// Check the settings, all channels and the disk space, without changing anything. Fabric may be running
     #[arg(long)]
@@ -54,7 +55,7 @@ pub(in crate::tools::ledger) struct TakeOverArguments {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = HAND_BACK_HELP)]
+#[command(after_long_help = HAND_BACK_HELP)]
 pub(in crate::tools::ledger) struct HandBackArguments {
     /// Check all channels, the disk space and orderer.yaml, without converting anything. The node may be running
     #[arg(long)]

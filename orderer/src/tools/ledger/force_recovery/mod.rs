@@ -29,18 +29,20 @@ use chain_end::ChainEnd;
 use update::NewConsenter;
 
 pub(super) const AFTER_HELP: &str = "\
-Run this command twice on one stopped node. With --output, it writes a config update that replaces the consenters. The
-administrators sign it with `ordain config sign`, as the channel's policies require. With --update, it appends the newer
+Run this command twice on one stopped node. With --output, it writes a config update that replaces the consenters. The \
+administrators sign it with `ordain config sign`, as the channel's policies require. With --update, it appends the newer \
 blocks and the config block, and starts a new Raft log. If it is interrupted, repeat it.
 
-DANGER: blocks that only the lost nodes had are lost, even if they were acknowledged. If the lost majority runs again,
+DANGER: blocks that only the lost nodes had are lost, even if they were acknowledged. If the lost majority runs again, \
 the channel forks. Follow docs/operating/emergencies.md.
 
 Examples:
-  orderer ledger force-recovery mychannel --blocks mychannel.blocks --output recovery.pb
-  orderer ledger force-recovery mychannel --blocks mychannel.blocks --update recovery.pb
+  orderer ledger force-recovery mychannel --blocks mychannel.blocks \\
+      --output recovery.pb
+  orderer ledger force-recovery mychannel --blocks mychannel.blocks \\
+      --update recovery.pb
 
-Exit status: 0 done, or nothing to do; 1 invalid command line, the update was refused, or an I/O error occurred; 2 the
+Exit status: 0 done, or nothing to do; 1 invalid command line, the update was refused, or an I/O error occurred; 2 the \
 blocks are corrupt or belong to another history.";
 
 /// Bytes appended between syncs, which bounds memory usage.

@@ -106,7 +106,12 @@ impl Operation {
             ..
         } = self;
         writeln!(page, "\n### {summary}\n\n`{method} {path}`\n\n{description}\n").unwrap();
-        for parameter in self.parameters() {
+        // The channel in the path needs no explanation.
+        for parameter in self
+            .parameters()
+            .iter()
+            .filter(|parameter| parameter["name"] != "channel")
+        {
             let [name, location, meaning] = ["name", "in", "description"].map(|key| text(&parameter[key]));
             writeln!(page, "- `{name}` ({location}): {meaning}").unwrap();
         }
@@ -163,23 +168,8 @@ pub(super) fn openapi() -> Value {
 }
 
 pub(super) fn sections() -> String {
-    let mut page = "## Operations\n\n| Method | Path | Operation |\n|---|---|---|\n".to_owned();
-    let operations = operations();
-    for operation in &operations {
-        let Operation {
-            method,
-            path,
-            summary,
-            ..
-        } = operation;
-        writeln!(
-            page,
-            "| `{method}` | `{path}` | [{summary}](#{}) |",
-            operation.slug()
-        )
-        .unwrap();
-    }
-    for operation in &operations {
+    let mut page = "## Operations\n".to_owned();
+    for operation in &operations() {
         operation.write_section(&mut page);
     }
     page.push_str("\n## Types\n");

@@ -25,18 +25,16 @@ use crate::lookup::session::Session;
 ///
 /// It then submits up to four config updates, each after the previous one is committed: channel capability `V3_0` if
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
-/// are rejected from the second update until the end. If the command is interrupted, run it again to resume. If other
-/// organisations must sign, write the plan to a file with --output.
+/// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
-/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
-/// if the connection file refers to one; otherwise pass --msp and --msp-id. The channel cannot be migrated back to
-/// Raft.
+/// The channel cannot be migrated back to Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
   ordain config migrate-to-bft -c connection.json
   ordain config migrate-to-bft -c connection.json --output bft.plan
-  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP --msp ordererorg/admin/msp")]
+  ordain config migrate-to-bft -c connection.json --msp-id OrdererMSP \\
+      --msp ordererorg/admin/msp")]
 pub(in crate::config) struct Args {
     /// A consenter's address in the config, its organisation, and its enrolment certificate (PEM). May be repeated [default: the
     /// identity that the node reports].

@@ -12,12 +12,10 @@ use super::MigrationArgs;
 ///
 /// Submits three config updates, each after the previous one is committed: maintenance mode on, the consensus type with
 /// this node as the only consenter, and maintenance mode off. Clients are rejected in the meantime. If the command is
-/// interrupted, run it again to resume. If other organisations must sign, write the plan to a file with --output. By
-/// default, the consenter's TLS certificate is the one that the node presents on the connection.
+/// interrupted, run it again to resume. By default, the consenter's TLS certificate is the one that the node presents
+/// on the connection.
 ///
-/// Only orderer organisations can read a channel in maintenance mode. The command connects as the nodes' administrator
-/// if the connection file refers to one; otherwise pass --msp and --msp-id. After the migration, add nodes with ordain
-/// config add-consenter.
+/// After the migration, add nodes with ordain config add-consenter.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config migrate-to-raft -c connection.json")]

@@ -33,11 +33,11 @@ use crate::{Failure, output};
 /// member then joins its nodes and submits the same file, which adds each node once it has caught up.
 ///
 /// The command reads the member file from ordain network init-member, and changes one channel. If you have only an MSP
-/// directory, use ordain config add-org. To change the nodes of a member, use ordain config update-member.
+/// directory, use ordain config add-org.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config add-member Org4MSP.json --output admit.plan
-  ordain config sign admit.plan                   in the other organisations
+  ordain config sign admit.plan  # in the other organisations
   ordain config submit admit.plan")]
 pub(in crate::config) struct Add {
     /// The organisation's public file, as written by ordain network init-member.
@@ -117,13 +117,10 @@ fn check_beside_system_channel(member: &Member, system: &ChannelId) -> Result<()
 /// The first step removes the organisation, so that it cannot obstruct the plan. On Raft, each further consenter takes
 /// another step. With the default policies the plan needs a majority of the current members, which need not include the
 /// organisation itself.
-///
-/// To remove only a node, use ordain config update-member. To withdraw only one user's access, use ordain config
-/// revoke.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config remove-member Org4MSP --output remove.plan
-  ordain config sign remove.plan                  in the other organisations
+  ordain config sign remove.plan  # in the other organisations
   ordain config submit remove.plan")]
 pub(in crate::config) struct Remove {
     /// MSP id of the organisation.

@@ -51,9 +51,10 @@ use crate::{Failure, output};
 /// node change, use ordain config rotate.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
-  ordain network add-node --address o2.bank.example:7050 --only-files      then start the node
+  # then start the node
+  ordain network add-node --address o2.bank.example:7050 --only-files
   ordain config update-member --remove o1.bank.example:7050 --output nodes.plan
-  ordain config sign nodes.plan                   in the other organisations
+  ordain config sign nodes.plan  # in the other organisations
   ordain config submit nodes.plan")]
 pub(in crate::config) struct Args {
     /// The organisation's member file [default: the nodes in the working directory, or else in the connection file].

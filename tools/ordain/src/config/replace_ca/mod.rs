@@ -50,9 +50,9 @@ use staging::Staging;
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
   ordain config replace-ca --output ca.plan
-  ordain config sign ca.plan                      in the other organisations
+  ordain config sign ca.plan         # in the other organisations
   ordain config replace-ca --apply ca.plan
-  ordain config replace-ca --finish               after restarting the nodes")]
+  ordain config replace-ca --finish  # after restarting the nodes")]
 pub(super) struct Args {
     /// MSP id of the organisation [default: the MSP id in the connection file].
     #[arg(value_name = "MSPID")]

@@ -33,15 +33,13 @@ use succession::Succession;
 /// --channel and --output limit the command to one channel. If a node or channel is unavailable, the command updates
 /// the other channels, and names the rest; run it again later.
 ///
-/// To replace the administrator that commands sign as, first create a successor with ordain network add-user --admin. The
-/// successor (with several, the one in --sign-as) signs the revocation, and takes over the directory's connection files.
-/// Then revoke the user that these files sign as (User1), which makes them sign as the administrator.
-///
-/// To remove a whole organisation, use ordain config remove-member.
+/// To revoke the administrator that commands sign as, follow docs/operating/users.md#replace-an-administrator. With
+/// several successors, name one with --sign-as.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config revoke BankMSP --user alice
-  ordain config revoke Org1MSP --crl org1.crl -c connection.json --sign-as org1/admin/msp")]
+  ordain config revoke Org1MSP --crl org1.crl -c connection.json \\
+      --sign-as org1/admin/msp")]
 pub(super) struct Args {
     /// The organisation's MSP id, or its name in the config.
     name: String,

@@ -34,13 +34,10 @@ use update::Update;
 /// it, updates their configs, switches the node to the new TLS keys, and waits until the node resumes ordering. A
 /// restart is only required for a new enrolment key on a BFT channel; the command then prompts for one.
 ///
-/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners. The command
-/// connects as the nodes' administrator if the file refers to one; otherwise pass --msp and --msp-id of an orderer
-/// organisation.
+/// If the command is interrupted, run it again. The connection file must list the nodes' admin listeners.
 ///
 /// For another node or address, use ordain config replace-consenter. For a node that runs Fabric, use ordain config
-/// rotate-consenter-cert. For new CAs, use ordain config replace-ca. A certificate that ordain crypto renew has renewed
-/// for the same key needs no rotation.
+/// rotate-consenter-cert.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain crypto renew --new-key orderer1 orderer2 orderer3
@@ -48,23 +45,24 @@ use update::Update;
   ordain config rotate
 
   A single node, when other organisations must also sign:
-    ordain config rotate orderer0.example.com:7050 -c connection.json --sign-as admin/msp --output updates")]
+    ordain config rotate orderer0.example.com:7050 -c connection.json \\
+        --sign-as admin/msp --output updates")]
 pub(super) struct Args {
     /// Addresses of the nodes, as listed in the connection file [default: all nodes with an admin listener].
     #[arg(value_name = "HOST:PORT")]
     nodes: Vec<String>,
     /// Identity to sign with: MSPID=DIR, a connection file, or an MSP directory. May be repeated [default: the connection
     /// file's identity and, if needed, the administrators of its organisation and of the orderer organisation].
-    #[arg(long, value_name = "IDENTITY", help_heading = "Signing")]
+    #[arg(long, value_name = "IDENTITY", help_heading = "Approval")]
     sign_as: Vec<SignAs>,
     /// Write the updates for the next node to this directory for others to sign, instead of submitting them.
-    #[arg(long, value_name = "DIR", help_heading = "Signing")]
+    #[arg(long, value_name = "DIR", help_heading = "Approval")]
     output: Option<PathBuf>,
     /// Show the steps and exit.
-    #[arg(long, conflicts_with_all = ["output", "yes"])]
+    #[arg(long, conflicts_with_all = ["output", "yes"], help_heading = "Approval")]
     dry_run: bool,
     /// Do not ask for confirmation.
-    #[arg(short, long)]
+    #[arg(short, long, help_heading = "Approval")]
     yes: bool,
     /// How long to wait for each step.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]

@@ -34,15 +34,16 @@ const CA_WARNING_TIME: Duration = Duration::from_hours(365 * 24);
 ///
 /// With your own CAs, pass --csr in the directory of ordain network init-member, have the requests signed, and install
 /// the certificates with ordain network export --certificates.
-///
-/// This command changes only files, and keeps the keys of the CAs. To move to new CAs, use ordain config replace-ca.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
-  ordain crypto renew orderer1                        all certificates of this node
+  ordain crypto renew orderer1  # all certificates of this node
   ordain crypto renew orderer1/tls/server.crt
-  ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config rotate
-  ordain crypto renew --ca .                          the CAs, and all their certificates below this directory
-  ordain crypto renew --csr                           requests for your own CAs, for all nodes and users
+  ordain crypto renew --new-key orderer1 orderer2 orderer3 && ordain config \\
+      rotate
+  # the CAs, and all their certificates below this directory
+  ordain crypto renew --ca .
+  # requests for your own CAs, for all nodes and users
+  ordain crypto renew --csr
   ordain crypto renew server.crt --crypto crypto-config")]
 pub(super) struct Args {
     /// Certificate (PEM), or directory of a node or user. users/NAME also selects a user whose directory was handed over.
