@@ -7,7 +7,7 @@ import time
 from contextlib import nullcontext
 from itertools import pairwise
 from pathlib import Path
-from statistics import median, quantiles
+from statistics import median
 from typing import NamedTuple
 
 from namespace import dropping_packets
@@ -64,9 +64,9 @@ class Application:
 def start_reading_from_follower(network: Network, peer: Peer) -> tuple[Application, Node]:
     """Return the running application and the peer's source of blocks. Each start of the peer selects a random source."""
     for _ in range(SOURCE_ATTEMPTS):
-        application = Application(peer, network.load.rate or 0)
+        application = Application(peer, network.load.rate)
         port = wait_for("the peer to log its source", peer.source_port)
-        source = next(node for node in network.nodes if node.delayed_port == port)
+        source = next(node for node in network.nodes if node.port == port)
         if source != network.leader():
             return application, source
         application.process.kill()
@@ -100,29 +100,26 @@ def inject_fault(network: Network, application: Application, source: Node) -> No
         restart(network, victim, signal.SIGKILL)
 
 
-def figures(transactions: list[Transaction]) -> Figures:
-    committed = [one for one in transactions if one.outcome == "committed"]
-    latencies = [one.end - one.start for one in committed]
-    return {
-        "p50": median(latencies),
-        "p99": quantiles(latencies, n=100, method="inclusive")[-1],
-        "stall": max(later - earlier for earlier, later in pairwise(sorted(one.end for one in committed))),
-        "failed": sum(one.outcome == "failed" for one in transactions),
-        "lost": sum(one.outcome == "lost" for one in transactions),
-    }
-
-
 def measure_application(network: Network, program: Path, seconds: float) -> Figures:
+    """Measure the latency first, and then inject the fault."""
+    load = network.load
     application, source = start_reading_from_follower(network, Peer(network, program))
     time.sleep(application.warm_up_seconds)
     started = now_ms()
-    if network.load.fault:
-        application.wait_for_commits(1, since=started)
+    time.sleep(seconds if load.measures_latency else 0)
+    steady_until = now_ms()
+    # The fault must not delay the transactions whose latency counts.
+    application.wait_for_commits(1, since=steady_until)
+    if load.fault:
         inject_fault(network, application, source)
-    else:
-        time.sleep(seconds / 2)
     transactions = [one for one in application.finish() if one.start > started]
     faulty = [one for one in transactions if one.outcome != "committed"]
     if faulty and not network.is_fabric:
         raise BenchError(f"{len(faulty)} transactions failed or were lost, the first as {faulty[0]}")
-    return figures(transactions)
+    figures: Figures = {outcome: sum(one.outcome == outcome for one in faulty) for outcome in ("failed", "lost")}
+    committed = [one for one in transactions if one.outcome == "committed"]
+    if load.measures_latency:
+        figures["p50"] = median(one.end - one.start for one in committed if one.start < steady_until)
+    if load.fault:
+        figures["stall"] = max(later - earlier for earlier, later in pairwise(sorted(one.end for one in committed)))
+    return figures

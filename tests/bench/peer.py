@@ -1,11 +1,11 @@
-"""A Fabric peer with a chaincode, joined to the first channel of a network."""
+"""A Fabric peer with a chaincode, joined to the channel of a network."""
 
 import hashlib
 import re
 import subprocess
 from pathlib import Path
 
-from network import Network, write_json
+from network import CHANNEL, Network, write_json
 from servers import HOST, call, node_command, wait_for
 from settings import PEER_DOMAIN, PEER_MSP_ID, peer_settings
 
@@ -66,9 +66,9 @@ class Peer:
         return package
 
     def deploy(self, package: str) -> None:
-        channel, leader = self.network.channels[0], self.network.leader()
-        self.administer("channel", "join", "--blockpath", f"{channel}.block")
-        definition = ["--channelID", channel, "--name", CHAINCODE, "--version", 1, "--sequence", 1]
+        leader = self.network.leader()
+        self.administer("channel", "join", "--blockpath", f"{CHANNEL}.block")
+        definition = ["--channelID", CHANNEL, "--name", CHAINCODE, "--version", 1, "--sequence", 1]
         definition += ["--signature-policy", f"OR('{PEER_MSP_ID}.member')"]
         definition += ["--orderer", f"{HOST}:{leader.port}", "--tls", "--cafile", leader.home / "tls/ca.crt"]
         self.administer("lifecycle", "chaincode", "approveformyorg", *definition, "--package-id", package)
@@ -87,6 +87,6 @@ class Peer:
             "msp_id": PEER_MSP_ID,
             "certificate": next(msp.glob("signcerts/*")),
             "key": next(msp.glob("keystore/*")),
-            "channel": self.network.channels[0],
+            "channel": CHANNEL,
             "chaincode": CHAINCODE,
         }

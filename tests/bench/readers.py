@@ -7,10 +7,18 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from network import Network, height
+from network import CHANNEL, Network, height
 from objects import ObjectStore
 from rows import Figures
-from servers import HOST, BenchError, client_cpu_seconds, http, node_command, python_command, wait_for
+from servers import (
+    HOST,
+    BenchError,
+    client_cpu_seconds,
+    http,
+    node_command,
+    python_command,
+    wait_for,
+)
 
 # The SDK's reader, relative to the directory of the binaries.
 FOLLOW = "examples/follow"
@@ -41,7 +49,7 @@ class Readers:
         wait_for("all nodes to store the blocks", lambda: min(map(height, network.nodes)) > self.last_block)
 
     def connection_file(self) -> Path:
-        return self.network.connection_file([node.port for node in self.network.nodes])
+        return self.network.connection_file(self.network.nodes)
 
     def deliver(self, last_block: int, *flags: str) -> Command:
         return [self.binaries / "ordain", "deliver", "-c", self.connection_file(), f"--to={last_block}", *flags]
@@ -79,11 +87,11 @@ class Readers:
         return {name: value * 1e6 / self.envelopes for name, value in seconds.items()}
 
     def move_to_archive(self, variables: dict[str, str]) -> None:
-        network, channel = self.network, self.network.channels[0]
+        network = self.network
 
         def is_pruned() -> bool:
-            network.ordain("channel", "prune", channel, "--older-than=0s", f"--admin={HOST}:{self.node.admin}")
-            info = json.loads(http(self.node.admin, f"/participation/v1/channels/{channel}"))
+            network.ordain("channel", "prune", CHANNEL, "--older-than=0s", f"--admin={HOST}:{self.node.admin}")
+            info = json.loads(http(self.node.admin, f"/participation/v1/channels/{CHANNEL}"))
             return bool(info["retention"]["firstBlock"] >= self.last_block)
 
         network.restart(self.node, signal.SIGTERM, **variables)

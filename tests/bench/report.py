@@ -1,20 +1,11 @@
-"""Turns runs into Markdown tables and the plot."""
+"""Turns runs into Markdown tables, and into the figures that the README quotes."""
 
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from statistics import median
 
-from rows import (
-    FABRIC,
-    HEADLINES,
-    ORDAIN,
-    TABLES,
-    Figures,
-    Row,
-    Table,
-)
+from rows import ORDAIN, Figures, Row, Table
 from servers import BenchError
 
 # The runs of each system. Runs with the same index form a pair.
@@ -37,26 +28,11 @@ def cell(runs: list[Figures], column: str) -> str:
     return spread([run[column] for run in runs]) if all(column in run for run in runs) else ""
 
 
-def ratios(ours: Figures, theirs: Figures) -> Figures:
-    return {name: ours[name] / value for name, value in theirs.items() if value}
-
-
-def ratio_title(system: str) -> str:
-    return f"*Ordain / {system}*"
-
-
-def with_ratios(runs: Runs) -> Iterator[tuple[str, list[Figures]]]:
-    for system, figures in runs.items():
-        yield system, figures
-        if system != ORDAIN:
-            yield ratio_title(system), list(map(ratios, runs[ORDAIN], figures))
-
-
 def comparison(table: Table, results: Results) -> Iterator[list[str]]:
     yield ["Load", "System", *table.columns.values()]
     yield ["---", "---", *("--:" for _ in table.columns)]
     for row in filter(results.__contains__, table.rows):
-        for system, runs in with_ratios(results[row]) if table.has_ratios else results[row].items():
+        for system, runs in results[row].items():
             cells = (cell(runs, column) for column in table.columns)
             yield [row.title if system == ORDAIN else "", system, *cells]
 
@@ -72,64 +48,24 @@ def transposed(table: Table, results: Results) -> Iterator[list[str]]:
                 yield [title if system == ORDAIN else "", system, *cells]
 
 
-def listing(runs: list[Figures]) -> Iterator[list[str]]:
-    yield ["Measurement", "Result"]
-    yield ["---", "--:"]
-    for title in runs[0]:
-        yield [title, spread([run[title] for run in runs])]
-
-
-def published_medians(page: Path, table: Table, row: Row, figure: str) -> dict[str, str]:
-    """Return the median of each system, as the page shows it."""
-    lines = re.findall(r"^\| (.*) \|$", section(page, table.name)[0], re.MULTILINE)
-    column, title, medians = list(table.columns).index(figure), "", {}
-    for load, system, *cells in (line.split(" | ") for line in lines):
-        title = load or title
-        if title == row.title:
-            medians[system] = cells[column].split(" (")[0]
-    return medians
-
-
-def summary(page: Path) -> Iterator[list[str]]:
-    """Copy the headlines from the published tables, so that the two cannot disagree."""
-    places = {row.name: (table, row) for table in TABLES for row in table.rows}
-    yield ["Load", "Measure", ORDAIN, FABRIC]
-    yield ["---", "---", "--:", "--:"]
-    for name, title, figure in HEADLINES:
-        table, row = places[name]
-        medians = published_medians(page, table, row, figure)
-        yield [title, table.columns[figure], medians[ORDAIN], medians.get(FABRIC, "")]
-
-
-def format_table(lines: Iterator[list[str]]) -> str:
+def markdown(table: Table, results: Results) -> str:
+    lines = (transposed if table.is_transposed else comparison)(table, results)
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
-def markdown(table: Table, results: Results) -> str:
-    if table.is_transposed:
-        return format_table(transposed(table, results))
-    return format_table(comparison(table, results) if table.columns else listing(results[table.rows[0]][ORDAIN]))
+def quote_figures(page: Path, table: Table, results: Results) -> None:
+    """Rewrite each of the table's medians that the page quotes as `<!--ROW:SYSTEM:FIGURE-->VALUE<!---->`."""
+    rows = {row.name: results[row] for row in table.rows}
 
+    def quote(old: re.Match[str]) -> str:
+        row, system, figure = old.groups()
+        if row not in rows:
+            return old[0]
+        value = median(run[figure] for run in rows[row][system])
+        text = f"{value / 1000:.1f} s" if figure == "stall" else number(value)
+        return f"<!--{row}:{system}:{figure}-->{text}<!---->"
 
-def plot(table: Table, results: Results, path: Path) -> None:
-    curves, points = [], []
-    for colour, system in enumerate(results[table.rows[0]], 1):
-        for dashes, (column, title) in enumerate((("p50", "median"), ("p99", "99th percentile")), 1):
-            curves.append(f"'-' with yerrorlines linecolor {colour} dashtype {dashes} title '{system}, {title}'")
-            for row in table.rows:
-                values = [run[column] for run in results[row][system]]
-                points.append(f"{row.load.rate} {median(values)} {min(values)} {max(values)}")
-            points.append("e")
-    script = [
-        "set terminal svg size 800,480 background 'white'",
-        "set logscale xy; set grid; set key top left Left reverse",
-        f"set xrange [{table.rows[0].load.rate} * 0.8:{table.rows[-1].load.rate} * 1.25]",
-        f"set xtics ({', '.join(str(row.load.rate) for row in table.rows)})",
-        "set xlabel 'Offered envelopes per second'; set ylabel 'Latency, ms'",
-        f"plot {', '.join(curves)}",
-    ]
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(subprocess.check_output(["gnuplot"], input="\n".join(script + points), text=True))
+    page.write_text(re.sub(r"<!--([\w-]+):(\w+):(\w+)-->.*?<!---->", quote, page.read_text()))
 
 
 def section(page: Path, name: str) -> re.Match[str]:

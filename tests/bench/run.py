@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Measure the tables and the plot of docs/reference/benchmarks.md.
+"""Measure the tables of docs/reference/benchmarks.md.
 
 The systems of a row take turns, each run on a new cluster. A system is compared only if its binary is given. Tables go
-to standard output and single runs to standard error. TMPDIR selects the disk. The plot needs gnuplot. The agent's row
-needs Cargo and nginx, measures the source tree, and ignores --seconds. A run of the table `elections` lasts 60 times
---seconds, and that table is measured only if it is named. The tables of the application need --peer, iproute2, iptables
-and permission to create a network namespace. They and the tables `growth` and `packages` need Node.js with npm.
+to standard output and single runs to standard error. TMPDIR selects the disk. The tables of the application need
+--peer, iproute2 and permission to create a network namespace, and `silent-sources` also needs iptables. They and the
+table `readers` need Node.js with npm.
 
 Exit status: 0 if all rows were measured, 1 if a row failed.
 """
@@ -13,7 +12,6 @@ Exit status: 0 if all rows were measured, 1 if a row failed.
 import argparse
 import os
 import re
-import shutil
 import signal
 import sys
 import time
@@ -23,53 +21,30 @@ from pathlib import Path
 
 import namespace
 from application import measure_application
-from etcd import Etcd
-from growth import DIMENSIONS, Growth
-from jetstream import JetStream
 from network import Network
 from objects import ObjectStore
-from packages import measure_packages
 from readers import FOLLOW, measure_readers
-from report import (
-    Results,
-    Runs,
-    format_table,
-    markdown,
-    number,
-    plot,
-    replace_section,
-    summary,
+from report import Results, Runs, markdown, number, quote_figures, replace_section
+from rows import BASELINE, FABRIC, ORDAIN, PUBLISHED, TABLES, Figures, Load, Row, Table
+from servers import (
+    BenchError,
+    Servers,
+    call,
+    install_node_packages,
+    install_python_packages,
 )
-from rows import (
-    BASELINE,
-    ETCD,
-    FABRIC,
-    NATS,
-    ORDAIN,
-    TABLES,
-    UNPUBLISHED,
-    VARIANTS,
-    Figures,
-    Load,
-    Row,
-    Table,
-    program_name,
-)
-from servers import BenchError, Servers, call, install_node_packages, install_python_packages
-from services import measure_agent
 from settings import SHORT_TCP_SETTINGS
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 PAGE = REPOSITORY / "docs/reference/benchmarks.md"
-PLOT = "performance/latency.svg"
-# The timeout of the last batch is 2% of such a run.
-SECONDS = 10
+# Two periods of the default batch timeout. In a run under full load, the timeout of the last batch is 5% of it.
+SECONDS = 4
 
 
 class Benchmark:
     def __init__(self, options: argparse.Namespace, cleanup: ExitStack) -> None:
         self.options, self.cleanup = options, cleanup
-        given = {BASELINE: options.baseline, FABRIC: options.fabric, NATS: options.nats, ETCD: options.etcd}
+        given = {BASELINE: options.baseline, FABRIC: options.fabric}
         self.programs = {ORDAIN: options.binaries / "orderer"} | {name: path for name, path in given.items() if path}
         self.results: Results = {}
 
@@ -79,73 +54,51 @@ class Benchmark:
         return ObjectStore(Servers(self.cleanup, 0), self.options.weed) if self.options.weed else None
 
     def run_once(self, system: str, load: Load, earlier: list[Figures]) -> Figures:
-        if load.kind == "agent":
-            return measure_agent(REPOSITORY)
-        if system in VARIANTS:
-            load = VARIANTS[system].change(load)
-        program, seconds = self.programs[program_name(system)], self.options.seconds
+        seconds = self.options.seconds
         with ExitStack() as cleanup:
             servers = Servers(cleanup, expected_rate=max((run.get("rate", 0) for run in earlier), default=0))
             try:
-                if system in (NATS, ETCD):
-                    log = (JetStream if system == NATS else Etcd)(servers, load, program)
-                    if load.kind in ("stop", "kill"):
-                        return log.fail_over()
-                    return servers.measure(log.send, load, seconds)
                 client = self.options.binaries / "ordain"
-                network = Network(servers, load, program, client, is_fabric=program_name(system) == FABRIC)
+                network = Network(servers, load, self.programs[system], client, is_fabric=system == FABRIC)
                 if load.kind == "application":
                     cleanup.enter_context(namespace.tcp_settings(SHORT_TCP_SETTINGS if load.short_timeouts else {}))
                     return measure_application(network, self.options.peer, seconds)
-                if load.kind == "reading":
-                    return measure_readers(network, int(load.size * seconds / SECONDS), self.object_store)
-                if load.kind == "packages":
-                    return measure_packages(network)
-                if load.kind in DIMENSIONS:
-                    return DIMENSIONS[load.kind](Growth(network, seconds))
-                return network.measure(seconds)
+                if load.kind == "read":
+                    return measure_readers(network, int(load.envelopes * seconds / SECONDS), self.object_store)
+                return servers.measure(network.send, load, seconds)
             except (BenchError, OSError) as error:
                 raise BenchError(f"{system}: {error}\n{servers.last_log_lines()}") from error
 
     def run_pairs(self, row: Row, pairs: int) -> Runs:
-        runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if program_name(system) in self.programs}
+        runs: Runs = {system: [] for system in (ORDAIN, *row.load.others) if system in self.programs}
         for pair in range(pairs):
             for system in reversed(runs) if pair % 2 else runs:
-                figures = self.run_once(system, row.load, runs[system])
-                runs[system].append(figures)
-                print(
-                    row.name, system, *(f"{name}={number(value)}" for name, value in figures.items()), file=sys.stderr
-                )
+                started = time.monotonic()
+                runs[system].append(self.run_once(system, row.load, runs[system]))
+                figures = (f"{name}={number(value)}" for name, value in runs[system][-1].items())
+                print(row.name, system, *figures, f"({time.monotonic() - started:.0f} s)", file=sys.stderr)
         return runs
 
     def version(self, system: str) -> str:
-        output = call(self.programs[system], "--version" if system in (NATS, ETCD) else "version")
+        output = call(self.programs[system], "version")
         return " ".join([system, *re.findall(r"\sv?(\d+\.\d+\.\d+)", output)[:1]])
 
     def caption(self, table: Table, results: Results) -> str:
-        systems = dict.fromkeys(program_name(system) for row in table.rows for system in results[row])
+        systems = dict.fromkeys(system for row in table.rows for system in results[row])
         model = re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()) or [os.uname().machine]
         count = min(len(results[row][ORDAIN]) for row in table.rows)
-        statistics = f"median and range of {count} runs" if count > 1 else "one run"
+        statistics = f"Median and range of {count} runs" if count > 1 else "One run"
         return (
-            f"`{table.name}`: {statistics}; {', '.join(map(self.version, systems))}; "
+            f"{statistics}; {', '.join(map(self.version, systems))}; "
             f"{len(os.sched_getaffinity(0))} cores of {model[0]}; {time.strftime('%B %Y')}."
         )
 
     def report(self, table: Table) -> None:
         print(markdown(table, self.results), end="\n\n", flush=True)
-        if not all(row in self.results for row in table.rows):
-            return
-        results = without_baseline(self.results) if self.options.publish else self.results
-        content = markdown(table, results)
-        if table.name == "plot":
-            path = REPOSITORY / ("docs" if self.options.publish else "target") / PLOT
-            plot(table, results, path)
-            print(f"wrote {path}", file=sys.stderr)
-            content = f"![Median and 99th-percentile latency against offered load](../{PLOT})"
-        if self.options.publish and table.name not in UNPUBLISHED:
-            replace_section(PAGE, table.name, f"{content}\n\n{self.caption(table, results)}")
-            replace_section(REPOSITORY / "README.md", "summary", format_table(summary(PAGE)))
+        if self.options.publish and table in PUBLISHED and all(row in self.results for row in table.rows):
+            results = without_baseline(self.results)
+            replace_section(PAGE, table.name, f"{markdown(table, results)}\n\n{self.caption(table, results)}")
+            quote_figures(REPOSITORY / "README.md", table, results)
             print(f"published {table.name} in {PAGE}", file=sys.stderr)
 
     def run(self, chosen: set[Row]) -> set[Row]:
@@ -181,16 +134,14 @@ def command_line() -> argparse.ArgumentParser:
         description=__doc__, epilog=f"tables and rows:\n{names}", formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("binaries", type=existing, help="directory that contains orderer and ordain")
-    parser.add_argument("names", nargs="*", default=[], help="tables or rows (default: all)")
+    parser.add_argument("names", nargs="*", default=[], help="tables or rows (default: the tables of the page)")
     parser.add_argument("--fabric", type=existing, help="Fabric's orderer")
     parser.add_argument("--peer", type=existing, help="Fabric's peer")
     parser.add_argument("--baseline", type=existing, help="the orderer of another Ordain build")
     parser.add_argument("--weed", type=existing, help="SeaweedFS, the object store of the table `readers`")
-    parser.add_argument("--nats", type=existing, help="nats-server; the table `logs` needs 2.10 or newer")
-    parser.add_argument("--etcd", type=existing, help="etcd, 3.4 or newer")
-    parser.add_argument("--pairs", type=int, help="runs of each system (default: 3, and 1 for the table `growth`)")
+    parser.add_argument("--pairs", type=int, help="runs of each system (default: 3, and 1 for the table `readers`)")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="length of a run (default: %(default)s)")
-    parser.add_argument("--publish", action="store_true", help="rewrite the pages' tables, without the baseline")
+    parser.add_argument("--publish", action="store_true", help="rewrite the page's and the README's figures")
     return parser
 
 
@@ -205,20 +156,21 @@ def main() -> None:
         parser.error("--pairs and --seconds must be positive")
     if options.publish and (options.pairs or options.seconds < SECONDS):
         parser.error(f"--publish needs the default number of pairs, and at least {SECONDS} seconds")
-    chosen = {row for name in options.names or set(tables) - UNPUBLISHED for row in known[name]}
-    if chosen.issuperset(tables["plot"]) and not shutil.which("gnuplot"):
-        parser.error("the plot needs gnuplot; install it, or select other tables")
+    chosen = {row for name in options.names or [table.name for table in PUBLISHED] for row in known[name]}
     kinds = {row.load.kind for row in chosen}
     if "application" in kinds and not options.peer:
         parser.error("the application needs Fabric's peer; pass --peer, or select other tables")
-    if "reading" in kinds and not (options.binaries / FOLLOW).exists():
-        print(f"not measuring the Rust SDK: {options.binaries / FOLLOW} does not exist", file=sys.stderr)
-    if kinds & {"application", "readers", "reading", "packages"}:
+    has_follow = (options.binaries / FOLLOW).exists()
+    if options.publish and not (options.fabric and ("read" not in kinds or (options.weed and has_follow))):
+        parser.error(f"--publish needs --fabric, and for the table `readers` also --weed and {FOLLOW} of the build")
+    if kinds & {"application", "read"}:
         install_node_packages()
-    if kinds & {"reading", "packages"}:
+    if "read" in kinds:
         install_python_packages()
     if "application" in kinds:
         namespace.enter()
+    if "read" in kinds and not has_follow:
+        print(f"not measuring the Rust SDK: {options.binaries / FOLLOW} does not exist", file=sys.stderr)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with ExitStack() as cleanup:
         failed = Benchmark(options, cleanup).run(chosen)

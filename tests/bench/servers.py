@@ -1,10 +1,8 @@
 """The processes of one run, and the measurement that all systems share."""
 
 import random
-import re
 import resource
 import shutil
-import signal
 import socket
 import subprocess
 import tempfile
@@ -81,10 +79,6 @@ def python_command(program: str, *arguments: object) -> list[object]:
     return ["env", f"PYTHONPATH={package}", install_python_packages(), "-B", HERE / program, *arguments]
 
 
-def end(process: subprocess.Popen[bytes], load: Load) -> None:
-    process.send_signal(signal.SIGKILL if load.kind == "kill" else signal.SIGTERM)
-
-
 def client_cpu_seconds() -> float:
     usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
     return sum(usage.ru_utime + usage.ru_stime for usage in usages)
@@ -124,18 +118,9 @@ class Servers:
         # The ID of a process's CPU clock, as from `clock_getcpuclockid`. The times in /proc are too coarse.
         return sum(time.clock_gettime(~process.pid << 3 | 2) for process in processes)
 
-    @staticmethod
-    def resident_megabytes(process: subprocess.Popen[bytes]) -> float:
-        status = Path(f"/proc/{process.pid}/status").read_text()
-        return int(re.findall(r"VmRSS:\s*(\d+) kB", status)[0]) * 1024 / 1e6
-
     def measure(self, send: Callable[[int], Figures], load: Load, seconds: float) -> Figures:
         """Repeat with growing counts until a run lasts about `seconds`. The earlier runs are the warm-up."""
-        if load.rate:
-            # These runs measure latency, which the timeout of the last batch does not distort.
-            send(load.rate // 2)
-            return self.timed(send, int(load.rate * seconds / 2))
-        count_min, count_max = max(100, load.signers), RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
+        count_min, count_max = 100, RUN_BYTES_MAX // (load.payload + ENVELOPE_OVERHEAD_BYTES)
         count = min(max(count_min, int(self.expected_rate * seconds)), count_max)
         send(max(count_min, count // 10))
         while (figures := self.timed(send, count))["seconds"] < 0.8 * seconds and count < count_max:
@@ -143,10 +128,9 @@ class Servers:
         return figures
 
     def timed(self, send: Callable[[int], Figures], count: int) -> Figures:
-        servers, client = self.cpu_seconds(self.processes), client_cpu_seconds()
+        servers = self.cpu_seconds(self.processes)
         figures = send(count)
         return figures | {
             "seconds": count / figures["rate"],
             "cpu": (self.cpu_seconds(self.processes) - servers) * 1e6 / count,
-            "client_cpu": (client_cpu_seconds() - client) * 1e6 / count,
         }

@@ -16,6 +16,7 @@ RAFT_OPTIONS = {
     "TickInterval": "500ms",
     "ElectionTick": 10,
     "HeartbeatTick": 1,
+    "MaxInflightBlocks": 5,
     "SnapshotIntervalSize": "16 MB",
 }
 BFT_OPTIONS = {
@@ -44,14 +45,8 @@ SHORT_TCP_SETTINGS = {"tcp_keepalive_time": 1, "tcp_keepalive_intvl": 1}
 class Node(NamedTuple):
     home: Path
     port: int
-    delayed_port: int
     admin: int
     operations: int
-
-
-def broadcast_variables(load: Load) -> dict[str, str]:
-    """Return the settings that only Ordain has. Fabric would refuse them in its file."""
-    return {"ORDERER_GENERAL_BROADCAST_CUTWHENIDLE": "true"} if load.cut_when_idle else {}
 
 
 def node_settings(load: Load, node: Node) -> dict[str, object]:
@@ -78,13 +73,12 @@ def node_settings(load: Load, node: Node) -> dict[str, object]:
 
 def consenter(node: Node) -> dict[str, object]:
     certificate = node.home / "tls/server.crt"
-    return {"Host": HOST, "Port": node.delayed_port, "ClientTLSCert": certificate, "ServerTLSCert": certificate}
+    return {"Host": HOST, "Port": node.port, "ClientTLSCert": certificate, "ServerTLSCert": certificate}
 
 
 def consensus(load: Load, nodes: list[Node]) -> dict[str, object]:
     if load.consensus == "etcdraft":
-        options = RAFT_OPTIONS | {"MaxInflightBlocks": load.blocks_in_flight}
-        options |= SHORT_RAFT_OPTIONS if load.short_timeouts else {}
+        options = RAFT_OPTIONS | (SHORT_RAFT_OPTIONS if load.short_timeouts else {})
         return {"EtcdRaft": {"Consenters": list(map(consenter, nodes)), "Options": options}}
     mapping = [
         consenter(node) | {"ID": number, "MSPID": MSP_ID, "Identity": next(node.home.glob("msp/signcerts/*"))}
@@ -104,7 +98,7 @@ def channel_profile(load: Load, nodes: list[Node], crypto: Path) -> dict[str, ob
     operator = user = organisation(MSP_ID, crypto / "ordererOrganizations" / DOMAIN)
     if load.kind == "application":
         user = organisation(PEER_MSP_ID, crypto / "peerOrganizations" / PEER_DOMAIN)
-    endpoints = [f"{HOST}:{node.delayed_port}" for node in nodes]
+    endpoints = [f"{HOST}:{node.port}" for node in nodes]
     orderer = {
         "OrdererType": load.consensus,
         "BatchTimeout": load.batch_timeout,
