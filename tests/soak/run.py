@@ -67,7 +67,7 @@ class Usage(NamedTuple):
 # How far the median of a node's last quarter may exceed that of its second quarter. Peaks depend on timing. The first
 # quarter does not count, because caches are filling, and memory that remains from the warm-up could hide growth.
 TOLERANCE = Usage(resident_mb=4, heap_mb=4, descriptors=10, threads=10, ledger_mb=10)
-# A node keeps the votes of each removed channel; see docs/operating/production.md.
+# A node keeps the votes of each removed channel; see docs/spec/limits.md.
 REMOVED_CHANNEL_MB = 0.01
 
 
