@@ -1,10 +1,9 @@
-//! Detects Fabric's data folders, which must not be used, and keeps Fabric out of Ordain's.
+//! Detects Fabric's data folders, which must not be used.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Directory, is_shortage};
 use crate::segment::FOREIGN_PREFIX;
 
 /// A file that Fabric's index folder always has, and Ordain's never does.
@@ -33,17 +32,6 @@ pub fn find(location: &Path) -> io::Result<Option<PathBuf>> {
         }
     }
     Ok(None)
-}
-
-/// Puts a folder in the place of Fabric's lock file, so that Fabric exits before it changes anything. Fabric would
-/// otherwise take Ordain's channels for empty ones, and delete them.
-pub(crate) fn lock_out(root: &dyn Directory) -> io::Result<()> {
-    let created = root.folder("index").and_then(|index| {
-        index.folder("LOCK")?;
-        index.sync_dir()
-    });
-    // A node must start on a full disk. Its next start tries again.
-    created.or_else(|error| if is_shortage(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Returns the sorted entries of a folder, or none if it does not exist.

@@ -4,7 +4,6 @@
 //! <location>/ordain.lock                        held while the process runs
 //!            chains/<channel>/                  a channel's segment files
 //!            chains/.import-<channel>/          an unfinished import
-//!            index/LOCK/                        stops Fabric
 //!            index-v2/                          block locations, one database for all channels
 //!            pendingops/remove/<channel>.remove a removal in progress
 //! ```
@@ -149,7 +148,6 @@ impl LedgerFactory {
         }
         let root = RealDisk::open(&location).map_err(disk)?;
         let lock = take_lock(&*root)?;
-        foreign::lock_out(&*root).map_err(disk)?;
         root.folder(INDEX).map_err(disk)?;
         let (index, state) = open_index(&location);
         Self::with_lock(&root, index, state, options, lock, hook)

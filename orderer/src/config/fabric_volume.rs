@@ -19,6 +19,8 @@ pub(crate) const OWN_FOLDER: &str = "_ordain";
 pub(crate) const OWNED_BLOCKS: &str = "chains/_ordain";
 /// A false channel that Fabric fails to open. It sorts first, and Fabric prints its name.
 pub(crate) const FENCE: &str = "chains/!Ordain-owns-this-directory--hand-it-back-first";
+/// The file that a running Fabric has locked.
+pub(crate) const FABRIC_LOCK: &str = "index/LOCK";
 /// Exists while a hand-back moves the files of a native volume below Fabric's directories.
 pub(crate) const MOVE_MARKER: &str = "_ordain.moving";
 

@@ -1,4 +1,4 @@
-//! Refuses to start on the data folders of a Fabric orderer, and leaves them unchanged.
+//! Refuses to start on the data folders of a Fabric orderer, and leaves them unchanged. Keeps Fabric out of Ordain's.
 
 use std::fs;
 use std::io;
@@ -6,11 +6,13 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use ledger::FactoryError;
+use ledger::disk::RealDisk;
 use ledger::foreign::entries;
 
 use super::ownership::{Owner, OwnerError};
+use crate::LOGGER;
 use crate::config::Config;
-use crate::config::fabric_volume::{OWN_LOG, is_shared};
+use crate::config::fabric_volume::{FABRIC_LOCK, OWN_LOG, is_shared};
 
 /// File suffixes of Fabric's Raft log and snapshots.
 const LOG_SUFFIX: &str = ".wal";
@@ -58,6 +60,18 @@ pub(crate) fn check_owner(config: &Config) -> Result<(), ForeignError> {
             Err(ForeignError::Moved(config.ledger.location.clone()))
         }
         _ => Ok(()),
+    }
+}
+
+/// On a volume that Ordain has created, puts a directory in the place of Fabric's lock file. Fabric then exits, instead
+/// of taking Ordain's channels for empty ones and deleting them. The caller must hold the lock of the ledgers.
+pub(super) fn lock_out_fabric(config: &Config) {
+    let lock = config.ledger.location.join(FABRIC_LOCK);
+    // The node can run without it, and must start on a full disk.
+    if config.fabric.is_none()
+        && let Err(error) = RealDisk::open(&lock)
+    {
+        tracing::warn!(target: LOGGER, "cannot create {}, which keeps Fabric from deleting this node's channels: {error}", lock.display());
     }
 }
 

@@ -114,6 +114,7 @@ impl Node {
         let manager = Arc::new(open_manager(config, identity, network, common)?);
         // A hand-back may have ended while this node waited for the locks.
         foreign::check_owner(config)?;
+        foreign::lock_out_fabric(config);
         manager.start_creating().await;
         let (stopping, stopping_seen) = watch::channel(false);
         let stop = CancellationToken::new();

@@ -10,9 +10,9 @@ use protos::ChannelId;
 
 use super::export::BlockExport;
 use super::plan::{ChannelPlan, Options, Plan};
-use super::volume::{INDEX, LOCK, at, check_writable, copy_joins};
+use super::volume::{INDEX, at, check_writable, copy_joins};
 use super::{Caller, Converter, in_channel};
-use crate::config::fabric_volume::{FENCE, FabricVersion, FabricVolume};
+use crate::config::fabric_volume::{FABRIC_LOCK, FENCE, FabricVersion, FabricVolume};
 use crate::server::ownership::{Owner, remove_folder, rename};
 use crate::tools::ledger::fabric_data::{CHAINS, JOINS, REMOVALS, chain_folder};
 use crate::tools::ledger::folder::{Folder, entries};
@@ -133,7 +133,9 @@ impl Converter<'_> {
     pub(super) fn check_write_access(&self, plan: &Plan) -> Result<(), Failure> {
         let (location, fabric) = (&self.fabric.location, self.fabric);
         let mut paths = vec![location.clone(), self.config.ledger.location.clone()];
-        paths.extend([CHAINS, FENCE, INDEX, LOCK, PENDING, JOINS, REMOVALS].map(|name| location.join(name)));
+        paths.extend(
+            [CHAINS, FENCE, INDEX, FABRIC_LOCK, PENDING, JOINS, REMOVALS].map(|name| location.join(name)),
+        );
         paths.extend([&fabric.wal_dir, &fabric.snap_dir].map(PathBuf::clone));
         paths.extend(self.own_log_folders().map(Path::to_owned));
         for (name, channel) in &plan.channels {

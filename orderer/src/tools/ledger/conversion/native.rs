@@ -19,7 +19,7 @@ use sdk::atomic_file::sync_parent;
 
 use super::Converter;
 use super::plan::Options;
-use super::volume::{LOCK, at, lock_ledgers};
+use super::volume::{at, lock_ledgers};
 use crate::config::fabric_volume::{FENCE, MOVE_MARKER, OWN_FOLDER, OWN_LOG, is_shared};
 use crate::server::ownership::{Owner, remove_folder, rename};
 use crate::tools::config_check::resources::are_on_different_mounts;
@@ -86,10 +86,6 @@ impl Converter<'_> {
         if !self.fabric.owner_file().exists() {
             sync_parent(&marker).map_err(at(&marker))?;
             self.fabric.install_fence().map_err(at(location))?;
-            // This folder has stopped Fabric so far. Behind the fence, Fabric may since have created its file.
-            if location.join(LOCK).is_dir() {
-                remove_folder(&location.join(LOCK)).map_err(at(location))?;
-            }
             for (from, to) in self.moves().map_err(at(location))? {
                 move_once(&from, &to).map_err(at(&from))?;
             }

@@ -20,6 +20,7 @@ use sdk::atomic_file::AtomicFile;
 
 use super::channel::Channel;
 use super::{Converter, megabytes};
+use crate::config::fabric_volume::FABRIC_LOCK;
 use crate::multichannel::manager::retry_while_locked;
 use crate::server::disk_guard::free_bytes;
 use crate::server::ownership::remove_folder;
@@ -28,7 +29,6 @@ use crate::tools::ledger::folder::entries;
 
 /// Fabric's block index, which it rebuilds if the folder is missing.
 pub(super) const INDEX: &str = "index";
-pub(super) const LOCK: &str = "index/LOCK";
 const READ_BYTES: usize = 64 << 10;
 
 /// The paths of a channel's log files and snapshots in Fabric's directories, by name.
@@ -47,11 +47,18 @@ impl LogFiles for FabricLog {
 
 impl Converter<'_> {
     /// Takes the lock that a running Fabric holds. Returns `None` if Fabric has no index, because Fabric would panic on
-    /// an index that contains only a lock file.
+    /// an index that contains only a lock file. A native volume has a directory in the file's place.
     pub(super) fn lock_fabric(&self) -> Result<Option<File>, Failure> {
-        let path = self.fabric.location.join(LOCK);
+        let path = self.fabric.location.join(FABRIC_LOCK);
         let file = match File::options().read(true).write(true).open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::IsADirectory
+                ) =>
+            {
+                return Ok(None);
+            }
             opened => opened.map_err(at(&path))?,
         };
         match retry_while_locked(
