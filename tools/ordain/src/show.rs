@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use prost::Message as _;
+use protos::envelope::Opened;
 use protos::wire::common::{ChannelHeader, HeaderType};
 use protos::wire::msp::SerializedIdentity;
 use protos::{SealedBlock, block};
@@ -50,10 +51,11 @@ impl BlockView {
     pub(super) fn new(opened: &OpenedBlock, verified: bool) -> Self {
         let sealed = &opened.block;
         let with_data = |entry: &OpenedEntry| {
-            let envelope = entry.envelope.as_ref().filter(|_| !opened.is_config);
+            let envelope = entry.envelope();
+            let data = envelope.as_ref().filter(|_| !opened.is_config);
             EnvelopeView {
-                data: envelope.map(|envelope| STANDARD.encode(&envelope.data)),
-                ..EnvelopeView::without_data(entry)
+                data: data.map(|envelope| STANDARD.encode(&envelope.data)),
+                ..EnvelopeView::without_data(entry, envelope)
             }
         };
         Self {
@@ -72,12 +74,13 @@ impl BlockView {
 /// Formats one line for the block and one line for each envelope.
 pub(super) fn table(opened: &OpenedBlock, verified: bool) -> String {
     let lines = opened.entries.iter().map(|entry| {
-        let preview = match &entry.envelope {
+        let envelope = entry.envelope();
+        let preview = match &envelope {
             None => "(unreadable)".to_owned(),
             Some(_) if opened.is_config => String::new(),
             Some(envelope) => preview(&envelope.data),
         };
-        EnvelopeView::without_data(entry).line(&preview)
+        EnvelopeView::without_data(entry, envelope).line(&preview)
     });
     let lines: Vec<_> = [head(&opened.block, verified)].into_iter().chain(lines).collect();
     lines.join("\n")
@@ -101,12 +104,12 @@ pub(super) fn head(sealed: &SealedBlock, verified: bool) -> String {
 }
 
 impl EnvelopeView {
-    fn without_data(entry: &OpenedEntry) -> Self {
+    fn without_data(entry: &OpenedEntry, envelope: Option<Opened>) -> Self {
         let unreadable = Self {
-            bytes: entry.bytes,
+            bytes: entry.bytes.len(),
             ..Self::default()
         };
-        let Some(opened) = &entry.envelope else {
+        let Some(opened) = envelope else {
             return unreadable;
         };
         let (msp_id, claimed_msp_id) = if let Some(signer) = &entry.signer {
@@ -118,16 +121,16 @@ impl EnvelopeView {
                 SerializedIdentity::decode(creator).unwrap_or_default().mspid,
             )
         };
-        let header = &opened.channel_header;
+        let header = opened.channel_header;
         Self {
-            kind: Some(kind_name(header)),
+            kind: Some(kind_name(&header)),
             time: header
                 .timestamp
                 .and_then(|at| Timestamp::new(at.seconds, at.nanos).ok())
                 .map(|at| format!("{at:.3}")),
             msp_id,
             claimed_msp_id,
-            tx_id: header.tx_id.clone(),
+            tx_id: header.tx_id,
             ..unreadable
         }
     }
@@ -214,10 +217,11 @@ mod tests {
 
     #[test]
     fn control_characters_of_an_envelope_are_escaped() {
-        let mut block = block("a\u{202e}b".as_bytes());
-        let envelope = block.entries[0].envelope.as_mut().unwrap();
-        envelope.channel_header.tx_id = "\x1b[1A\n0123456789".to_owned();
-        let table = table(&block, true);
+        let view = EnvelopeView {
+            tx_id: "\x1b[1A\n0123456789".to_owned(),
+            ..EnvelopeView::default()
+        };
+        let table = view.line("") + &table(&block("a\u{202e}b".as_bytes()), true);
         assert!(
             table.contains(r"\u{1b}[1A\n0123456") && table.ends_with(r"a\u{202e}b"),
             "{table}"

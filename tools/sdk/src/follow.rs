@@ -1,5 +1,6 @@
 //! Follows a channel's transactions in order.
 
+use std::iter::Enumerate;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -92,7 +93,7 @@ pub struct Transactions {
     opened: IntoIter<OpenedBlock>,
     /// The current block; `entries` holds its remaining entries.
     block: Option<SealedBlock>,
-    entries: IntoIter<(usize, OpenedEntry)>,
+    entries: Enumerate<IntoIter<OpenedEntry>>,
     /// Number of entries in that block that an earlier run has processed.
     processed: usize,
     /// The block and index of the last delivered transaction.
@@ -136,7 +137,7 @@ impl Transactions {
             channel: channel.signer.channel().clone(),
             cursor,
             block: None,
-            entries: Vec::new().into_iter(),
+            entries: Enumerate::default(),
             last: None,
             drops_repeats: true,
             window: None,
@@ -170,7 +171,7 @@ impl Transactions {
     pub async fn next_with_details(&mut self) -> Result<Option<(Transaction, TransactionDetails)>, Error> {
         loop {
             while let Some((index, entry)) = self.entries.next() {
-                if let Some(found) = self.read(entry, index) {
+                if let Some(found) = self.read(&entry, index) {
                     self.last = self.block.clone().map(|block| (block, index));
                     return Ok(Some(found));
                 }
@@ -243,12 +244,12 @@ impl Transactions {
         let done = position.filter(|position| position.block == opened.block.number().0);
         self.processed = done.map_or(0, |position| position.index.saturating_add(1));
         self.block = Some(opened.block.clone());
-        self.entries = opened.transactions().into_iter();
+        self.entries = opened.transactions();
     }
 
     /// Decodes an entry of the current block, unless it is skipped. Orderers reject any envelope that does not decode.
-    fn read(&mut self, entry: OpenedEntry, index: usize) -> Option<(Transaction, TransactionDetails)> {
-        let opened = entry.envelope?;
+    fn read(&mut self, entry: &OpenedEntry, index: usize) -> Option<(Transaction, TransactionDetails)> {
+        let opened = entry.envelope()?;
         let header = opened.signature_header().ok()?;
         let signer = entry.signer.as_ref().map(Signer::new);
         let position = CursorPosition::new(&self.channel, self.block.as_ref()?, index);

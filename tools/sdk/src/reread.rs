@@ -51,8 +51,8 @@ async fn read(channel: &Arc<Channel>, first: u64, end: u64, bytes: &mut usize) -
         for opened in signers.open(&batch).await? {
             let block = opened.block.clone();
             for (index, entry) in opened.transactions() {
-                *bytes += entry.bytes;
-                if let Some(envelope) = &entry.envelope {
+                *bytes += entry.bytes.len();
+                if let Some(envelope) = &entry.envelope() {
                     let position = CursorPosition::new(channel.signer.channel(), &block, index);
                     part.is_repeat(envelope, entry.signer.is_some(), &position);
                 }

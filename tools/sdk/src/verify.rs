@@ -14,9 +14,6 @@ use protos::{BlockNumber, SealedBlock};
 
 pub use configtx::chain_verify::ChainError as VerifyError;
 
-/// Larger batches are no faster, and their intermediate results would not fit into the CPU's cache.
-const SIGNATURES_PER_BATCH: usize = 128;
-
 /// Shared by all streams, so that a key's table is built once.
 static VERIFIER: LazyLock<BatchVerifier> = LazyLock::new(BatchVerifier::default);
 
@@ -31,21 +28,17 @@ pub fn envelope_signer(envelope: &Opened, config: &Bundle) -> Result<AnyIdentity
 }
 
 /// Returns the [`envelope_signer`] of each envelope, in a fraction of the time.
-pub(crate) fn envelope_signers(envelopes: &[&Opened], config: &Bundle) -> Vec<Option<AnyIdentity>> {
-    let mut signers = Vec::with_capacity(envelopes.len());
-    for batch in envelopes.chunks(SIGNATURES_PER_BATCH) {
-        let creators: Vec<_> = batch
-            .iter()
-            .map(|envelope| valid_creator(envelope, config).ok())
-            .collect();
-        let checks = batch.iter().zip(&creators).filter_map(|(envelope, creator)| {
-            Some(creator.as_ref()?.check(&envelope.payload, &envelope.signature))
-        });
-        let mut verdicts = VERIFIER.verify_each(&checks.collect::<Vec<_>>()).into_iter();
-        let verified = creators.into_iter();
-        signers.extend(verified.map(|creator| creator.filter(|_| verdicts.next() == Some(true))));
-    }
-    signers
+pub(crate) fn envelope_signers(envelopes: &[Opened], config: &Bundle) -> Vec<Option<AnyIdentity>> {
+    let creators = envelopes
+        .iter()
+        .map(|envelope| valid_creator(envelope, config).ok());
+    let creators: Vec<_> = creators.collect();
+    let checks = envelopes.iter().zip(&creators).filter_map(|(envelope, creator)| {
+        Some(creator.as_ref()?.check(&envelope.payload, &envelope.signature))
+    });
+    let mut verdicts = VERIFIER.verify_each(&checks.collect::<Vec<_>>()).into_iter();
+    let signer = |creator: Option<_>| creator.filter(|_| verdicts.next() == Some(true));
+    creators.into_iter().map(signer).collect()
 }
 
 fn valid_creator(envelope: &Opened, config: &Bundle) -> Result<AnyIdentity, String> {

@@ -28,7 +28,7 @@ use protos::{SealedBlock, TxId};
 use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 use sdk::{Blocks, Client, SignError};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::account::{Account, ChannelTag};
 use crate::fold::{FoldError, Source as _, StateTx, Writes, try_sign};
@@ -50,6 +50,8 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The fold counts as behind after a continuous backlog of this duration.
 const BUSY_THRESHOLD: Duration = Duration::from_secs(2);
+const FAR_BEHIND: &str =
+    "this agent is far behind the orderers; until it catches up, it only refutes old payment channel states";
 
 /// Why a replica cannot make progress.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -325,15 +327,19 @@ impl Follower {
                 Err(error) => return Ok(error.to_string()),
             };
             self.source.delivered();
-            self.busy.get_or_insert_with(Instant::now);
+            let behind_at = *self.busy.get_or_insert_with(Instant::now) + BUSY_THRESHOLD;
             let taken = {
                 let mut taking = std::pin::pin!(self.applier.take(together));
-                if let Ok(taken) = timeout(BUSY_THRESHOLD, &mut taking).await {
+                if let Ok(taken) = timeout_at(behind_at, &mut taking).await {
                     taken
                 } else {
                     // A full disk can block the write indefinitely, and other components must refute old states in the
                     // meantime.
-                    self.position.send_modify(|position| position.is_behind = true);
+                    let falls_behind =
+                        |position: &mut Position| !std::mem::replace(&mut position.is_behind, true);
+                    if self.position.send_if_modified(falls_behind) {
+                        warn(&self.client, FAR_BEHIND);
+                    }
                     taking.await
                 }
             };
@@ -369,8 +375,7 @@ impl Follower {
             warn(&self.client, &missing);
         }
         if is_behind && !before.is_behind {
-            let what = "this agent is far behind the orderers; until it catches up, it only refutes old payment channel states";
-            warn(&self.client, what);
+            warn(&self.client, FAR_BEHIND);
         }
     }
 }

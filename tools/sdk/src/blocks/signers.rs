@@ -1,7 +1,10 @@
 //! Validates the signers of a stream's envelopes, each against the config that was active before its block.
 
+use std::iter::Enumerate;
 use std::sync::Arc;
+use std::vec::IntoIter;
 
+use bytes::Bytes;
 use configtx::Bundle;
 use configtx::identity::AnyIdentity;
 use protos::block::is_config_block;
@@ -13,7 +16,10 @@ use crate::channel::{Channel, NodeError, Rotation, StaleReads};
 use crate::history::{header, whole};
 use crate::verify::envelope_signers;
 
-/// A block with its decoded entries. Not part of the API.
+/// Larger batches are no faster, and decoded envelopes need much more memory than a block's smallest entries.
+const SIGNATURES_PER_BATCH: usize = 128;
+
+/// A block with its entries. Not part of the API.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct OpenedBlock {
@@ -26,25 +32,26 @@ pub struct OpenedBlock {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct OpenedEntry {
-    pub bytes: usize,
-    /// `None` if the entry is no envelope.
-    pub envelope: Option<Opened>,
+    pub bytes: Bytes,
     /// The valid member that has signed the envelope.
     pub signer: Option<AnyIdentity>,
 }
 
+impl OpenedEntry {
+    /// Returns `None` if the entry is no envelope.
+    pub fn envelope(&self) -> Option<Opened> {
+        Opened::open(self.bytes.clone()).ok()
+    }
+}
+
 impl OpenedBlock {
-    /// Decodes the entries, and leaves their signers unknown.
+    /// Leaves the signers unknown.
     pub fn new(block: SealedBlock) -> Self {
         // Only bytes that decode can be sealed.
         let decoded = block.decode().unwrap_or_default();
         let is_config = is_config_block(&decoded);
         let entries = decoded.data.unwrap_or_default().data.into_iter();
-        let entries = entries.map(|entry| OpenedEntry {
-            bytes: entry.len(),
-            envelope: Opened::open(entry).ok(),
-            signer: None,
-        });
+        let entries = entries.map(|bytes| OpenedEntry { bytes, signer: None });
         Self {
             block,
             is_config,
@@ -53,11 +60,10 @@ impl OpenedBlock {
     }
 
     /// Returns the entries with their indexes, or none for a config block.
-    pub(crate) fn transactions(self) -> Vec<(usize, OpenedEntry)> {
-        if self.is_config || self.block.number() == BlockNumber::GENESIS {
-            return Vec::new();
-        }
-        self.entries.into_iter().enumerate().collect()
+    pub(crate) fn transactions(self) -> Enumerate<IntoIter<OpenedEntry>> {
+        let is_config = self.is_config || self.block.number() == BlockNumber::GENESIS;
+        let entries = if is_config { Vec::new() } else { self.entries };
+        entries.into_iter().enumerate()
     }
 }
 
@@ -103,11 +109,14 @@ impl Signers {
     fn find_signers(&self, blocks: &mut [OpenedBlock]) {
         let Some(config) = &self.config else { return };
         let entries = blocks.iter_mut().flat_map(|block| &mut block.entries);
-        let (envelopes, signers): (Vec<_>, Vec<_>) = entries
-            .filter_map(|entry| Some((entry.envelope.as_ref()?, &mut entry.signer)))
-            .unzip();
-        for (signer, found) in signers.into_iter().zip(envelope_signers(&envelopes, config)) {
-            *signer = found;
+        let mut entries = entries
+            .filter_map(|entry| Some((entry.envelope()?, &mut entry.signer)))
+            .peekable();
+        while entries.peek().is_some() {
+            let (envelopes, signers): (Vec<_>, Vec<_>) = entries.by_ref().take(SIGNATURES_PER_BATCH).unzip();
+            for (signer, found) in signers.into_iter().zip(envelope_signers(&envelopes, config)) {
+                *signer = found;
+            }
         }
     }
 

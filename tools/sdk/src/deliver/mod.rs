@@ -28,6 +28,9 @@ use crate::envelope::EnvelopeSigner;
 pub use reader::{BlockReader, DeliverService};
 pub use seek::{Position, Seek};
 
+/// Smaller blocks are copied. Each would otherwise keep a receive buffer in memory, whose size the node controls.
+const SHARED_BYTES_MIN: usize = 1 << 20;
+
 /// The retry policy for broken connections and unavailable nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resume {
@@ -224,6 +227,12 @@ impl DeliverStream {
     }
 
     fn accept(&mut self, bytes: Bytes) -> Result<SealedBlock, DeliverError> {
+        let is_small = bytes.len() < SHARED_BYTES_MIN;
+        let bytes = if is_small {
+            Bytes::copy_from_slice(&bytes)
+        } else {
+            bytes
+        };
         let block = SealedBlock::from_bytes(bytes).map_err(|error| {
             self.ended = true;
             DeliverError::Malformed {

@@ -186,3 +186,19 @@ async fn error_after_a_run_follows_its_blocks() {
     assert_eq!(got, orderer.blocks()[..5]);
     assert!(matches!(error, DeliverError::Refused { status: 404 }), "{error}");
 }
+
+#[tokio::test]
+async fn small_block_does_not_keep_its_receive_buffer() {
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    let connection = target(address).connect().await.unwrap();
+    let mut stream = DeliverStream::new(
+        &connection,
+        signer(),
+        Seek::follow(Position::Oldest),
+        Resume::NEVER,
+    );
+    let sent = orderer.blocks().remove(0);
+    let buffer = Bytes::from([&sent.bytes()[..], &[0; 1000]].concat());
+    let block = stream.accept(buffer.slice(..sent.bytes().len())).unwrap();
+    assert!(buffer.is_unique() && block == sent);
+}
