@@ -8,7 +8,7 @@ const { Deadline, PAUSE, logFailure } = require('./deadline.js');
 const { Discovery } = require('./discovery.js');
 const { ClientError, ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
-const { Block, Status } = require('./messages.js');
+const { Block, Status, isMalformed } = require('./messages.js');
 const { CONNECT, IdleError, SILENCE, seek } = require('./orderer.js');
 const { Trust } = require('./trust.js');
 
@@ -24,6 +24,8 @@ const { Trust } = require('./trust.js');
 
 /** Time until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE. */
 const STREAM = 60_000;
+/** Limit the blocks that are verified together. The block that reaches a limit is the last one. */
+const [RUN_BLOCKS_MAX, RUN_BYTES_MAX] = [64, 1 << 20];
 /** Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB. */
 const RECENT_MAX = 8;
 const FOR_EVER = Number.MAX_SAFE_INTEGER;
@@ -116,6 +118,8 @@ class Chain {
 
   /**
    * Yields every block from `number` to below `until`, or throws. Waits for blocks that are missing.
+   *
+   * Only a block's header and data are verified, and not always its own signatures, so it must not be stored.
    * @param {number} number
    * @param {number} until
    * @param {number} patience
@@ -125,6 +129,7 @@ class Chain {
   async *blocks(number, until, patience, { mustExist, untilPruned, signal } = {}) {
     /** @type {Block | undefined} */
     let previous;
+    /** @type {import('./config.js').ChannelConfig | undefined} */
     let config;
     for (let heard = performance.now(), loggedAt = -Infinity; number < until;) {
       signal?.throwIfAborted();
@@ -147,13 +152,18 @@ class Chain {
         }
         isWaiting = number > newest.number;
         const last = isWaiting ? FOR_EVER : Math.min(newest.number, until - 1);
-        for await (const { block, source } of this.#deliver(orderer, number, last, signal)) {
-          await this.#check(previous, block, number, source, config);
+        for await (const { run, source } of this.#deliver(orderer, number, last, signal)) {
+          // Otherwise each block is checked, so that those before an invalid one are returned.
+          const isVerified = previous && config && (await this.trust.verifiesRun(previous, run, source, config));
           await this.discovery.poll();
-          if (!config || block.isConfig()) config = this.trust.configOf(block);
-          yield block;
-          [previous, number, heard] = [block, number + 1, performance.now()];
-          if (number === until) return;
+          for (const block of run) {
+            if (!isVerified) await this.#check(previous, block, number, source, config);
+            if (this.discovery.isClosed) throw new ClosedError();
+            if (!config || block.isConfig()) config = this.trust.configOf(block);
+            yield block;
+            [previous, number, heard] = [block, number + 1, performance.now()];
+            if (number === until) return;
+          }
         }
       } catch (error) {
         if (untilPruned && error instanceof ClientError && isNotFound(error.cause)) return;
@@ -184,7 +194,8 @@ class Chain {
 
   /** @param {number} number */
   async #readBlock(number) {
-    for await (const { block, source } of this.#deliver((await this.newest(PAUSE)).orderer, number, number)) {
+    for await (const { run, source } of this.#deliver((await this.newest(PAUSE)).orderer, number, number)) {
+      const block = /** @type {Block} */ (run[0]);
       await this.#check(undefined, block, number, source);
       return block;
     }
@@ -192,27 +203,29 @@ class Chain {
   }
 
   /**
-   * Yields blocks with their sources. Other orderers are asked for a block that `preferred` does not deliver.
+   * Yields runs with their sources. Other orderers are asked for a block that `preferred` does not deliver.
    * @param {Orderer} preferred
    * @param {number} first
    * @param {number} last
    * @param {AbortSignal} [signal]
-   * @returns {AsyncGenerator<{ block: Block, source: Orderer }, void>}
+   * @returns {AsyncGenerator<{ run: Block[], source: Orderer }, void>}
    */
   async *#deliver(preferred, first, last, signal) {
     /** @type {Map<Orderer, Error>} */
     const errors = new Map();
-    const [waits, sources] = [last === FOR_EVER, [preferred, ...suspectsLast(this.orderers)]];
-    for (let source; (source = sources.find((orderer) => !errors.has(orderer)));) {
+    const [waits, sources] = [last === FOR_EVER, new Set([preferred, ...suspectsLast(this.orderers)])];
+    for (let source; (source = sources.values().find((orderer) => !errors.has(orderer)));) {
+      const openedAt = first;
       try {
-        if (errors.size && this.#isAvoided(source)) {
+        if ((errors.size || source !== preferred) && this.#isAvoided(source)) {
           throw new UnavailableError(`${source.address} has delivered an invalid block`);
         }
         const request = seek(this.signer, first, last, !waits);
-        for await (const block of source.deliver(request, waits ? SILENCE : STREAM, { mayIdle: waits, signal })) {
+        const blocks = source.deliver(request, waits ? SILENCE : STREAM, { mayIdle: waits, signal });
+        for await (const run of inRuns(blocks, waits ? 1 : last + 1 - first)) {
           this.#undelivered.delete(source);
-          yield { block, source };
-          first += 1;
+          yield { run, source };
+          first += run.length;
           errors.clear();
         }
         if (first > last) return;
@@ -221,7 +234,14 @@ class Chain {
         signal?.throwIfAborted();
         this.#undelivered.set(source, first);
         if (waits && error instanceof UnavailableError) throw error;
-        errors.set(source, ordererFault(error));
+        // A stream's timeout includes the application's time, so it shows no fault. Other orderers come first, because
+        // this one may be slow.
+        if (first > openedAt && error instanceof UnavailableError) {
+          sources.delete(source);
+          sources.add(source);
+        } else {
+          errors.set(source, ordererFault(error));
+        }
       }
     }
     const causes = [...errors.values()];
@@ -268,7 +288,7 @@ class Chain {
     try {
       return !this.trust.isBft && block.channel() === this.signer.channel;
     } catch (error) {
-      if (error instanceof RangeError) return false;
+      if (isMalformed(error)) return false;
       throw error;
     }
   }
@@ -321,6 +341,30 @@ class Chain {
     await this.trust.observe(orderer, newest);
     return newest;
   }
+}
+
+/**
+ * Groups the first `existing` blocks, which arrive without a wait. A run ends with a config block.
+ *
+ * Runs start short, so that the first blocks are not delayed.
+ * @param {AsyncIterable<Block>} blocks @param {number} existing
+ * @returns {AsyncGenerator<Block[], void>}
+ */
+async function* inRuns(blocks, existing) {
+  let [run, size, lengthMax] = [/** @type {Block[]} */ ([]), 0, 1];
+  try {
+    for await (const block of blocks) {
+      [size, existing] = [size + block.size, existing - 1];
+      const isFull = run.push(block) === lengthMax || size >= RUN_BYTES_MAX;
+      if (!isFull && existing > 0 && block.lastConfig !== block.number) continue;
+      yield run;
+      [run, size, lengthMax] = [[], 0, Math.min(2 * lengthMax, RUN_BLOCKS_MAX)];
+    }
+  } catch (error) {
+    if (run.length) yield run;
+    throw error;
+  }
+  if (run.length) yield run;
 }
 
 /**

@@ -17,7 +17,8 @@ const { Window } = require('./window.js');
 
 /** @typedef {import('./cursor.js').Place} Place */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
-/** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
+/** @typedef {{ signal?: AbortSignal | undefined }} SubmitOptions */
+/** @typedef {SubmitOptions & { until?: number | 'end' | undefined, dropRepeats?: boolean | undefined }} FollowOptions */
 
 class Client {
   #chain;
@@ -33,7 +34,7 @@ class Client {
   /**
    * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
    * @param {string} connectionFile
-   * @param {{ patience?: number }} [options]
+   * @param {{ patience?: number | undefined }} [options]
    */
   constructor(connectionFile, options = {}) {
     if (typeof connectionFile !== 'string') throw wrongType('connectionFile', 'a path', connectionFile);
@@ -96,7 +97,7 @@ class Client {
    * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
    * the transaction may still be ordered, and otherwise with AbortError.
    * @param {string | Uint8Array | SignedTransaction} data
-   * @param {{ signal?: AbortSignal }} [options]
+   * @param {SubmitOptions} [options]
    */
   async submit(data, options = {}) {
     return (await this.submitWithReceipt(data, options)).txId;
@@ -105,7 +106,7 @@ class Client {
   /**
    * Like `submit`, but also returns the block and the index of the transaction.
    * @param {string | Uint8Array | SignedTransaction} data
-   * @param {{ signal?: AbortSignal }} [options]
+   * @param {SubmitOptions} [options]
    */
   async submitWithReceipt(data, options = {}) {
     // `Array.map` passes an index.
@@ -253,7 +254,7 @@ class Client {
    * statements, a proof must contain the block's other transactions. That rejects with RefusedError unless `wholeBlock`
    * is true.
    * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
-   * @param {{ fromConfig?: number, wholeBlock?: boolean }} [options]
+   * @param {{ fromConfig?: number | undefined, wholeBlock?: boolean | undefined }} [options]
    */
   async proof(position, options = {}) {
     checkOptions(options, { fromConfig: 'number', wholeBlock: 'boolean' });

@@ -6,6 +6,7 @@ const fs = require('node:fs');
 const { dirname } = require('node:path');
 const { copyOwner } = require('./cursor.js');
 const { includes, validAddresses } = require('./endpoints.js');
+const { BLOCK_BYTES_MAX, readFile } = require('./files.js');
 const { Block, bftEntries, configSequence, encode, sha256 } = require('./messages.js');
 
 /**
@@ -56,7 +57,8 @@ class ConfigFile {
   read() {
     try {
       // Reading a pipe would block.
-      const [firstLine, body] = splitLine(fs.statSync(this.#path).isFile() ? fs.readFileSync(this.#path) : Buffer.of());
+      const file = fs.statSync(this.#path).isFile() ? readFile(this.#path, BLOCK_BYTES_MAX) : Buffer.of();
+      const [firstLine, body] = splitLine(file);
       const isOwn = firstLine === this.#firstLine(this.#format, body);
       if (isOwn || firstLine === this.#firstLine(FORMATS.latest, body)) {
         const [endpoints, content] = splitLine(body);

@@ -2,10 +2,10 @@
 // Reads the connection file: the channel, the client identity and the nodes (docs/start.md).
 
 const { X509Certificate, createPrivateKey } = require('node:crypto');
-const { readFileSync } = require('node:fs');
 const { dirname, resolve } = require('node:path');
 const { FileError } = require('./errors.js');
-const { Block, sha256 } = require('./messages.js');
+const { BLOCK_BYTES_MAX, readFile } = require('./files.js');
+const { Block, isMalformed, sha256 } = require('./messages.js');
 const { Signer, readIdentity } = require('./signer.js');
 
 const IDENTITY = { msp_id: '', msp: '' };
@@ -59,14 +59,18 @@ const SCHEMA = {
  */
 function readConnectionFile(path) {
   try {
-    const settings = JSON.parse(readFileSync(path, 'utf8').replace(/^\uFEFF/, ''));
+    const settings = JSON.parse(
+      readFile(path)
+        .toString()
+        .replace(/^\uFEFF/, ''),
+    );
     if (settings?.organizations) {
       throw new Error('this is a Fabric connection profile; write a connection file (docs/start.md)');
     }
     validate(settings, SCHEMA, '');
     return open(settings, resolve(dirname(path)));
   } catch (error) {
-    throw new FileError(`${path}: ${error instanceof Error ? error.message : error}`, { cause: error });
+    throw new FileError(`${path}: ${/** @type {Error} */ (error).message}`, { cause: error });
   }
 }
 
@@ -135,7 +139,7 @@ function parseAddress(text) {
 /** @param {TlsFiles} files @param {string} folder */
 function loadTls(files, folder) {
   /** @param {string | undefined} file */
-  const read = (file) => (file ? readFileSync(resolve(folder, file)) : null);
+  const read = (file) => (file ? readFile(resolve(folder, file)) : null);
   const [ca, certificate, key] = [read(files.ca), read(files.certificate), read(files.key)];
   if (!ca?.includes('CERTIFICATE-----')) throw new Error(`tls.ca: ${files.ca} has no PEM certificate`);
   if (!certificate !== !key) throw new Error('tls.certificate and tls.key must be specified together');
@@ -152,10 +156,10 @@ function loadTls(files, folder) {
 /** @param {string} path */
 function loadGenesis(path) {
   try {
-    const block = new Block(readFileSync(path));
+    const block = new Block(readFile(path, BLOCK_BYTES_MAX));
     if (block.number === 0 && block.isConfig() && block.hasItsData()) return block;
   } catch (error) {
-    if (!(error instanceof RangeError)) throw error;
+    if (!isMalformed(error)) throw error;
   }
   throw new Error(`${path} is not a genesis block: expected an intact config block with number 0`);
 }

@@ -8,7 +8,6 @@ const {
   fstatSync,
   fsyncSync,
   openSync,
-  readFileSync,
   readSync,
   renameSync,
   statSync,
@@ -16,6 +15,7 @@ const {
 } = require('node:fs');
 const { dirname } = require('node:path');
 const { FileError, PositionLostError } = require('./errors.js');
+const { readFile } = require('./files.js');
 const { KEPT_MAX, RECORD, WINDOW, endOf } = require('./repeats.js');
 
 /**
@@ -70,7 +70,7 @@ class Cursor {
     this.#path = path;
     seenFiles.set(this, { path: `${path}.seen` });
     try {
-      this.place = JSON.parse(readFileSync(path, 'utf8'));
+      this.place = JSON.parse(readFile(path).toString());
     } catch (error) {
       if (!hasCode(error, 'ENOENT')) throw this.#wrong(error);
       return;
@@ -121,7 +121,7 @@ function keepWindow(cursor, window) {
 function readRecords(cursor) {
   const path = seenFiles.get(cursor)?.path;
   try {
-    return path && existsSync(path) && statSync(path).size <= KEPT_MAX ? readFileSync(path) : Buffer.alloc(0);
+    return path && existsSync(path) && statSync(path).size <= KEPT_MAX ? readFile(path, KEPT_MAX) : Buffer.alloc(0);
   } catch (error) {
     throw new FileError(`cursor ${path}: ${error}; to rebuild it from the channel, delete it`);
   }
@@ -171,7 +171,7 @@ function append(path, last, records) {
 
 /** @param {unknown} error @param {...unknown} codes */
 function hasCode(error, ...codes) {
-  return error instanceof Error && 'code' in error && codes.includes(error.code);
+  return codes.includes(Object(error).code);
 }
 
 /** @param {string} original @param {number} file */

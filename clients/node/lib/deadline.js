@@ -1,6 +1,7 @@
 'use strict';
 // The timeout of a call. All times are in milliseconds.
 
+const { nodeTiming } = require('node:perf_hooks').performance;
 const { setTimeout: sleep } = require('node:timers/promises');
 const { UnavailableError } = require('./errors.js');
 
@@ -20,6 +21,17 @@ function logFailure(error, patience) {
   process.emitWarning(`retrying for up to ${patience} ms: ${error.message}`, 'OrdainWarning');
 }
 
+/** Returns a function that gives advice if the event loop has since had almost no time to wait for a response. */
+function watchEventLoop() {
+  const [start, idleTime] = [performance.now(), nodeTiming.idleTime];
+  return () => {
+    const isBusy = nodeTiming.idleTime - idleTime < (performance.now() - start) / 10;
+    return isBusy
+      ? "this process's event loop was blocked or overloaded: move long computations to a worker"
+      : undefined;
+  };
+}
+
 /** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
 class Deadline {
   start = performance.now();
@@ -28,6 +40,7 @@ class Deadline {
   /** @type {UnavailableError | undefined} */
   #error;
   #hasLogged = false;
+  #busyAdvice = watchEventLoop();
 
   /**
    * @param {number} patience
@@ -84,7 +97,8 @@ class Deadline {
   }
 
   #timeoutError() {
-    return new UnavailableError(`no result within ${this.#patience} ms; check the nodes with ordain status`);
+    const advice = this.#busyAdvice() ?? 'check the nodes with ordain status';
+    return new UnavailableError(`no result within ${this.#patience} ms; ${advice}`);
   }
 }
 
@@ -92,3 +106,4 @@ exports.Deadline = Deadline;
 exports.PAUSE = PAUSE;
 exports.PendingError = PendingError;
 exports.logFailure = logFailure;
+exports.watchEventLoop = watchEventLoop;

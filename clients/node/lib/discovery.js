@@ -31,7 +31,7 @@ class Discovery {
   /** @type {Promise<void> | undefined} */
   #first;
   #due = -Infinity;
-  #isClosed = false;
+  isClosed = false;
 
   /**
    * `newerConfig` resolves to a verified config block after a number, if there is one.
@@ -53,13 +53,13 @@ class Discovery {
   }
 
   close() {
-    this.#isClosed = true;
+    this.isClosed = true;
     for (const orderer of [...this.#known.values(), ...this.#probing]) orderer.close();
   }
 
   /** Starts a check in the background if one is due. */
   async poll() {
-    if (performance.now() >= this.#due && !this.#isClosed) {
+    if (performance.now() >= this.#due && !this.isClosed) {
       this.#due = Infinity;
       // After an error, the client keeps its orderers until the next check.
       const check = this.#check()
@@ -147,7 +147,7 @@ class Discovery {
     const next = new Endpoints(config, this.file.addresses);
     // The new config must not choose its own witnesses, or their CAs.
     const { agreeing, disagreeing } = await this.#pollOrderers(old.withListed(this.file.addresses), old, config);
-    if (!old.confirms(agreeing.length, disagreeing) || this.#isClosed) return;
+    if (!old.confirms(agreeing.length, disagreeing) || this.isClosed) return;
     const isRollback = isOlder(config, saved);
     if (!isRollback || next.hasMajority((await this.#pollOrderers(next.addresses, next, config)).agreeing)) {
       configFile.write(config, next.addresses, isRollback);
@@ -187,7 +187,7 @@ class Discovery {
     };
     const deadline = performance.now() + CONNECT;
     for (const { settings } of this.#alternatives(address, this.file, cas)) {
-      if (this.#isClosed || performance.now() >= deadline) break;
+      if (this.isClosed || performance.now() >= deadline) break;
       const hash = await this.#request(address, settings, request).catch(() => undefined);
       if (hash) return hash;
     }
@@ -204,7 +204,7 @@ class Discovery {
   }
 
   #apply() {
-    if (this.#isClosed) return;
+    if (this.isClosed) return;
     const orderers = this.#selection.used.map((address) => {
       const settings = this.#alternatives(address, this.file)[0]?.settings ?? this.file;
       const orderer = this.#known.get(address) ?? new Orderer(address, settings);
@@ -255,7 +255,7 @@ class Discovery {
     const deadline = performance.now() + CONNECT;
     for (const { id, settings } of this.#alternatives(address, file)) {
       // Other CAs do not help if the orderer is silent.
-      if (this.#isClosed || performance.now() >= deadline) break;
+      if (this.isClosed || performance.now() >= deadline) break;
       if (await this.#request(address, settings, newest).catch(() => false)) {
         this.#vouching.set(address, id);
         return true;

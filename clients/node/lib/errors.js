@@ -5,10 +5,10 @@
 
 /** Base class of all errors in this package. */
 class ClientError extends Error {
-  /** @param {string} message @param {ErrorOptions} [options] */
+  /** @param {string} message @param {{ cause?: unknown }} [options] */
   constructor(message, options) {
     super(message, options);
-    this.name = new.target.name;
+    this.name = new.target.prototype.name;
   }
 }
 
@@ -20,7 +20,7 @@ class UnavailableError extends ClientError {}
 
 /** The orderers rejected the request permanently. A submitted transaction was not ordered. Fix the cause. */
 class RefusedError extends ClientError {
-  /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
+  /** @param {string} message @param {{ cause?: unknown, status?: number | undefined }} [options] */
   constructor(message, options) {
     super(message, options);
     /** The `common.Status` of the rejection, if there was a single one. */
@@ -33,6 +33,9 @@ class UntrustedError extends ClientError {}
 
 /** The channel does not contain the block of a position or cursor, as after a restore. */
 class PositionLostError extends UntrustedError {}
+
+/** The proof does not verify against the trusted block. Do not rely on it. */
+class InvalidProofError extends ClientError {}
 
 /** The client was closed. Create a new one. */
 class ClosedError extends ClientError {
@@ -50,7 +53,7 @@ class UnknownOutcomeError extends ClientError {
 
   /**
    * @param {string} txId @param {string} reason
-   * @param {ErrorOptions & { transaction?: SignedTransaction }} [options]
+   * @param {{ cause?: unknown, transaction?: SignedTransaction | undefined }} [options]
    */
   constructor(txId, reason, options) {
     super(
@@ -72,8 +75,12 @@ exports.AbortError = AbortError;
 exports.ClientError = ClientError;
 exports.ClosedError = ClosedError;
 exports.FileError = FileError;
+exports.InvalidProofError = InvalidProofError;
 exports.PositionLostError = PositionLostError;
 exports.RefusedError = RefusedError;
 exports.UnavailableError = UnavailableError;
 exports.UnknownOutcomeError = UnknownOutcomeError;
 exports.UntrustedError = UntrustedError;
+
+// A minifier renames classes, but not exports.
+for (const [name, Kind] of Object.entries(exports)) Kind.prototype.name = name;

@@ -9,13 +9,14 @@ const {
   ClientError,
   ClosedError,
   FileError,
+  InvalidProofError,
   PositionLostError,
   RefusedError,
   UnavailableError,
   UnknownOutcomeError,
   UntrustedError,
 } = require('./errors.js');
-const { InvalidProofError, verifyProof } = require('./proof.js');
+const { verifyProof } = require('./proof.js');
 const { loadTransaction, saveTransaction } = require('./saved.js');
 
 /** @typedef {import('./transaction.js').Receipt} Receipt */

@@ -37,7 +37,8 @@ const HeaderType = { MESSAGE: 0, CONFIG: 1, ENDORSER_TRANSACTION: 3, DELIVER_SEE
 /** @param {...Uint8Array} parts */
 function sha256(...parts) {
   // One call is cheaper for the small inputs of a submission.
-  if (parts.length <= 2) return crypto.hash('sha256', Buffer.concat(parts), 'buffer');
+  if (parts.length <= 3)
+    return crypto.hash('sha256', (parts.length === 1 && parts[0]) || Buffer.concat(parts), 'buffer');
   const hash = crypto.createHash('sha256');
   for (const part of parts) hash.update(part);
   return hash.digest();
@@ -86,6 +87,15 @@ function withHeight(envelope, height) {
   return Buffer.concat([encode({ 2: statement }), encode({ 2: '' }), envelope]);
 }
 
+/**
+ * Whether input was malformed. `instanceof` would miss the errors of Node.js's own modules in a sandbox such as Jest's.
+ * @param {unknown} error
+ * @returns {error is RangeError}
+ */
+function isMalformed(error) {
+  return Object(error).name === 'RangeError';
+}
+
 /** A decoded message. The constructor throws if the bytes are malformed. */
 class Message {
   /** @type {{ tag: number, start: number, end: number }[]} */
@@ -100,6 +110,7 @@ class Message {
     while (this.#at < content.length || openGroups) {
       const tag = this.#readVarint();
       const kind = tag % 8;
+      if (tag < 8) throw new RangeError('malformed message');
       if (kind === START_GROUP || (kind === END_GROUP && openGroups)) {
         openGroups += kind === START_GROUP ? 1 : -1;
         continue;
@@ -202,7 +213,8 @@ class Message {
    * @param {number} field
    */
   embedded(field) {
-    return new Message(Buffer.concat(this.all(field)));
+    const parts = this.all(field);
+    return new Message(parts.length === 1 && parts[0] ? parts[0] : Buffer.concat(parts));
   }
 
   /**
@@ -221,27 +233,59 @@ function der(tag, content) {
   return Buffer.concat([Buffer.from([tag, content.length]), content]);
 }
 
-/** A block. Has no data if only the header was requested. */
+/** A decoded `common.Envelope`. The constructor throws if the bytes are malformed. */
+class Envelope {
+  #header;
+  /** @type {Message | undefined} */
+  #signatureHeader;
+
+  /** @param {Buffer} content */
+  constructor(content) {
+    const envelope = new Message(content);
+    this.payload = envelope.bytes(1);
+    this.signature = envelope.bytes(2);
+    const payload = new Message(this.payload);
+    this.data = payload.bytes(2);
+    this.#header = payload.embedded(1);
+    this.channelHeader = this.#header.message(1);
+    this.isConfig = this.channelHeader.uint32(1) === HeaderType.CONFIG;
+  }
+
+  /** The creator and the nonce. Throws if they are malformed. */
+  signatureHeader() {
+    return (this.#signatureHeader ??= this.#header.message(2));
+  }
+}
+
+/** A block, which must not be changed after its first use. Has no data if only the header was requested. */
 class Block {
+  /** @type {Buffer | undefined} */
+  #hash;
+  /** @type {Envelope[]} */
+  #envelopes = [];
+
   /** @param {Buffer} content */
   constructor(content) {
     const block = new Message(content);
     const header = block.message(1);
+    const slots = block.message(3).all(1);
+    /** The number of received bytes. */
+    this.size = content.length;
     this.number = header.number(1);
     this.previousHash = header.bytes(2);
     this.dataHash = header.bytes(3);
     this.entries = block.message(2).all(1);
     /** The first slot of the metadata: a value and its signatures. */
-    this.metadata = new Message(block.message(3).all(1)[0] ?? Buffer.alloc(0));
+    this.metadata = new Message(slots[0] ?? Buffer.alloc(0));
     // Early versions of Fabric stored the number only in the second slot.
-    const naming = this.metadata.bytes(1).length ? this.metadata.bytes(1) : block.message(3).all(1)[1];
+    const naming = this.metadata.bytes(1).length ? this.metadata.bytes(1) : slots[1];
     /** Number of the latest config block. */
     this.lastConfig = new Message(naming ?? Buffer.alloc(0)).message(1).number(1);
   }
 
   /** SHA-256 of the header, to which the next block links. */
   hash() {
-    return sha256(this.headerBytes());
+    return (this.#hash ??= sha256(this.headerBytes()));
   }
 
   /** The header in DER. */
@@ -259,17 +303,19 @@ class Block {
     return sha256(...this.entries).equals(this.dataHash);
   }
 
+  /** Decodes an entry once. @param {number} index */
+  envelope(index) {
+    return (this.#envelopes[index] ??= new Envelope(this.entries[index] ?? Buffer.alloc(0)));
+  }
+
   /** The channel that the first envelope names. */
   channel() {
-    const envelope = new Message(this.entries[0] ?? Buffer.alloc(0));
-    return envelope.message(1).embedded(1).message(1).bytes(4).toString();
+    return this.envelope(0).channelHeader.bytes(4).toString();
   }
 
   /** Whether its only entry is a config. */
   isConfig() {
-    const [only, second] = this.entries;
-    if (!only || second) return false;
-    return new Message(only).message(1).embedded(1).message(1).uint32(1) === HeaderType.CONFIG;
+    return this.entries.length === 1 && this.envelope(0).isConfig;
   }
 
   /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
@@ -367,7 +413,7 @@ function configOf(configBlock) {
 
 /** @param {Block} configBlock */
 function configEnvelope(configBlock) {
-  return new Message(configBlock.entries[0] ?? Buffer.alloc(0)).message(1).message(2);
+  return new Message(configBlock.envelope(0).data);
 }
 
 /** @param {Block} configBlock */
@@ -405,6 +451,7 @@ function entry(message, field, key) {
 }
 
 exports.Block = Block;
+exports.Envelope = Envelope;
 exports.HeaderType = HeaderType;
 exports.Message = Message;
 exports.Status = Status;
@@ -415,6 +462,7 @@ exports.channelAddresses = channelAddresses;
 exports.channelGroup = channelGroup;
 exports.configSequence = configSequence;
 exports.encode = encode;
+exports.isMalformed = isMalformed;
 exports.lastUpdate = lastUpdate;
 exports.ordererOrgs = ordererOrgs;
 exports.raftEntries = raftEntries;

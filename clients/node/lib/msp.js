@@ -2,7 +2,7 @@
 // The organisations of a channel config, and the validity of their identities (docs/spec/rules.md §10).
 
 const { Certificate } = require('./certificate.js');
-const { Message } = require('./messages.js');
+const { Message, isMalformed } = require('./messages.js');
 
 const [GROUPS, VALUES, POLICIES] = [2, 3, 4];
 const [MEMBER, ADMIN, CLIENT, PEER, ORDERER] = [0, 1, 2, 3, 4];
@@ -79,7 +79,7 @@ function unlessMalformed(read) {
   try {
     return read();
   } catch (error) {
-    if (error instanceof RangeError) return undefined;
+    if (isMalformed(error)) return undefined;
     throw error;
   }
 }
@@ -270,11 +270,11 @@ class Organisations {
 
   /**
    * Returns the valid identity that has signed an envelope.
-   * @param {Message} envelope
+   * @param {import('./messages.js').Envelope} envelope
    */
   signer(envelope) {
-    const member = this.member(envelope.message(1).embedded(1).message(2).bytes(1));
-    return member?.hasSigned(envelope.bytes(1), envelope.bytes(2)) ? member : undefined;
+    const member = this.member(envelope.signatureHeader().bytes(1));
+    return member?.hasSigned(envelope.payload, envelope.signature) ? member : undefined;
   }
 }
 

@@ -5,8 +5,9 @@ const { isIP } = require('node:net');
 const { checkServerIdentity } = require('node:tls');
 const grpc = require('@grpc/grpc-js');
 const { connectionAdvice } = require('./connection-file.js');
+const { watchEventLoop } = require('./deadline.js');
 const { ClosedError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
-const { Block, HeaderType, Message, Status, encode, statusName } = require('./messages.js');
+const { Block, HeaderType, Message, Status, encode, isMalformed, statusName } = require('./messages.js');
 const { newNonce } = require('./signer.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
 const { BROADCAST, Stream } = require('./stream.js');
@@ -26,6 +27,8 @@ const UPLOAD_RATE_MIN = 500;
 const STATEMENT_BYTES_MAX = 64 << 10;
 /** The size limit for each of many concurrent responses. */
 const OPTIONAL_BYTES_MAX = 1 << 20;
+const PROXY_BYTES_MAX = 1_000_000;
+const PROXY_ADVICE = "; a proxy may also limit the request's size, as client_max_body_size does in nginx";
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
 const NO_RESPONSE = [CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE];
 
@@ -145,12 +148,15 @@ class Orderer {
     try {
       return await (isIdempotent ? this.#submitIdempotent(request, timeout) : this.#submitPlain(request, timeout));
     } catch (error) {
-      if (error instanceof RangeError) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
+      if (isMalformed(error)) return new Answer(Disposition.UNKNOWN, `${this.address} sent no valid response`);
       if (!isServiceError(error)) throw error;
       if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
         return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
       }
-      return new Answer(Disposition.UNKNOWN, this.#describe(error));
+      return new Answer(
+        Disposition.UNKNOWN,
+        this.#describe(error) + (request.length > PROXY_BYTES_MAX ? PROXY_ADVICE : ''),
+      );
     }
   }
 
@@ -165,8 +171,8 @@ class Orderer {
   async #submitIdempotent(request, timeout) {
     if (this.#isClosed) throw new ClosedError();
     const client = this.#client;
-    const started = performance.now();
-    const stream = this.#takeStream();
+    const [started, busyAdvice] = [performance.now(), watchEventLoop()];
+    const stream = this.#takeStream(request);
     let mayReuse = false;
     try {
       const response = await stream.send(request, timeout);
@@ -177,7 +183,7 @@ class Orderer {
       return answer;
     } catch (error) {
       if (this.#isClosed) throw new ClosedError();
-      if (isServiceError(error)) this.#recordFailure(error, client, started);
+      if (isServiceError(error)) this.#recordFailure(error, client, started, busyAdvice());
       throw error;
     } finally {
       stream.release(mayReuse);
@@ -185,8 +191,12 @@ class Orderer {
     }
   }
 
-  #takeStream() {
-    for (let idle; (idle = this.#idle.pop());) if (idle.isOpen) return idle;
+  /** @param {Buffer} request */
+  #takeStream(request) {
+    for (let idle; (idle = this.#idle.pop());) {
+      idle.endIfFull(request);
+      if (idle.isOpen) return idle;
+    }
     /** @type {Stream} */
     const stream = new Stream(this.#client, {
       onStart: () => this.#starting.delete(stream),
@@ -234,7 +244,7 @@ class Orderer {
         yield new Block(message.bytes(2));
       }
     } catch (error) {
-      if (error instanceof RangeError) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
+      if (isMalformed(error)) throw new UntrustedError(`${this.address} sent no block: ${error.message}`);
       if (!isServiceError(error)) throw error;
       const Kind = options.mayIdle && error.code === DEADLINE_EXCEEDED ? IdleError : UnavailableError;
       throw new Kind(this.#describe(error), { cause: error });
@@ -287,7 +297,7 @@ class Orderer {
     } catch (error) {
       if (isServiceError(error) && error.code === grpc.status.UNIMPLEMENTED) return undefined;
       if (isServiceError(error)) throw new UnavailableError(this.#describe(error), { cause: error });
-      if (!(error instanceof RangeError)) throw error;
+      if (!isMalformed(error)) throw error;
     }
     throw new UntrustedError(`${this.address} sent no statement`);
   }
@@ -325,6 +335,7 @@ class Orderer {
     if (this.#isClosed) throw new ClosedError();
     signal?.throwIfAborted();
     const [client, started, options] = [this.#client, performance.now(), { deadline: Date.now() + timeout }];
+    const busyAdvice = watchEventLoop();
     const stream = client.makeServerStreamRequest(path, unchanged, unchanged, request, metadata, options);
     const cancel = () => stream.cancel();
     this.#track(stream);
@@ -339,7 +350,7 @@ class Orderer {
     } catch (error) {
       signal?.throwIfAborted();
       if (this.#isClosed) throw new ClosedError();
-      this.#recordFailure(error, client, mayIdle ? -Infinity : started);
+      this.#recordFailure(error, client, mayIdle ? -Infinity : started, busyAdvice());
       throw error;
     } finally {
       this.#untrack(stream);
@@ -353,8 +364,12 @@ class Orderer {
     this.isSuspect = false;
   }
 
-  /** @param {unknown} error @param {grpc.Client} client @param {number} expectedSince When a response became due. */
-  #recordFailure(error, client, expectedSince) {
+  /**
+   * @param {unknown} error @param {grpc.Client} client @param {number} expectedSince When a response became due.
+   * @param {string | undefined} advice Replaces the usual advice after a timeout.
+   */
+  #recordFailure(error, client, expectedSince, advice) {
+    if (isServiceError(error) && error.code === DEADLINE_EXCEEDED) Object.assign(error, { advice });
     if (isServiceError(error) && error.code !== DEADLINE_EXCEEDED) {
       this.isSuspect = NO_RESPONSE.includes(error.code);
     } else if (this.#heardAt < expectedSince && client === this.#client && !this.#isClosed) {
@@ -364,9 +379,10 @@ class Orderer {
     }
   }
 
-  /** @param {grpc.ServiceError} error */
+  /** @param {grpc.ServiceError & { advice?: string }} error */
   #describe(error) {
-    return `no response from ${this.address}: ${error.details}${this.failoverError}; ${connectionAdvice(this.#file)}`;
+    const advice = error.advice ?? connectionAdvice(this.#file);
+    return `no response from ${this.address}: ${error.details}${this.failoverError}; ${advice}`;
   }
 }
 
@@ -389,7 +405,7 @@ async function only(responses) {
  * @returns {error is grpc.ServiceError}
  */
 function isServiceError(error) {
-  return error instanceof Error && 'code' in error && 'details' in error;
+  return 'code' in Object(error) && 'details' in Object(error);
 }
 
 /**

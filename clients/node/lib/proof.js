@@ -1,10 +1,11 @@
 'use strict';
 // Offline verification of the proofs that `ordain proof` writes (docs/spec/proofs.md).
 
+const { types } = require('node:util');
 const { Certificate, subject, unpadded } = require('./certificate.js');
 const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
-const { ClientError } = require('./errors.js');
-const { Block, Message, encode, sha256 } = require('./messages.js');
+const { InvalidProofError } = require('./errors.js');
+const { Block, Envelope, Message, encode, sha256 } = require('./messages.js');
 const { GROUPS, ORDERER, child, messages } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 const { statedTime } = require('./transaction.js');
@@ -49,9 +50,6 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
  * not define the orderer OU.
  */
 
-/** The proof does not verify against the trusted block. Do not rely on it. */
-class InvalidProofError extends ClientError {}
-
 /**
  * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
  *
@@ -60,11 +58,11 @@ class InvalidProofError extends ClientError {}
  * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
  * @param {Uint8Array} proof
  * @param {Uint8Array | string} genesis
- * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
+ * @param {{ requireBft?: boolean | undefined, configHash?: Uint8Array | string | undefined }} [options]
  * @returns {Proven}
  */
 function verifyProof(proof, genesis, options = {}) {
-  if (!(proof instanceof Uint8Array)) throw new TypeError('proof must be the bytes of the file');
+  if (!types.isUint8Array(proof)) throw new TypeError('proof must be the bytes of the file');
   const { requireBft, configHash, ...unknown } = options;
   // A misspelled requirement must not be ignored.
   if (typeof options !== 'object' || Object.keys(unknown).length) {
@@ -330,7 +328,7 @@ function verify(proof, trustedHash) {
     channel: last.config.channel,
     block: file.number(2),
     index: file.number(3),
-    ...verifyTransaction(file.message(4), orderedUnder),
+    ...verifyTransaction(file.bytes(4), orderedUnder),
     orderers: orderers.map(named),
     isBft,
     configBlock: last.block.number,
@@ -382,12 +380,11 @@ function linkHeaders(file, blockDataHash) {
   check(previousHash.length === (followsConfig ? 0 : HASH_BYTES), MALFORMED);
   const unlinked = messages(file, 1).map((record) => configBlock(record).hash());
   if (followsConfig) unlinked.shift();
-  const header = blockWith({ number: followsConfig ? start.number : file.number(2) - 1 });
+  let header = blockWith({ number: followsConfig ? start.number : file.number(2) - 1 });
   let [hash, hasBlock] = [followsConfig ? start.hash() : previousHash, false];
   for (let at = 0; at < dataHashes.length; at += HASH_BYTES) {
-    header.number += 1;
-    header.previousHash = hash;
-    header.dataHash = dataHashes.subarray(at, at + HASH_BYTES);
+    const dataHash = dataHashes.subarray(at, at + HASH_BYTES);
+    header = blockWith({ number: header.number + 1, previousHash: hash, dataHash });
     hash = header.hash();
     if (unlinked[0]?.equals(hash)) unlinked.shift();
     hasBlock ||= header.number === file.number(2) && header.dataHash.equals(blockDataHash);
@@ -396,10 +393,10 @@ function linkHeaders(file, blockDataHash) {
   return header;
 }
 
-/** @param {Message} envelope @param {VerifiedConfig} config */
-function verifyTransaction(envelope, { block, config }) {
-  const payload = envelope.message(1);
-  const [channelHeader, signatureHeader] = [payload.embedded(1).message(1), payload.embedded(1).message(2)];
+/** @param {Buffer} entry @param {VerifiedConfig} config */
+function verifyTransaction(entry, { block, config }) {
+  const envelope = new Envelope(entry);
+  const [channelHeader, signatureHeader] = [envelope.channelHeader, envelope.signatureHeader()];
   check(channelHeader.bytes(4).toString() === config.channel, 'the transaction names another channel');
   const signer = config.organisations.signer(envelope);
   check(
@@ -408,7 +405,7 @@ function verifyTransaction(envelope, { block, config }) {
       'an organisation that is unverified or uses Idemix needs `ordain verify`',
   );
   const txId = transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1));
-  return { txId, signer: named(signer), data: payload.bytes(2), time: statedTime(channelHeader) };
+  return { txId, signer: named(signer), data: envelope.data, time: statedTime(channelHeader) };
 }
 
 /** @param {Identity} member */
@@ -417,7 +414,6 @@ function named({ msp, certificate }) {
 }
 
 exports.HASH_BYTES = HASH_BYTES;
-exports.InvalidProofError = InvalidProofError;
 exports.PROOF_BYTES_MAX = PROOF_BYTES_MAX;
 exports.VerifiedConfig = VerifiedConfig;
 exports.verify = verify;

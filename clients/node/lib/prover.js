@@ -8,7 +8,7 @@ const { Deadline } = require('./deadline.js');
 const { ClientError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather, suspectsLast } = require('./gather.js');
 const { History, SEARCH_TIME_MAX } = require('./history.js');
-const { HeaderType, Message, Status, encode } = require('./messages.js');
+const { HeaderType, Message, Status, encode, isMalformed } = require('./messages.js');
 const { messages, unlessMalformed } = require('./msp.js');
 const { SILENCE, seek } = require('./orderer.js');
 const { HASH_BYTES, PROOF_BYTES_MAX, VerifiedConfig, verify, write } = require('./proof.js');
@@ -47,11 +47,9 @@ async function fetchProof(chain, receipt, fromConfig, patience, deadline) {
         return await new Prover(chain, source, Math.max(patience, STREAM), isStrict).prove(receipt, genesis, start);
       } catch (error) {
         const message = `the blocks of ${source.address} give no valid proof`;
-        errors.push(
-          error instanceof RangeError ? new UntrustedError(`${message}: ${error.message}`) : ordererFault(error),
-        );
+        errors.push(isMalformed(error) ? new UntrustedError(`${message}: ${error.message}`) : ordererFault(error));
         // A quorum may need a consenter that only this package rejects.
-        if (error instanceof RangeError && isStrict && chain.trust.isBft) sources.push({ source, isStrict: false });
+        if (isMalformed(error) && isStrict && chain.trust.isBft) sources.push({ source, isStrict: false });
       }
     }
     throw errors.find((error) => error instanceof UnavailableError) ?? errors[0];

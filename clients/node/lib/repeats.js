@@ -1,7 +1,7 @@
 'use strict';
 // Detects transactions that a channel contains more than once (docs/spec/clients.md, "Repeated transactions").
 
-const { Message, sha256 } = require('./messages.js');
+const { sha256 } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
@@ -91,9 +91,9 @@ class Repeats {
    * @param {Transaction} transaction
    * @param {Block} block
    */
-  isRepeat({ mspId, place, position }, { entries }) {
-    const payload = new Message(entries[place.index] ?? Buffer.alloc(0)).bytes(1);
-    const header = new Message(payload).embedded(1).message(2);
+  isRepeat({ mspId, place, position }, block) {
+    const envelope = block.envelope(place.index);
+    const [payload, header] = [envelope.payload, envelope.signatureHeader()];
     // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
     const signed = digest(Buffer.of(1), sha256(header.bytes(2).length ? header.bytes(2) : payload), header.bytes(1));
     // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.

@@ -2,7 +2,7 @@
 // Signed transactions, and their saved form, which all languages share (`docs/spec/idempotent.md`).
 
 const { types } = require('node:util');
-const { Message, sha256 } = require('./messages.js');
+const { Message, isMalformed, sha256 } = require('./messages.js');
 const { transactionId } = require('./signer.js');
 
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -161,7 +161,7 @@ function hasContent(entry, { creator, nonce, data }) {
     const other = readContent(entry);
     return other.creator.equals(creator) && other.nonce.equals(nonce) && other.data.equals(data);
   } catch (error) {
-    if (error instanceof RangeError) return false;
+    if (isMalformed(error)) return false;
     throw error;
   }
 }

@@ -33,13 +33,13 @@ const ADVICE = {
   [Text.ENVELOPE_TOO_LARGE]: 'send less data, or raise AbsoluteMaxBytes with ordain config set-batch --absolute-bytes',
   [Text.IDENTITY_EXPIRED]: "renew the certificate of the connection file's identity",
 };
-const NOT_A_WRITER =
-  "the identity does not satisfy the channel's writers policy; check msp_id and msp in the connection file";
+/** @param {string} action */
+const forbiddenCauses = (action) =>
+  `the certificate may be revoked, expired or from outside the channel, or its role may not ${action}; ` +
+  "the node's log has the reason";
 const DELIVER_CAUSES = {
   [Status.BAD_REQUEST]: 'the clocks differ by more than 15 minutes, or a proxy replaces the TLS client certificate',
-  [Status.FORBIDDEN]:
-    "the identity does not satisfy the channel's readers policy, or has expired; " +
-    'check msp_id and msp in the connection file',
+  [Status.FORBIDDEN]: forbiddenCauses('read'),
   [Status.NOT_FOUND]: 'the node does not serve this channel, or has no such block',
   [Status.INTERNAL_SERVER_ERROR]: "the next block is corrupt on the node's disk; run ordain doctor",
   [Status.SERVICE_UNAVAILABLE]: 'the node is not currently ordering the channel',
@@ -110,7 +110,7 @@ class Answer {
   /** Describes a refusal, and the next step. */
   explain() {
     const advice = Object.entries(ADVICE).flatMap(([text, step]) => (this.reason.includes(text) ? [step] : []));
-    if (this.status === Status.FORBIDDEN) advice.push(NOT_A_WRITER);
+    if (this.status === Status.FORBIDDEN) advice.push(forbiddenCauses('write'));
     return [`refused with ${statusName(this.status)}: ${this.reason}`, ...advice].join('; ');
   }
 }

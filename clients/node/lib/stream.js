@@ -11,6 +11,8 @@ const BROADCAST = '/orderer.AtomicBroadcast/Broadcast';
 const IDLE_TIMEOUT = 250;
 /** The age at which a stream is no longer reused, so that a proxy can drain its connection. */
 const AGE_MAX = 30_000;
+/** A proxy counts a whole stream against its limit for one request, which in nginx is 1 MB by default. */
+const BYTES_MAX = 512 << 10;
 /** The wait for the orderer to end a stream. A cancellation would appear in its log. */
 const END_TIMEOUT = 5_000;
 
@@ -19,6 +21,7 @@ class Stream {
   /** Whether the stream takes another request. */
   isOpen = true;
   #openedAt = performance.now();
+  #sentBytes = 0;
   #call;
   /** @type {{ resolve: (response: Buffer) => void, reject: (error: Error) => void } | undefined} */
   #pending;
@@ -51,8 +54,14 @@ class Stream {
    */
   send(request, timeout) {
     this.#setTimer(() => this.cancel(grpc.status.DEADLINE_EXCEEDED, `Deadline exceeded after ${timeout} ms`), timeout);
+    this.#sentBytes += request.length;
     this.#call.sendMessageWithContext({}, request);
     return new Promise((resolve, reject) => (this.#pending = { resolve, reject }));
+  }
+
+  /** Ends an idle stream unless it may carry this request. @param {Buffer} request */
+  endIfFull(request) {
+    if (this.#sentBytes + request.length > BYTES_MAX) this.#end();
   }
 
   /** Call this after each `send`. @param {boolean} mayReuse */

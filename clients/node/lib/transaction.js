@@ -3,7 +3,7 @@
 
 const { subject } = require('./certificate.js');
 const { formatPosition } = require('./cursor.js');
-const { HeaderType, Message } = require('./messages.js');
+const { isMalformed } = require('./messages.js');
 const { unlessMalformed } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 
@@ -41,7 +41,7 @@ const { transactionId } = require('./signer.js');
  * @property {string} signer The subject of the certificate.
  * @property {string} claimedMspId The organisation that the transaction names, without validation. This package cannot
  * validate Idemix.
- * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {Date | undefined} [time] The time that the signer has stated. Orderers do not check it.
  * @property {number} block
  * @property {import('./cursor.js').Place} place
  * @property {string} position `follow` resumes after this string, in any language. Store it atomically with the
@@ -59,24 +59,25 @@ const { transactionId } = require('./signer.js');
  */
 function* transactions(channel, block, organisations) {
   const hash = block.hash().toString('hex');
-  for (const [index, entry] of block.entries.entries()) {
-    const transaction = readTransaction(entry, { channel, block: block.number, hash, index }, organisations);
+  for (const index of block.entries.keys()) {
+    const transaction = readTransaction(block, { channel, block: block.number, hash, index }, organisations);
     if (transaction) yield transaction;
   }
 }
 
-/** @param {Buffer} entry @param {import('./cursor.js').Place} place @param {Organisations} [organisations] */
-function readTransaction(entry, place, organisations) {
+/**
+ * @param {import('./messages.js').Block} block @param {import('./cursor.js').Place} place
+ * @param {Organisations} [organisations]
+ */
+function readTransaction(block, place, organisations) {
   try {
-    const envelope = new Message(entry);
-    const payload = envelope.message(1);
-    const header = payload.embedded(1);
-    const [channelHeader, signatureHeader] = [header.message(1), header.message(2)];
-    if (channelHeader.uint32(1) === HeaderType.CONFIG) return undefined;
+    const envelope = block.envelope(place.index);
+    const [channelHeader, signatureHeader] = [envelope.channelHeader, envelope.signatureHeader()];
+    if (envelope.isConfig) return undefined;
     const signer = channelHeader.bytes(4).toString() === place.channel ? organisations?.signer(envelope) : undefined;
     const certificate = Buffer.from(signer?.certificate.pem ?? []);
     return {
-      data: payload.bytes(2),
+      data: envelope.data,
       txId: transactionId(signatureHeader.bytes(2), signatureHeader.bytes(1)),
       mspId: signer?.msp.id ?? '',
       certificate,
@@ -84,21 +85,21 @@ function readTransaction(entry, place, organisations) {
         return subject(certificate);
       },
       // A policy that needs no signature also admits a malformed creator.
-      claimedMspId: unlessMalformed(() => signatureHeader.message(1).bytes(1).toString()) ?? '',
+      claimedMspId: signer?.msp.id ?? unlessMalformed(() => signatureHeader.message(1).bytes(1).toString()) ?? '',
       time: statedTime(channelHeader),
       block: place.block,
       place,
       position: formatPosition(place),
     };
   } catch (error) {
-    if (error instanceof RangeError) return undefined; // orderers accept none of these
+    if (isMalformed(error)) return undefined; // orderers accept none of these
     throw error;
   }
 }
 
 /**
  * The timestamp of a channel header.
- * @param {Message} channelHeader
+ * @param {import('./messages.js').Message} channelHeader
  */
 function statedTime(channelHeader) {
   const stamp = channelHeader.embedded(3);

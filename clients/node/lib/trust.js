@@ -5,7 +5,7 @@ const { ChannelConfig, faultyMax } = require('./config.js');
 const { ClientError, RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { within } = require('./gather.js');
 const { History, SEARCH_TIME_MAX } = require('./history.js');
-const { Status, bftConsenters } = require('./messages.js');
+const { Status, bftConsenters, isMalformed } = require('./messages.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {Map<number, ChannelConfig>} Configs Verified configs by block number. */
@@ -114,7 +114,7 @@ class Trust {
       this.#mostConsenters = Math.max(this.#mostConsenters, consenters);
       this.#reported.set(node, { lastConfig, consenters });
     } catch (error) {
-      if (!(error instanceof RangeError)) throw error;
+      if (!isMalformed(error)) throw error;
       throw new UntrustedError(`config block ${lastConfig} is malformed: ${error.message}`);
     }
   }
@@ -137,19 +137,44 @@ class Trust {
    * @param {Block} block
    * @param {Node} source
    * @param {ChannelConfig} [current] The config after the previous block, if the caller has verified that block.
+   * @param {Block} [first] An earlier block to which `block` is known to link.
    */
-  async check(block, source, current) {
+  async check(block, source, current, first) {
     const proven = this.isBft ? this.#proven : this.#raftProven;
     try {
       checkContent(block);
       if (!current && block.lastConfig === block.number && (await this.#isSaved(block, source, proven))) return;
       const config = await this.#configFor(block, source, proven, current);
       if (current) checkCurrent(block, current, config);
-      const next = await this.#accept(block, config, source, proven);
+      const next = await this.#accept(block, config, source, proven, first);
       if (next && block.number >= this.#newestClaim()) this.#save(block, next, proven);
     } catch (error) {
-      if (!(error instanceof RangeError)) throw error;
+      if (!isMalformed(error)) throw error;
       throw new UntrustedError(`block ${block.number} cannot be verified: ${error.message}`);
+    }
+  }
+
+  /**
+   * Verifies the blocks after `previous` with the signatures of the last one, whose hash links cover the others.
+   * Resolves to false for a single block, or unless all are valid and only the last one is a config block.
+   * @param {Block} previous @param {Block[]} run @param {Node} source @param {ChannelConfig} current
+   */
+  async verifiesRun(previous, run, source, current) {
+    if (run.length === 1) return false;
+    try {
+      for (const [index, block] of run.entries()) {
+        if (block.number !== previous.number + 1 || !block.previousHash.equals(previous.hash())) return false;
+        previous = block;
+        if (index === run.length - 1) break;
+        checkContent(block);
+        if (block.isConfig() || block.lastConfig !== current.number || block.channel() !== current.channel)
+          return false;
+      }
+      await this.check(previous, source, current, run[0]);
+      return true;
+    } catch (error) {
+      if (isMalformed(error) || error instanceof ClientError) return false;
+      throw error;
     }
   }
 
@@ -179,18 +204,18 @@ class Trust {
    * Verifies and records a block that follows `config`. Returns the config that it contains.
    * @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source @param {Configs} proven
    */
-  async #accept(block, config, source, proven) {
-    await this.#prove(block, config, source);
+  async #accept(block, config, source, proven, first = block) {
+    await this.#prove(block, config, source, first);
     const next = block.isConfig() ? await this.#nextConfig(block, config, source) : undefined;
     this.#keep(block, next, proven);
     return next;
   }
 
   /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source */
-  async #prove(block, config, source) {
+  async #prove(block, config, source, first = block) {
     if (config?.consenters.size) {
       checkSignatures(block, config);
-      await this.#proveInChain(block, source);
+      if (!this.#isLinked(first)) await this.#proveInChain(block, source);
     } else if (block.number === 0 && this.#genesis) {
       if (!block.hash().equals(this.#genesis.hash())) {
         throw new UntrustedError('block 0 is not the genesis block of the connection file');
@@ -443,7 +468,6 @@ class Trust {
    * @param {Node} source
    */
   async #proveInChain(block, source) {
-    if (this.#isLinked(block)) return;
     try {
       await this.#confirm(block, source);
     } catch (unconfirmed) {

@@ -29,7 +29,7 @@ function trust(first, others, genesis) {
 }
 
 function altered(block, changes) {
-  return Object.assign(Object.create(Block.prototype), block, changes);
+  return Object.assign(new Block(Buffer.alloc(0)), block, changes);
 }
 
 function configBlock(data, channelHeader = encode({ 1: 1 }), padding = Buffer.alloc(0)) {

@@ -3,8 +3,11 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Cursor, PositionLostError } = require('../lib/index.js');
-const { NODE, altered, extended, raft, serving } = require('./fixtures.js');
+const { ChannelConfig } = require('../lib/config.js');
+const { ClosedError, Cursor, PositionLostError, UnavailableError } = require('../lib/index.js');
+const { Message } = require('../lib/messages.js');
+const { Orderer } = require('../lib/orderer.js');
+const { NODE, altered, bft, extended, raft, serving, trust } = require('./fixtures.js');
 const { BATCH_SIZE, NODES_ONLY, updated } = require('./updates.js');
 
 const ADMIN = 'users/Admin@ord.vec.test/msp';
@@ -100,4 +103,77 @@ test('earlier blocks and a restored chain stay readable', async () => {
   assert.deepEqual(await positions(client), await positions(client, 1));
   chains[0] = extended(extended(extended(UPDATED.slice(0, 2), [DATA]), [DATA]), [DATA]);
   for (const start of [3, 4]) assert.equal((await positions(client, start)).length, 5 - start);
+});
+
+/** Adds small blocks. */
+function grown(blocks, count, lastConfig = 0, signer = NODE) {
+  return count ? grown(extended(blocks, [DATA], lastConfig, signer), count - 1, lastConfig, signer) : blocks;
+}
+
+/** The numbers of the blocks that `follow` returns before it rejects with `error`. */
+async function blocksBefore(client, error) {
+  const found = [];
+  const read = async () => {
+    for await (const { block } of client.follow(0, { until: 'end', dropRepeats: false })) found.push(block);
+  };
+  await assert.rejects(read(), error);
+  return found;
+}
+
+const UNSIGNED = { metadata: new Message(Buffer.alloc(0)) };
+/** Its runs end with the blocks 0, 2, 6 and 14. */
+const LONG = grown([raft[0]], 14);
+
+test('only the last signature of each run is checked', async (context) => {
+  const checks = context.mock.method(ChannelConfig.prototype, 'hasSigned').mock;
+  const checked = async (blocks) => {
+    checks.resetCalls();
+    assert.equal((await positions(serving([blocks]))).length, 14);
+    return checks.calls.map((call) => call.arguments[0].number);
+  };
+  assert.deepEqual(await checked(LONG), [2, 6, 14]);
+  assert.deepEqual(await checked(LONG.map((block) => altered(block, { size: 1 << 19 }))), [2, 4, 6, 8, 10, 12, 14]);
+});
+
+test('no block of a run is returned without a signature that covers it', async () => {
+  const forged = grown(LONG.slice(0, 9), 6).map((one) => (one.number < 9 ? one : altered(one, UNSIGNED)));
+  const replaced = altered(extended(LONG.slice(0, 9), [DATA, DATA])[9], UNSIGNED);
+  const changed = [{ entries: [DATA, DATA] }, { entries: [DATA.subarray(0, 9), DATA.subarray(9)] }, { lastConfig: 1 }];
+  const others = [replaced, ...changed.map((changes) => altered(LONG[9], changes))];
+  for (const blocks of [forged, ...others.map((block) => LONG.with(9, block))]) {
+    assert.deepEqual(await blocksBefore(serving([blocks]), /UntrustedError: block 9 /), [1, 2, 3, 4, 5, 6, 7, 8]);
+  }
+});
+
+test('a run cannot hide a config block', async () => {
+  const blocks = grown(extended(LONG.slice(0, 4), [CLOSED], 0), 2, 0, ADMIN);
+  assert.deepEqual(await blocksBefore(serving([blocks]), /UntrustedError: block 4 /), [1, 2, 3]);
+});
+
+test('a run on a BFT channel needs a quorum, but no confirmation', async () => {
+  const end = bft.findIndex((block) => block.number && block.isConfig());
+  const [run, known] = [bft.slice(1, end < 0 ? undefined : end + 1), trust([bft[0]], [bft[0]], bft[0])];
+  await known.check(bft[0], 0);
+  const verifies = (blocks) => known.verifiesRun(bft[0], blocks, 0, known.configOf(bft[0]));
+  assert.equal(await verifies(run.with(-1, altered(run.at(-1), UNSIGNED))), false);
+  assert.equal(await verifies(run.with(0, altered(run[0], UNSIGNED))), true);
+});
+
+test('a stream that times out after a block is reopened without a warning', async (context) => {
+  const [client, { deliver }] = [serving([LONG]), Orderer.prototype];
+  const warnings = context.mock.method(process, 'emitWarning', () => {}).mock;
+  context.mock.method(Orderer.prototype, 'deliver', function* (request) {
+    const blocks = deliver.call(this, request);
+    yield* blocks.slice(0, 4);
+    if (blocks.length > 4) throw new UnavailableError('deadline exceeded');
+  });
+  assert.deepEqual([(await positions(client)).length, warnings.callCount()], [14, 0]);
+});
+
+test('closing ends follow within a run', async () => {
+  const client = serving([LONG]);
+  const transactions = client.follow(0, { until: 'end', dropRepeats: false });
+  while ((await transactions.next()).value.block < 8);
+  client.close();
+  await assert.rejects(transactions.next(), ClosedError);
 });

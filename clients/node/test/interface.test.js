@@ -2,18 +2,18 @@
 // Arguments, results and errors of the public calls.
 
 const assert = require('node:assert/strict');
-const { mkdtempSync, readFileSync, rmSync } = require('node:fs');
+const { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
-const { Client } = require('../lib/index.js');
+const { Client, Cursor } = require('../lib/index.js');
 const { Message, encode } = require('../lib/messages.js');
 const { ChannelConfig } = require('../lib/config.js');
 const { Orderer } = require('../lib/orderer.js');
 const { Chain } = require('../lib/chain.js');
-const { Text } = require('../lib/statuses.js');
+const { DELIVER_CAUSES, Text } = require('../lib/statuses.js');
 const { Trust } = require('../lib/trust.js');
-const { bft, raft, altered, msp, LOST, clientWith, members, prepared } = require('./fixtures.js');
+const { bft, raft, altered, msp, FORBIDDEN, LOST, clientWith, members, prepared } = require('./fixtures.js');
 
 test('a cursor needs no directory sync, but reports an I/O error', (context) => {
   const [fs, folder] = [require('node:fs'), mkdtempSync(join(tmpdir(), 'trust-'))];
@@ -86,11 +86,32 @@ test('an invalid connection file names the field', () => {
   }
 });
 
+test('a file above its size limit is refused', (context) => {
+  const folder = mkdtempSync(join(tmpdir(), 'trust-'));
+  context.after(() => rmSync(folder, { recursive: true }));
+  const sparse = join(folder, 'large');
+  writeFileSync(sparse, '');
+  truncateSync(sparse, 257 << 20);
+  const error = { name: 'FileError', message: /exceeds the limit of (4|256) MiB/ };
+  assert.throws(() => clientWith(1, { genesis: sparse }), error);
+  for (const file of [sparse, '/dev/zero']) {
+    assert.throws(() => new Client(file), error);
+    assert.throws(() => new Cursor(file), error);
+    assert.throws(() => clientWith(1, { tls: { ca: file } }), error);
+  }
+  assert.throws(() => new Message(Buffer.alloc(2)), RangeError);
+});
+
 test('a misspelt field is rejected', () => {
   assert.throws(
     () => clientWith(1, { Genesis: 'block' }),
     /FileError: .*unknown field Genesis; delete it, .* genesis,/,
   );
+});
+
+test('a forbidden request names revocation as a cause', () => {
+  assert.match(FORBIDDEN.explain(), /revoked.* may not write/);
+  assert.match(DELIVER_CAUSES[403], /revoked.* may not read/);
 });
 
 test('status texts are those of the nodes', () => {

@@ -8,7 +8,7 @@ const { join } = require('node:path');
 const { test } = require('node:test');
 const { formatPosition, keepWindow } = require('../lib/cursor.js');
 const { AbortError, Cursor, UnavailableError } = require('../lib/index.js');
-const { encode } = require('../lib/messages.js');
+const { Envelope, encode } = require('../lib/messages.js');
 const { KEPT_MAX, RECORD, Repeats, WINDOW } = require('../lib/repeats.js');
 const { extended, raft, serving } = require('./fixtures.js');
 
@@ -25,7 +25,7 @@ const placeIn = (block) => ({ channel: 'test', block, hash: '00'.repeat(32), ind
 
 function isRepeat(window, fields, isSigned, place = placeIn(7)) {
   const transaction = { mspId: isSigned ? 'Org1MSP' : '', place, position: formatPosition(place) };
-  return window.isRepeat(transaction, { entries: [envelope(...fields)] });
+  return window.isRepeat(transaction, { envelope: () => new Envelope(envelope(...fields)) });
 }
 
 async function texts(client, start) {

@@ -7,6 +7,7 @@ const { test } = require('node:test');
 const { promisify } = require('node:util');
 const grpc = require('@grpc/grpc-js');
 const { AbortError, RefusedError, UnavailableError, UnknownOutcomeError } = require('../lib/index.js');
+const { Deadline } = require('../lib/deadline.js');
 const { Message, encode } = require('../lib/messages.js');
 const { Orderer, SILENCE, SLOW } = require('../lib/orderer.js');
 const { Disposition, Text } = require('../lib/statuses.js');
@@ -120,6 +121,14 @@ test('a stream ends when it is old or idle', async (context) => {
   while (fake.open) await once(fake, 'ended');
 });
 
+test('a stream carries less than the limit of a proxy for one request', async (context) => {
+  const { client, fake } = await connected(context);
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  for (const kilobytes of [200, 200, 200, 1, 900, 1]) await client.submit('x'.repeat(kilobytes * 1000));
+  const sizes = fake.streams.map((copies) => copies.map(({ length }) => length / 1000));
+  assert.deepEqual(sizes, [[200, 200], [200, 1], [900], [1]]);
+});
+
 test('a rejected envelope fails no other call, even without a retry', async (context) => {
   const { client, fake } = await connected(context, { patience: 0 });
   const texts = numbers(60).map((text, index) => (index % 7 === 1 ? 'invalid' : text));
@@ -154,6 +163,20 @@ test('a copy without a response times out, and its stream is not reused', async 
   context.mock.timers.reset();
   await client.submit('next');
   assert.deepEqual(fake.streams, [['slow'], ['next']]);
+});
+
+test('a timeout names a blocked event loop instead of the node', async (context) => {
+  const { client, fake, clock } = await connected(context, { patience: 0 });
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  const blamesTheProcess = /^(?!.*check th).*event loop was blocked/;
+  const failures = [client.submit('slow'), new Deadline(SILENCE).wait(new Promise(() => {}))].map((call) =>
+    assert.rejects(call, blamesTheProcess),
+  );
+  await once(fake, 'slow');
+  const later = performance.now() + 3_600_000;
+  clock.mockImplementation(() => later);
+  context.mock.timers.tick(SILENCE + 100);
+  await Promise.all(failures);
 });
 
 test('a reused stream overtakes a call that waits for a free stream only once', async (context) => {

@@ -9,7 +9,7 @@ const { test } = require('node:test');
 const { RefusedError } = require('../lib/index.js');
 const { ChannelConfig } = require('../lib/config.js');
 const { ConfigFile } = require('../lib/config-file.js');
-const { Block, HeaderType, Message, encode } = require('../lib/messages.js');
+const { Block, Envelope, HeaderType, Message, encode } = require('../lib/messages.js');
 const { Signer, newNonce } = require('../lib/signer.js');
 const { Trust } = require('../lib/trust.js');
 const { altered, bft, extended, raft, serving, trust } = require('./fixtures.js');
@@ -121,7 +121,7 @@ test('an unverified config is not a checkpoint', async (context) => {
     const file = new ConfigFile(raft[0], join(folder, 'genesis.block'), [], 'signed');
     const known = new Trust([0], raft[0], fetch, fetch, file);
     await known.check(blocks.at(-1), 0);
-    assert.equal(known.configOf(blocks.at(-1)).organisations.signer(new Message(ENTRIES[0])), undefined);
+    assert.equal(known.configOf(blocks.at(-1)).organisations.signer(new Envelope(ENTRIES[0])), undefined);
   }
 });
 

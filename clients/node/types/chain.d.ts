@@ -4,7 +4,7 @@ export { isNotFound };
 export { ordererFault };
 import { Deadline, PAUSE, logFailure } from './deadline.js';
 import { Discovery } from './discovery.js';
-import { Block, Status } from './messages.js';
+import { Block, Status, isMalformed } from './messages.js';
 import { Trust } from './trust.js';
 export type Orderer = import('./orderer.js').Orderer;
 export type ReadOptions = {
@@ -60,6 +60,8 @@ declare class Chain {
     follow(number: number, patience: number, options: ReadOptions): AsyncGenerator<Block, void>;
     /**
      * Yields every block from `number` to below `until`, or throws. Waits for blocks that are missing.
+     *
+     * Only a block's header and data are verified, and not always its own signatures, so it must not be stored.
      * @param {number} number
      * @param {number} until
      * @param {number} patience

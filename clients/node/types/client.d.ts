@@ -2,23 +2,26 @@ export { Client };
 import { Cursor, formatPosition, keepWindow, parsePosition, positionLost, readRecords } from './cursor.js';
 export type Place = import('./cursor.js').Place;
 export type SignedTransaction = import('./transaction.js').SignedTransaction;
-export type FollowOptions = {
-    until?: number | 'end';
-    dropRepeats?: boolean;
-    signal?: AbortSignal;
+export type SubmitOptions = {
+    signal?: AbortSignal | undefined;
+};
+export type FollowOptions = SubmitOptions & {
+    until?: number | 'end' | undefined;
+    dropRepeats?: boolean | undefined;
 };
 /** @typedef {import('./cursor.js').Place} Place */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
-/** @typedef {{ until?: number | 'end', dropRepeats?: boolean, signal?: AbortSignal }} FollowOptions */
+/** @typedef {{ signal?: AbortSignal | undefined }} SubmitOptions */
+/** @typedef {SubmitOptions & { until?: number | 'end' | undefined, dropRepeats?: boolean | undefined }} FollowOptions */
 declare class Client {
     #private;
     /**
      * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
      * @param {string} connectionFile
-     * @param {{ patience?: number }} [options]
+     * @param {{ patience?: number | undefined }} [options]
      */
     constructor(connectionFile: string, options?: {
-        patience?: number;
+        patience?: number | undefined;
     });
     /** Closes the connections, which ends `follow`. Safe to call twice. */
     close(): void;
@@ -38,19 +41,15 @@ declare class Client {
      * Concurrent calls are ordered in any order. `signal` stops the sending: the call rejects with UnknownOutcomeError if
      * the transaction may still be ordered, and otherwise with AbortError.
      * @param {string | Uint8Array | SignedTransaction} data
-     * @param {{ signal?: AbortSignal }} [options]
+     * @param {SubmitOptions} [options]
      */
-    submit(data: string | Uint8Array | SignedTransaction, options?: {
-        signal?: AbortSignal;
-    }): Promise<string>;
+    submit(data: string | Uint8Array | SignedTransaction, options?: SubmitOptions): Promise<string>;
     /**
      * Like `submit`, but also returns the block and the index of the transaction.
      * @param {string | Uint8Array | SignedTransaction} data
-     * @param {{ signal?: AbortSignal }} [options]
+     * @param {SubmitOptions} [options]
      */
-    submitWithReceipt(data: string | Uint8Array | SignedTransaction, options?: {
-        signal?: AbortSignal;
-    }): Promise<import("./transaction.js").Receipt>;
+    submitWithReceipt(data: string | Uint8Array | SignedTransaction, options?: SubmitOptions): Promise<import("./transaction.js").Receipt>;
     /**
      * Yields transactions in order, each once, from a block or after a `position` or cursor.
      *
@@ -78,10 +77,10 @@ declare class Client {
      * statements, a proof must contain the block's other transactions. That rejects with RefusedError unless `wholeBlock`
      * is true.
      * @param {import('./transaction.js').Receipt | import('./transaction.js').Transaction} position
-     * @param {{ fromConfig?: number, wholeBlock?: boolean }} [options]
+     * @param {{ fromConfig?: number | undefined, wholeBlock?: boolean | undefined }} [options]
      */
     proof(position: import('./transaction.js').Receipt | import('./transaction.js').Transaction, options?: {
-        fromConfig?: number;
-        wholeBlock?: boolean;
+        fromConfig?: number | undefined;
+        wholeBlock?: boolean | undefined;
     }): Promise<import("./prover.js").Proof>;
 }

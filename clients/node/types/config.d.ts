@@ -21,7 +21,7 @@ declare class BareIdentity extends Identity {
 declare class ChannelConfig {
     #private;
     number: number;
-    hash: NonSharedBuffer;
+    hash: Buffer<ArrayBufferLike>;
     channel: string;
     root: Message;
     /** After `verifyUpdate`, only the verified organisations. */

@@ -1,7 +1,7 @@
 export { connectionAdvice };
 export { parseAddress };
 export { readConnectionFile };
-import { Block, sha256 } from './messages.js';
+import { Block, isMalformed, sha256 } from './messages.js';
 import { Signer, readIdentity } from './signer.js';
 export type TlsFiles = {
     ca: string;

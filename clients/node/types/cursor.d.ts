@@ -43,6 +43,6 @@ declare class Cursor {
 /** @param {Cursor} cursor @param {import('./repeats.js').Repeats} window */
 declare function keepWindow(cursor: Cursor, window: import('./repeats.js').Repeats): void;
 /** @param {Cursor} cursor */
-declare function readRecords(cursor: Cursor): Buffer<ArrayBuffer>;
+declare function readRecords(cursor: Cursor): Buffer<ArrayBufferLike>;
 /** @param {string} original @param {number} file */
 declare function copyOwner(original: string, file: number): void;

@@ -2,6 +2,7 @@ export { Deadline };
 export { PAUSE };
 export { PendingError };
 export { logFailure };
+export { watchEventLoop };
 import { UnavailableError } from './errors.js';
 /** Polling interval. */
 declare const PAUSE = 200;
@@ -13,6 +14,8 @@ declare class PendingError extends UnavailableError {
  * @param {UnavailableError} error @param {number} patience
  */
 declare function logFailure(error: UnavailableError, patience: number): void;
+/** Returns a function that gives advice if the event loop has since had almost no time to wait for a response. */
+declare function watchEventLoop(): () => "this process's event loop was blocked or overloaded: move long computations to a worker" | undefined;
 /** Passes `patience` after `start`, which progress advances. A patience of 0 allows one whole attempt. */
 declare class Deadline {
     #private;

@@ -8,6 +8,7 @@ declare class Discovery {
     file: import("./connection-file.js").Connection;
     /** Changes in place. */
     orderers: Orderer[];
+    isClosed: boolean;
     /**
      * `newerConfig` resolves to a verified config block after a number, if there is one.
      * @param {Connection} file

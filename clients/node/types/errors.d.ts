@@ -2,6 +2,7 @@ export { AbortError };
 export { ClientError };
 export { ClosedError };
 export { FileError };
+export { InvalidProofError };
 export { PositionLostError };
 export { RefusedError };
 export { UnavailableError };
@@ -11,8 +12,10 @@ export type SignedTransaction = import('./transaction.js').SignedTransaction;
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
 /** Base class of all errors in this package. */
 declare class ClientError extends Error {
-    /** @param {string} message @param {ErrorOptions} [options] */
-    constructor(message: string, options?: ErrorOptions);
+    /** @param {string} message @param {{ cause?: unknown }} [options] */
+    constructor(message: string, options?: {
+        cause?: unknown;
+    });
 }
 /** The connection file, a file that it names, or the cursor is unusable. Correct the file. */
 declare class FileError extends ClientError {
@@ -24,9 +27,10 @@ declare class UnavailableError extends ClientError {
 declare class RefusedError extends ClientError {
     /** The `common.Status` of the rejection, if there was a single one. */
     status: number | undefined;
-    /** @param {string} message @param {ErrorOptions & { status?: number }} [options] */
-    constructor(message: string, options?: ErrorOptions & {
-        status?: number;
+    /** @param {string} message @param {{ cause?: unknown, status?: number | undefined }} [options] */
+    constructor(message: string, options?: {
+        cause?: unknown;
+        status?: number | undefined;
     });
 }
 /** The orderers' chain differs from the one followed so far. Check that the cursor belongs to this channel. */
@@ -34,6 +38,9 @@ declare class UntrustedError extends ClientError {
 }
 /** The channel does not contain the block of a position or cursor, as after a restore. */
 declare class PositionLostError extends UntrustedError {
+}
+/** The proof does not verify against the trusted block. Do not rely on it. */
+declare class InvalidProofError extends ClientError {
 }
 /** The client was closed. Create a new one. */
 declare class ClosedError extends ClientError {
@@ -48,10 +55,11 @@ declare class UnknownOutcomeError extends ClientError {
     txId: string;
     /**
      * @param {string} txId @param {string} reason
-     * @param {ErrorOptions & { transaction?: SignedTransaction }} [options]
+     * @param {{ cause?: unknown, transaction?: SignedTransaction | undefined }} [options]
      */
-    constructor(txId: string, reason: string, options?: ErrorOptions & {
-        transaction?: SignedTransaction;
+    constructor(txId: string, reason: string, options?: {
+        cause?: unknown;
+        transaction?: SignedTransaction | undefined;
     });
     /** Can be saved, and submitted any number of times. Logging the error does not disclose it. */
     get transaction(): SignedTransaction;

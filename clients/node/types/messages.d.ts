@@ -1,4 +1,5 @@
 export { Block };
+export { Envelope };
 export { HeaderType };
 export { Message };
 export { Status };
@@ -9,6 +10,7 @@ export { channelAddresses };
 export { channelGroup };
 export { configSequence };
 export { encode };
+export { isMalformed };
 export { lastUpdate };
 export { ordererOrgs };
 export { raftEntries };
@@ -51,6 +53,12 @@ declare function encode(fields: Record<number, number | string | Uint8Array>): B
  * @param {number} height
  */
 declare function withHeight(envelope: Buffer, height: number): Buffer<ArrayBuffer>;
+/**
+ * Whether input was malformed. `instanceof` would miss the errors of Node.js's own modules in a sandbox such as Jest's.
+ * @param {unknown} error
+ * @returns {error is RangeError}
+ */
+declare function isMalformed(error: unknown): error is RangeError;
 /** A decoded message. The constructor throws if the bytes are malformed. */
 declare class Message {
     #private;
@@ -94,8 +102,24 @@ declare class Message {
      */
     after(field: number): Message;
 }
-/** A block. Has no data if only the header was requested. */
+/** A decoded `common.Envelope`. The constructor throws if the bytes are malformed. */
+declare class Envelope {
+    #private;
+    payload: Buffer<ArrayBufferLike>;
+    signature: Buffer<ArrayBufferLike>;
+    data: Buffer<ArrayBufferLike>;
+    channelHeader: Message;
+    isConfig: boolean;
+    /** @param {Buffer} content */
+    constructor(content: Buffer);
+    /** The creator and the nonce. Throws if they are malformed. */
+    signatureHeader(): Message;
+}
+/** A block, which must not be changed after its first use. Has no data if only the header was requested. */
 declare class Block {
+    #private;
+    /** The number of received bytes. */
+    size: number;
     number: number;
     previousHash: Buffer<ArrayBufferLike>;
     dataHash: Buffer<ArrayBufferLike>;
@@ -107,11 +131,13 @@ declare class Block {
     /** @param {Buffer} content */
     constructor(content: Buffer);
     /** SHA-256 of the header, to which the next block links. */
-    hash(): NonSharedBuffer;
+    hash(): Buffer<ArrayBufferLike>;
     /** The header in DER. */
     headerBytes(): Buffer<ArrayBuffer>;
     /** Whether the entries match the header's data hash. */
     hasItsData(): boolean;
+    /** Decodes an entry once. @param {number} index */
+    envelope(index: number): Envelope;
     /** The channel that the first envelope names. */
     channel(): string;
     /** Whether its only entry is a config. */

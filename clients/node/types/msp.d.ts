@@ -16,7 +16,7 @@ export { mspIdOf };
 export { organisationGroups };
 export { unlessMalformed };
 import { Certificate } from './certificate.js';
-import { Message } from './messages.js';
+import { Message, isMalformed } from './messages.js';
 declare const [GROUPS, VALUES, POLICIES]: [number, number, number];
 declare const [MEMBER, ADMIN, CLIENT, PEER, ORDERER]: [number, number, number, number, number];
 declare const EMPTY: Message;
@@ -120,9 +120,9 @@ declare class Organisations {
     orderer(serialized: Buffer): Identity | undefined;
     /**
      * Returns the valid identity that has signed an envelope.
-     * @param {Message} envelope
+     * @param {import('./messages.js').Envelope} envelope
      */
-    signer(envelope: Message): Identity | undefined;
+    signer(envelope: import('./messages.js').Envelope): Identity | undefined;
 }
 /**
  * Whether a capability, such as `V1_4_3`, has at least this level. Each level includes the earlier ones.

@@ -5,7 +5,7 @@ export { SILENCE };
 export { SLOW };
 export { seek };
 import { ClosedError, RefusedError, UnavailableError, UntrustedError } from './errors.js';
-import { Block, HeaderType, Message, Status, encode, statusName } from './messages.js';
+import { Block, HeaderType, Message, Status, encode, isMalformed, statusName } from './messages.js';
 import { Answer, DELIVER_CAUSES, Disposition, Text } from './statuses.js';
 /** Timeout for connecting, and for requests that need no consensus. */
 declare const CONNECT = 5000;

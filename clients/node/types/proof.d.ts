@@ -1,13 +1,11 @@
 export { HASH_BYTES };
-export { InvalidProofError };
 export { PROOF_BYTES_MAX };
 export { VerifiedConfig };
 export { verify };
 export { verifyProof };
 export { write };
 import { BareIdentity, ChannelConfig, faultyMax } from './config.js';
-import { ClientError } from './errors.js';
-import { Block, Message, encode, sha256 } from './messages.js';
+import { Block, Envelope, Message, encode, sha256 } from './messages.js';
 declare const PROOF_BYTES_MAX: number;
 declare const HASH_BYTES = 32;
 export type ProofSigner = {
@@ -74,9 +72,6 @@ export type Proven = {
  * @property {boolean} lacksOrdererRole Whether a user could have made the proof, because the vouching organisations do
  * not define the orderer OU.
  */
-/** The proof does not verify against the trusted block. Do not rely on it. */
-declare class InvalidProofError extends ClientError {
-}
 /**
  * Verifies the content of a proof file, without a network or a clock. Throws InvalidProofError.
  *
@@ -85,12 +80,12 @@ declare class InvalidProofError extends ClientError {
  * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
  * @param {Uint8Array} proof
  * @param {Uint8Array | string} genesis
- * @param {{ requireBft?: boolean, configHash?: Uint8Array | string }} [options]
+ * @param {{ requireBft?: boolean | undefined, configHash?: Uint8Array | string | undefined }} [options]
  * @returns {Proven}
  */
 declare function verifyProof(proof: Uint8Array, genesis: Uint8Array | string, options?: {
-    requireBft?: boolean;
-    configHash?: Uint8Array | string;
+    requireBft?: boolean | undefined;
+    configHash?: Uint8Array | string | undefined;
 }): Proven;
 /**
  * The content of the file with this `Proof` message.

@@ -45,5 +45,5 @@ declare class Repeats {
      * @param {Transaction} transaction
      * @param {Block} block
      */
-    isRepeat({ mspId, place, position }: Transaction, { entries }: Block): boolean;
+    isRepeat({ mspId, place, position }: Transaction, block: Block): boolean;
 }

@@ -11,7 +11,7 @@ export { readChannelHeader };
 export { readContent };
 export { restore };
 export { saveTransaction };
-import { Message, sha256 } from './messages.js';
+import { Message, isMalformed, sha256 } from './messages.js';
 export type SignedTransaction = import('./transaction.js').SignedTransaction;
 /** Milliseconds for which blocks are searched for a plain copy, plus the batch timeout. Orderers retry for 60 s. */
 declare const SETTLE = 65000;

@@ -21,6 +21,8 @@ declare class Stream {
      * @returns {Promise<Buffer>}
      */
     send(request: Buffer, timeout: number): Promise<Buffer>;
+    /** Ends an idle stream unless it may carry this request. @param {Buffer} request */
+    endIfFull(request: Buffer): void;
     /** Call this after each `send`. @param {boolean} mayReuse */
     release(mayReuse: boolean): void;
     cancel(code?: grpc.status, details?: string): void;

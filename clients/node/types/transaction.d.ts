@@ -1,6 +1,5 @@
 export { statedTime };
 export { transactions };
-import { HeaderType, Message } from './messages.js';
 export type Receipt = {
     txId: string;
     block: number;
@@ -62,7 +61,7 @@ export type Transaction = {
     /**
      * The time that the signer has stated. Orderers do not check it.
      */
-    time?: Date;
+    time?: Date | undefined;
     block: number;
     place: import('./cursor.js').Place;
     /**
@@ -104,7 +103,7 @@ export type Organisations = import('./msp.js').Organisations;
  * @property {string} signer The subject of the certificate.
  * @property {string} claimedMspId The organisation that the transaction names, without validation. This package cannot
  * validate Idemix.
- * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {Date | undefined} [time] The time that the signer has stated. Orderers do not check it.
  * @property {number} block
  * @property {import('./cursor.js').Place} place
  * @property {string} position `follow` resumes after this string, in any language. Store it atomically with the
@@ -121,6 +120,6 @@ export type Organisations = import('./msp.js').Organisations;
 declare function transactions(channel: string, block: import('./messages.js').Block, organisations?: Organisations): Generator<Transaction, void>;
 /**
  * The timestamp of a channel header.
- * @param {Message} channelHeader
+ * @param {import('./messages.js').Message} channelHeader
  */
-declare function statedTime(channelHeader: Message): Date | undefined;
+declare function statedTime(channelHeader: import('./messages.js').Message): Date | undefined;

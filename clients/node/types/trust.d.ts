@@ -51,8 +51,15 @@ declare class Trust<Node> {
      * @param {Block} block
      * @param {Node} source
      * @param {ChannelConfig} [current] The config after the previous block, if the caller has verified that block.
+     * @param {Block} [first] An earlier block to which `block` is known to link.
      */
-    check(block: Block, source: Node, current?: ChannelConfig): Promise<void>;
+    check(block: Block, source: Node, current?: ChannelConfig, first?: Block): Promise<void>;
+    /**
+     * Verifies the blocks after `previous` with the signatures of the last one, whose hash links cover the others.
+     * Resolves to false for a single block, or unless all are valid and only the last one is a config block.
+     * @param {Block} previous @param {Block[]} run @param {Node} source @param {ChannelConfig} current
+     */
+    verifiesRun(previous: Block, run: Block[], source: Node, current: ChannelConfig): Promise<boolean>;
     /**
      * The config after a verified block.
      * @param {Block} block

@@ -95,7 +95,11 @@ def _extensions(fields: list[_Element], tag: int) -> dict[bytes, bytes]:
 
 def unpadded(signature: bytes) -> bytes:
     """Removes the bytes after the two numbers of an ECDSA signature, which orderers ignore."""
-    return signature[:1] + _encode(SEQUENCE, b"".join(number.whole for number in islice(_fields(signature), 2)))[1:]
+    try:
+        utils.decode_dss_signature(signature)  # much faster, and accepts no padding
+    except ValueError:
+        return signature[:1] + _encode(SEQUENCE, b"".join(one.whole for one in islice(_fields(signature), 2)))[1:]
+    return signature
 
 
 class Certificate:

@@ -27,6 +27,8 @@ from .trust import Trust
 FOR_EVER = 2**64 - 1
 STREAM = 60.0
 """Seconds until a stream of existing blocks is reopened. A stream that waits for new blocks lasts for SILENCE."""
+RUN_BLOCKS_MAX, RUN_BYTES_MAX = 64, 1 << 20
+"""Limit the blocks that are verified together. The block that reaches a limit is the last one."""
 RECENT_MAX = 8
 """Number of blocks cached for submissions that search for their transaction. By default a block is at most 10 MB."""
 
@@ -101,15 +103,21 @@ class Chain:
             raise newest.with_traceback(None)
         return newest
 
-    def follow(self, number: int, patience: float, must_exist: bool = False) -> Iterator[Block]:
+    def follow(self, number: int, patience: float, must_exist: bool = False) -> Iterator[list[Block]]:
         """Yields the blocks from `number` on, until the client is closed."""
         with suppress(ClosedError):
-            yield from self.blocks(number, FOR_EVER, patience, must_exist)
+            yield from self.runs(number, FOR_EVER, patience, must_exist)
 
-    def blocks(
+    def blocks(self, number: int, until: int, patience: float) -> Iterator[Block]:
+        """Like `runs`, block by block."""
+        return (block for run in self.runs(number, until, patience) for block in run)
+
+    def runs(
         self, number: int, until: int, patience: float, must_exist: bool = False, until_pruned: bool = False
-    ) -> Iterator[Block]:
+    ) -> Iterator[list[Block]]:
         """Yields every block from `number` to below `until`, or raises an error. Waits for blocks that are missing.
+
+        Only a block's header and data are verified, and not always its own signatures, so it must not be stored.
 
         With `must_exist`, the wait for the first block ends after `patience`. With `until_pruned`, the iteration ends
         at a block that an orderer has pruned and no other delivers.
@@ -133,15 +141,19 @@ class Chain:
                         "no orderer is currently ordering the channel; all available blocks have been read"
                     )
                 is_waiting = last == FOR_EVER
-                for block, source in self._deliver(orderer, number, last):
-                    self._check(previous, block, number, source, config)
-                    self.discovery.poll()
-                    if not config or block.is_config():
-                        config = self.trust.config_of(block)
-                    yield block
-                    previous, number, heard = block, number + 1, time.monotonic()
-                    if number == until:
-                        return
+                for run, source in self._deliver(orderer, number, last):
+                    # Otherwise each block is checked, so that those before an invalid one are returned.
+                    is_verified = previous and config and self.trust.verifies_run(previous, run, source, config)
+                    for blocks in [run] if is_verified else [[block] for block in run]:
+                        if not is_verified:
+                            self._check(previous, blocks[0], number, source, config)
+                        self.discovery.poll()
+                        if not config or blocks[-1].is_config():
+                            config = self.trust.config_of(blocks[-1])
+                        yield blocks
+                        previous, number, heard = blocks[-1], number + len(blocks), time.monotonic()
+                        if number == until:
+                            return
             except RefusedError as error:
                 if until_pruned and is_not_found(error.__cause__):
                     return
@@ -161,24 +173,26 @@ class Chain:
                     time.sleep(PAUSE)
 
     def _block(self, number: int) -> Block:
-        block, source = next(self._deliver(self.newest(PAUSE)[0], number, number))
+        (block,), source = next(self._deliver(self.newest(PAUSE)[0], number, number))
         self._check(None, block, number, source)
         return block
 
-    def _deliver(self, preferred: Orderer, first: int, last: int) -> Iterator[tuple[Block, Orderer]]:
-        """Yields blocks with their sources. Other orderers are asked for a block that `preferred` does not deliver."""
+    def _deliver(self, preferred: Orderer, first: int, last: int) -> Iterator[tuple[list[Block], Orderer]]:
+        """Yields runs with their sources. Other orderers are asked for a block that `preferred` does not deliver."""
         errors: dict[Orderer, ClientError] = {}
         waits = last == FOR_EVER
         sources = [preferred, *sorted(self.orderers, key=lambda orderer: orderer.is_suspect)]
         while (source := next((one for one in sources if one not in errors), None)) is not None:
+            opened_at = first
             try:
-                if errors and self._is_avoided(source):
+                if (errors or source is not preferred) and self._is_avoided(source):
                     raise UnavailableError(f"{source.address} has delivered an invalid block")
                 request = seek(self.signer, first, last, best_effort=not waits)
-                for block in source.deliver(request, SILENCE if waits else STREAM, may_idle=waits):
+                blocks = source.deliver(request, SILENCE if waits else STREAM, may_idle=waits)
+                for run in _in_runs(blocks, 1 if waits else last + 1 - first):
                     self._undelivered.pop(source, None)
-                    yield block, source
-                    first, errors = first + 1, {}
+                    yield run, source
+                    first, errors = first + len(run), {}
                 if first > last:
                     return
                 raise UnavailableError(f"{source.address} ended the stream before block {first}")
@@ -186,7 +200,12 @@ class Chain:
                 self._undelivered[source] = first
                 if waits and isinstance(error, UnavailableError):
                     raise
-                errors[source] = error
+                if first > opened_at and isinstance(error, UnavailableError):
+                    # A stream's timeout includes the application's time, so it shows no fault. Other orderers come
+                    # first, because this one may be slow.
+                    sources = [*(one for one in sources if one is not source), source]
+                else:
+                    errors[source] = error
         kind = RefusedError if all(isinstance(error, RefusedError) for error in errors.values()) else UnavailableError
         pruned = next(filter(is_not_found, errors.values()), None)
         reasons = "; ".join(map(str, errors.values()))
@@ -272,6 +291,31 @@ class Chain:
         except (RefusedError, UnavailableError, UntrustedError) as error:
             return error
         return newest
+
+
+def _in_runs(blocks: Iterator[Block], existing: int) -> Iterator[list[Block]]:
+    """Groups the first `existing` blocks, which arrive without a wait. A run ends with a config block.
+
+    Runs start short, so that the first blocks are not delayed.
+    """
+    run: list[Block] = []
+    size, length_max = 0, 1
+    try:
+        for count, block in enumerate(blocks, 1):
+            run.append(block)
+            size += block.size
+            if (
+                count >= existing
+                or len(run) == length_max
+                or size >= RUN_BYTES_MAX
+                or block.last_config == block.number
+            ):
+                yield run
+                run, size, length_max = [], 0, min(2 * length_max, RUN_BLOCKS_MAX)
+    except ClientError:
+        yield from filter(None, [run])
+        raise
+    yield from filter(None, [run])
 
 
 def _denies(result: object) -> bool:

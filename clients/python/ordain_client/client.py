@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import atexit
 import operator
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
@@ -20,7 +19,7 @@ from .prover import Proof, fetch_proof
 from .repeats import Repeats, Windows
 from .saved import is_saved, read_channel_header
 from .submission import Submitter
-from .threads import PerProcess
+from .threads import PerProcess, close_at_exit
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
 from .window import Job, Window
 
@@ -57,8 +56,7 @@ class Client:
         self._patience = patience
         self._windows = Windows(self._reread)
         self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
-        # gRPC can deadlock if a channel is still open when the interpreter shuts down.
-        atexit.register(self.close)
+        close_at_exit(self._chain.discovery)
 
     def __enter__(self: AnyClient) -> AnyClient:
         return self
@@ -68,7 +66,6 @@ class Client:
 
     def close(self) -> None:
         """Closes the connections, which ends `follow`. Safe to call twice, and called automatically at exit."""
-        atexit.unregister(self.close)
         self._chain.discovery.close()
 
     def height(self) -> int:
@@ -178,8 +175,8 @@ class Client:
 
         return self._read_job(proof)
 
-    def _batches(self, start: int | str | Cursor, until: Until, drop_repeats: bool) -> Iterator[list[Transaction]]:
-        """Validates the arguments immediately, and returns the transactions block by block."""
+    def _batches(self, start: int | str | Cursor, until: Until, drop_repeats: bool) -> Iterator[Iterator[Transaction]]:
+        """Validates the arguments immediately, and returns the transactions in batches that do not block."""
         if until is not None and until != "end":
             until = _block_number(until, 'until, unless it is "end",')
         if isinstance(start, str):
@@ -193,20 +190,20 @@ class Client:
 
     def _read(
         self, start: int | str | Cursor, first: int, place: Place | None, until: Until, drop_repeats: bool
-    ) -> Iterator[list[Transaction]]:
+    ) -> Iterator[Iterator[Transaction]]:
         if place and place.channel != self._channel:
             raise UntrustedError(f"the cursor belongs to channel {place.channel}")
         must_exist = isinstance(start, str)
         if until == "end":
             until = max(self.height(), first + 1 if must_exist else 0)
         if until is None:
-            blocks = self._chain.follow(first, self._patience, must_exist)
+            runs = self._chain.follow(first, self._patience, must_exist)
         else:
-            blocks = self._chain.blocks(first, until, self._patience, must_exist)
+            runs = self._chain.runs(first, until, self._patience, must_exist)
         window = None
-        for block, found in self._with_transactions(blocks):
-            if place and block.number == place.block and block.hash().hex() != place.hash:
-                raise position_lost(f"block {block.number} has another hash")
+        for run in self._with_transactions(runs):
+            if place and run[0][0].number == place.block and run[0][0].hash().hex() != place.hash:
+                raise position_lost(f"block {place.block} has another hash")
             if drop_repeats:
                 try:
                     window = window or (self._window_at(start, place) if place else Repeats())
@@ -215,18 +212,30 @@ class Client:
                         return
                     raise
                 self._share(window, start)
-            done = place.index if place and block.number == place.block else -1
-            yield [one for one in found if not (window and window.is_repeat(one, block)) and one.place.index > done]
+            new = [one for block, found in run for one in found if not (window and window.is_repeat(one, block))]
+            if place and run[0][0].number == place.block:
+                new = [one for one in new if (one.block, one.place.index) > (place.block, place.index)]
+            yield self._while_open(new, until)
 
-    def _with_transactions(self, blocks: Iterator[Block]) -> Iterator[tuple[Block, list[Transaction]]]:
+    def _while_open(self, batch: list[Transaction], until: Until) -> Iterator[Transaction]:
+        for transaction in batch:
+            if not self._chain.discovery.is_closed:
+                yield transaction
+            elif until is not None:
+                raise ClosedError
+
+    def _with_transactions(self, runs: Iterator[list[Block]]) -> Iterator[list[tuple[Block, list[Transaction]]]]:
         config = None
-        for block in blocks:
-            if not config or block.is_config():
-                config = self._chain.trust.config_of(block)
-            yield block, list(transactions(self._channel, block, config.organisations if config else None))
+        for run in runs:
+            config = config or self._chain.trust.config_of(run[0])
+            organisations = config.organisations if config else None
+            if run[-1].is_config():
+                config = self._chain.trust.config_of(run[-1])
+            yield [(block, list(transactions(self._channel, block, organisations))) for block in run]
 
     def _reread(self, first: int, end: int) -> Iterator[tuple[Block, list[Transaction]]]:
-        return self._with_transactions(self._chain.blocks(first, end, self._patience, until_pruned=True))
+        runs = self._chain.runs(first, end, self._patience, until_pruned=True)
+        return (one for run in self._with_transactions(runs) for one in run)
 
     def _window_at(self, start: int | str | Cursor, place: Place) -> Repeats:
         position = format_position(place)
@@ -234,7 +243,7 @@ class Client:
         return saved or self._windows.window_at(position, place.block)
 
     def _share(self, window: Repeats, start: int | str | Cursor) -> None:
-        """Runs for each block, because an abandoned stream may still share its own window once."""
+        """Runs for each batch, because an abandoned stream may still share its own window once."""
         if isinstance(start, Cursor):
             start._window = window
         # A stream from a later block does not know the transactions before that block.

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from .cursor import copy_owner
 from .endpoints import includes, valid_addresses
+from .files import BLOCK_BYTES_MAX, read_file
 from .messages import Block, bft_entries, config_sequence, encode
 
 FORMATS = {"latest": "ordain-saved-config 1", "signed": "ordain-signed-config 1"}
@@ -47,7 +48,7 @@ class ConfigFile:
         """Returns the genesis block if the file is missing or corrupt, or belongs to another chain or version."""
         with suppress(OSError, ValueError):
             # Reading a pipe would block.
-            first_line, body = (self._path.read_bytes() if self._path.is_file() else b"").split(b"\n", 1)
+            first_line, body = (read_file(self._path, BLOCK_BYTES_MAX) if self._path.is_file() else b"").split(b"\n", 1)
             is_own = first_line == self._first_line(self._format, body)
             if is_own or first_line == self._first_line(FORMATS["latest"], body):
                 endpoints, content = body.split(b"\n", 1)

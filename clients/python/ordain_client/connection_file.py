@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from .errors import FileError
+from .files import BLOCK_BYTES_MAX, read_file
 from .messages import Block
 from .signer import Signer, read_identity
 
@@ -61,12 +62,12 @@ class ConnectionFile:
     def read(cls, path: Path) -> ConnectionFile:
         """Reads the connection file and the files that it refers to."""
         try:
-            settings = json.loads(path.read_text(encoding="utf-8-sig"))
+            settings = json.loads(read_file(path).decode("utf-8-sig"))
             if isinstance(settings, dict) and "organizations" in settings:
                 raise ValueError("this is a Fabric connection profile; write a connection file (docs/start.md)")
             _validate(settings, SCHEMA, "")
             return cls._load(settings, path.parent)
-        except (OSError, TypeError, ValueError) as error:
+        except (OSError, RecursionError, TypeError, ValueError) as error:
             raise FileError(f"{path}: {error}") from error
 
     @classmethod
@@ -141,9 +142,7 @@ def parse_address(text: str) -> str:
 
 
 def _load_tls(tls: dict[str, str], folder: Path) -> tuple[TlsPems, x509.Certificate | None]:
-    ca, key, chain = (
-        (folder / tls[one]).read_bytes() if tls.get(one) else None for one in ("ca", "key", "certificate")
-    )
+    ca, key, chain = (read_file(folder / tls[one]) if tls.get(one) else None for one in ("ca", "key", "certificate"))
     if not ca or b"CERTIFICATE-----" not in ca:
         raise ValueError(f"tls.ca: {tls['ca']} has no PEM certificate")
     if key is None and chain is None:
@@ -161,7 +160,7 @@ def _load_tls(tls: dict[str, str], folder: Path) -> tuple[TlsPems, x509.Certific
 
 def _load_genesis(path: Path) -> Block:
     try:
-        block = Block.read(path.read_bytes())
+        block = Block.read(read_file(path, BLOCK_BYTES_MAX))
         if block.number or not block.is_config() or not block.has_its_data():
             raise ValueError("expected an intact config block with number 0")
     except ValueError as error:

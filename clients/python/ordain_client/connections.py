@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import math
 import os
+import queue
+import sys
 import threading
+import warnings
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
-from queue import Empty, SimpleQueue
+from importlib import import_module
 from weakref import WeakSet
 
 import grpc
 
-from .threads import PerProcess
+from .threads import PerProcess, report
 
 PAUSE_WAIT_MAX = 1.0
 """Seconds for which a fork waits for the thread of one connection."""
@@ -41,11 +45,12 @@ class Connections:
         with CONNECTIONS:
             _instances().add(self)
 
-    def open(self, channel: grpc.Channel) -> grpc.Channel:
+    def open(self, connect: Callable[[], grpc.Channel]) -> grpc.Channel:
         """Makes a new connection the current one. The caller holds CONNECTIONS."""
-        self.current, self.methods = channel, {}
+        _check_runtime()
+        self.current, self.methods = connect(), {}
         _close_before_forks()
-        return channel
+        return self.current
 
     def channels(self) -> list[grpc.Channel]:
         return [channel for channel in (self.current, self.previous) if channel]
@@ -58,13 +63,44 @@ class Connections:
 
 
 _instances = PerProcess(WeakSet[Connections])
-_resume: list[threading.Event] = []
+_forks: list[tuple[threading.Event, list[Connections]]] = []
+"""The event that resumes the parent, and its connections. A child keeps them, because freeing closes them."""
+_first_user = cache(os.getpid)
+"""The process that has started gRPC's threads."""
+GEVENT_FORK = (
+    "gRPC can block the exit of this process, whose parent has used it under gevent; make no call before a fork"
+)
+
+
+@cache
+def _init_gevent() -> int:
+    """Otherwise gRPC's polling thread, now a greenlet, blocks all others. Returns the process that has done this."""
+    import_module("grpc.experimental.gevent").init_gevent()
+    return os.getpid()
+
+
+def _check_runtime() -> None:
+    """Raises RuntimeError where every call would time out, although the orderers are healthy."""
+    if _first_user() != os.getpid() and _fork_support() in ("0", "f", "false", "n", "no"):
+        raise RuntimeError(
+            "cannot connect in a forked process: its parent has used gRPC with "
+            f"GRPC_ENABLE_FORK_SUPPORT={_fork_support()}; unset the variable, or use no client before the fork"
+        )
+    if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.is_monkey_patched("thread"):
+        raise RuntimeError("cannot connect: gRPC does not work with eventlet's threads; use gevent, or real threads")
+    gevent = sys.modules.get("gevent.monkey")
+    if gevent and gevent.is_module_patched("threading") and _init_gevent() != os.getpid():
+        report(lambda: warnings.warn(GEVENT_FORK, RuntimeWarning, stacklevel=1))
+
+
+def _fork_support() -> str:
+    return os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
 
 
 def _pause(connection: grpc.Channel, resume: threading.Event) -> None:
     """The polling thread runs the callbacks, so it can be held in the callback of a call that expires unsent."""
     caller = threading.current_thread()
-    is_held: SimpleQueue[bool] = SimpleQueue()
+    is_held: queue.SimpleQueue[bool] = queue.SimpleQueue()
 
     def hold(_: object) -> None:
         # The caller runs the callback itself if the call has already ended.
@@ -72,7 +108,7 @@ def _pause(connection: grpc.Channel, resume: threading.Event) -> None:
         if is_polling_thread:
             resume.wait()
 
-    with suppress(Empty):
+    with suppress(queue.Empty):
         method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = connection.unary_unary("/grpc.health.v1.Health/Check")
         for _ in range(ATTEMPTS_MAX):
             method.future(b"", timeout=0).add_done_callback(hold)
@@ -82,8 +118,8 @@ def _pause(connection: grpc.Channel, resume: threading.Event) -> None:
 
 def _before_fork() -> None:
     CONNECTIONS.acquire()
-    _resume.append(resume := threading.Event())
-    for connections in list(_instances()):
+    _forks.append((resume := threading.Event(), instances := list(_instances())))
+    for connections in instances:
         for channel in connections.channels():
             _pause(channel, resume)
 
@@ -94,7 +130,7 @@ def _close_before_forks() -> None:
 
     gRPC registers its own handler with its first connection, and handlers that are registered later run earlier.
     """
-    if os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower() in ("1", "true", "yes") and CAN_FORK:
+    if _fork_support() in ("1", "true", "yes") and CAN_FORK:
         os.register_at_fork(before=_close_all, after_in_parent=CONNECTIONS.release, after_in_child=CONNECTIONS.release)
 
 
@@ -105,7 +141,7 @@ def _close_all() -> None:
 
 
 def _after_fork_in_parent() -> None:
-    _resume.pop().set()
+    _forks.pop()[0].set()
     CONNECTIONS.release()
 
 

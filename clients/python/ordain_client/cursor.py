@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .errors import FileError, PositionLostError
+from .files import read_file
 from .repeats import KEPT_MAX, RECORD, WINDOW, Repeats, end_of
 
 if TYPE_CHECKING:
@@ -104,13 +105,13 @@ class Cursor:
         """The window of the most recent stream from this cursor."""
         self.place: Place | None = None
         try:
-            fields = json.loads(self._path.read_text(encoding="utf-8"))
+            fields = json.loads(read_file(self._path).decode())
             place = Place(str(fields["channel"]), int(fields["block"]), str(fields["hash"]), int(fields["index"]))
             if min(place.block, place.index) < 0:
                 raise ValueError("block and index must not be negative")
         except FileNotFoundError:
             return
-        except (KeyError, OSError, TypeError, ValueError) as error:
+        except (KeyError, OSError, OverflowError, RecursionError, TypeError, ValueError) as error:
             raise FileError(f"cursor {path}: {error!r}; to begin with the first transaction, delete it") from error
         self.place = place
 

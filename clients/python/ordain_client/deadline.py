@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from .errors import UnavailableError
 from .loop import Alarm, launch, on_thread, until_done
+from .threads import report
 
 PAUSE = 0.2
 """Polling interval, in seconds."""
@@ -25,7 +26,7 @@ class PendingError(UnavailableError):
 
 def log_failure(error: UnavailableError, patience: float) -> None:
     """Reports the first failure of a call, which would otherwise be silent until its timeout."""
-    logging.getLogger("ordain_client").warning("retrying for up to %g s: %s", patience, error)
+    report(lambda: logging.getLogger("ordain_client").warning("retrying for up to %g s: %s", patience, error))
 
 
 class Deadline:
@@ -52,7 +53,7 @@ class Deadline:
                     raise
                 if not self._has_logged and not isinstance(error, PendingError):
                     self._has_logged = True
-                    await on_thread(log_failure, error, self._patience)  # the application's handlers may block
+                    log_failure(error, self._patience)
                 await until_done(Alarm(PAUSE))
 
     def retry_blocking(self, attempt: Callable[[], Result]) -> Result:

@@ -54,20 +54,20 @@ class Discovery:
         self._first_until = -math.inf
         self._due: dict[int, float] = {}
         """By process ID, because a check does not continue in a forked child."""
-        self._is_closed = False
+        self.is_closed = False
         self._lock = PerProcess(threading.Lock)
 
     def close(self) -> None:
         """Closes all connections."""
         with self._lock():
-            self._is_closed = True
+            self.is_closed = True
             for orderer in [*self._known.values(), *self._probing]:
                 orderer.close()
 
     def poll(self) -> None:
         """Starts a check in the background if one is due."""
         with self._lock():
-            if time.monotonic() >= self._due.get(os.getpid(), -math.inf) and not self._is_closed:
+            if time.monotonic() >= self._due.get(os.getpid(), -math.inf) and not self.is_closed:
                 self._due[os.getpid()] = math.inf
                 check = spawn(self._check)
                 if not self._first:
@@ -134,7 +134,7 @@ class Discovery:
         old, new = Endpoints(saved, listed), Endpoints(config, listed)
         # The new config must not choose its own witnesses, or their CAs.
         agreeing, disagreeing = self._poll(old.with_listed(listed), old, config)
-        if not old.confirms(len(agreeing), disagreeing) or self._is_closed:
+        if not old.confirms(len(agreeing), disagreeing) or self.is_closed:
             return
         is_rollback = rank(config) < rank(saved)
         if not is_rollback or new.has_majority(self._poll(new.addresses, new, config)[0]):
@@ -186,7 +186,7 @@ class Discovery:
 
     def _apply(self) -> None:
         with self._lock():
-            if self._is_closed:
+            if self.is_closed:
                 return
             used = self._selection.used
             for address in used:
@@ -238,7 +238,7 @@ class Discovery:
     def _request(self, address: str, file: ConnectionFile, request: Callable[[Orderer], Result]) -> Result | None:
         """Uses a new connection. Returns None after an error."""
         with self._lock():
-            if self._is_closed:
+            if self.is_closed:
                 return None
             self._probing.add(orderer := Orderer(address, file))
         try:

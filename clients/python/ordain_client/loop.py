@@ -7,12 +7,12 @@ file descriptors with a forked child.
 from __future__ import annotations
 
 import heapq
+import queue
 import threading
 import time
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from concurrent.futures import Future
-from queue import Empty, SimpleQueue
 from typing import Any, ParamSpec, Protocol, TypeVar
 
 from .threads import PerProcess, spawn, start_thread
@@ -36,7 +36,7 @@ class _Loop:
     def __init__(self) -> None:
         self.alarms: list[tuple[float, int, Alarm]] = []
         self._tasks: set[Task] = set()
-        self._ready: SimpleQueue[Task] = SimpleQueue()
+        self._ready: queue.SimpleQueue[Task] = queue.SimpleQueue()  # gevent may replace the class after the import
         self._lock, self._turn = threading.Lock(), threading.Lock()
 
     def start(self, task: Task) -> None:
@@ -60,7 +60,7 @@ class _Loop:
                 heapq.heappop(self.alarms)[2].ring()
             try:
                 return self._ready.get(timeout=self.alarms[0][0] - now if self.alarms else None)
-            except Empty:
+            except queue.Empty:
                 continue
 
     def _step(self, task: Task) -> bool:

@@ -8,10 +8,11 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 
 VARINT, FIXED64, LENGTH_DELIMITED, START_GROUP, END_GROUP, FIXED32 = range(6)
+VARINT_BYTES_MAX = 10
 MALFORMED = "truncated or malformed message"
 
 
@@ -72,38 +73,40 @@ def _varint(value: int) -> bytes:
 def _read_varint(content: bytes, at: int) -> tuple[int, int]:
     """Returns the value and its end."""
     value = shift = 0
-    while at < len(content):
-        digit, at = content[at], at + 1
+    for digit in content[at : at + VARINT_BYTES_MAX]:
         value |= (digit & 0x7F) << shift
-        if digit <= 0x7F:
-            return value, at
         shift += 7
-        if shift > 63:
-            raise ValueError("varint is too long")
+        if digit <= 0x7F:
+            return value, at + shift // 7
     raise ValueError(MALFORMED)
 
 
 class Message:
     """A decoded message. Raises ValueError if the bytes are malformed."""
 
+    __slots__ = ("__weakref__", "_content", "_numbers", "_strings")
+
     def __init__(self, content: bytes) -> None:
         self._content = content
         self._numbers: dict[int, tuple[int, int]] = {}
         """The last value of each numeric field, and its end."""
         self._strings: dict[int, list[bytes]] = {}
-        at = open_groups = 0
-        while at < len(content) or open_groups:
-            tag, at = _read_varint(content, at)
-            field, kind = tag >> 3, tag & 7
-            if kind == VARINT:
-                value, at = _read_varint(content, at)
-                if not open_groups:
-                    self._numbers[field] = value, at
-            elif kind == LENGTH_DELIMITED:
-                size, start = _read_varint(content, at)
+        at, end, open_groups = 0, len(content), 0
+        while at < end:
+            # Most varints have one byte, and a call costs more than the rest of a field.
+            tag, at = (content[at], at + 1) if content[at] <= 0x7F else _read_varint(content, at)
+            kind = tag & 7
+            if tag < 8:
+                raise ValueError(MALFORMED)
+            if kind == LENGTH_DELIMITED:
+                size, start = (content[at], at + 1) if at < end and content[at] <= 0x7F else _read_varint(content, at)
                 at = start + size
                 if not open_groups:
-                    self._strings.setdefault(field, []).append(content[start:at])
+                    self._strings.setdefault(tag >> 3, []).append(content[start:at])
+            elif kind == VARINT:
+                value, at = _read_varint(content, at)
+                if not open_groups:
+                    self._numbers[tag >> 3] = value, at
             # No known field is a group or has a fixed size.
             elif kind == START_GROUP or (kind == END_GROUP and open_groups):
                 open_groups += 1 if kind == START_GROUP else -1
@@ -111,7 +114,7 @@ class Message:
                 at += 8 if kind == FIXED64 else 4
             else:
                 raise ValueError(MALFORMED)
-        if at > len(content):
+        if at > end or open_groups:
             raise ValueError(MALFORMED)
 
     def number(self, field: int) -> int:
@@ -151,9 +154,27 @@ def _der(tag: int, content: bytes) -> bytes:
     return bytes([tag, len(content)]) + content
 
 
-@dataclass(frozen=True)
+class Envelope:
+    """A decoded `common.Envelope`. Raises ValueError if the bytes are malformed."""
+
+    def __init__(self, content: bytes) -> None:
+        envelope = Message(content)
+        self.payload, self.signature = envelope.bytes(1), envelope.bytes(2)
+        payload = Message(self.payload)
+        self.data, self._header = payload.bytes(2), payload.embedded(1)
+        self.channel_header = self._header.message(1)
+        self.is_config = self.channel_header.uint32(1) == HeaderType.CONFIG
+        self._signature_header: Message | None = None
+
+    def signature_header(self) -> Message:
+        """The creator and the nonce. Raises ValueError if they are malformed."""
+        self._signature_header = self._signature_header or self._header.message(2)
+        return self._signature_header
+
+
+@dataclass
 class Block:
-    """A block. Has no data if only the header was requested."""
+    """A block, which must not be changed. Has no data if only the header was requested."""
 
     number: int
     previous_hash: bytes
@@ -163,6 +184,10 @@ class Block:
     """Number of the latest config block."""
     metadata: Message
     """The first slot of the metadata: a value and its signatures."""
+    size: int = 0
+    """The number of received bytes."""
+    _hash: bytes = field(default=b"", init=False, compare=False)
+    _envelopes: dict[int, Envelope] = field(default_factory=dict, init=False, compare=False)
 
     @classmethod
     def read(cls, content: bytes) -> Block:
@@ -174,11 +199,12 @@ class Block:
         # Early versions of Fabric stored the number only in the second slot.
         last_config = (signatures.message(1) if signatures.bytes(1) else Message(slots[1])).message(1).number(1)
         entries = block.message(2).all(1)
-        return cls(header.number(1), header.bytes(2), header.bytes(3), entries, last_config, signatures)
+        return cls(header.number(1), header.bytes(2), header.bytes(3), entries, last_config, signatures, len(content))
 
     def hash(self) -> bytes:
         """SHA-256 of the header, to which the next block links."""
-        return hashlib.sha256(self.header_bytes()).digest()
+        self._hash = self._hash or hashlib.sha256(self.header_bytes()).digest()
+        return self._hash
 
     def header_bytes(self) -> bytes:
         """The header in DER."""
@@ -190,15 +216,19 @@ class Block:
         """Whether the entries match the header's data hash."""
         return hashlib.sha256(b"".join(self.entries)).digest() == self.data_hash
 
+    def envelope(self, index: int) -> Envelope:
+        """Decodes an entry once."""
+        if index not in self._envelopes:
+            self._envelopes[index] = Envelope(self.entries[index])
+        return self._envelopes[index]
+
     def channel(self) -> str:
         """The channel that the first envelope names."""
-        return Message(b"".join(self.entries[:1])).message(1).embedded(1).message(1).text(4)
+        return self.envelope(0).channel_header.text(4) if self.entries else ""
 
     def is_config(self) -> bool:
         """Whether its only entry is a config."""
-        if len(self.entries) != 1:
-            return False
-        return Message(self.entries[0]).message(1).embedded(1).message(1).uint32(1) == HeaderType.CONFIG
+        return len(self.entries) == 1 and self.envelope(0).is_config
 
     def is_well_formed(self) -> bool:
         """Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries."""
@@ -262,7 +292,7 @@ def _config(config_block: Block) -> Message:
 
 
 def _config_envelope(config_block: Block) -> Message:
-    return Message(config_block.entries[0]).message(1).message(2)
+    return Message(config_block.envelope(0).data)
 
 
 def _orderer_group(config_block: Block) -> Message:

@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 from cryptography.hazmat.primitives import hashes
 
 from .certificate import Certificate
-from .messages import Message
+from .messages import Envelope, Message
 
 GROUPS, VALUES, POLICIES = 2, 3, 4
 MEMBER, ADMIN, CLIENT, PEER, ORDERER = range(5)
@@ -210,7 +210,7 @@ class Organisations:
         member = self.member(serialized)
         return member if member and member.msp in self._orderers else None
 
-    def signer(self, envelope: Message) -> Identity | None:
+    def signer(self, envelope: Envelope) -> Identity | None:
         """Returns the valid identity that has signed an envelope."""
-        member = self.member(envelope.message(1).embedded(1).message(2).bytes(1))
-        return member if member and member.has_signed(envelope.bytes(1), envelope.bytes(2)) else None
+        member = self.member(envelope.signature_header().bytes(1))
+        return member if member and member.has_signed(envelope.payload, envelope.signature) else None

@@ -32,6 +32,8 @@ STATEMENT_BYTES_MAX = 64 << 10
 """Far more than a certificate and a signature, so that one orderer cannot inflate a proof."""
 OPTIONAL_BYTES_MAX = 1 << 20
 """The size limit for each of many concurrent responses."""
+PROXY_BYTES_MAX = 1_000_000
+PROXY_ADVICE = "; a proxy may also limit the request's size, as client_max_body_size does in nginx"
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 
 
@@ -121,7 +123,8 @@ class Orderer:
         except grpc.RpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED and MESSAGE_TOO_LARGE in str(error.details()):
                 return Answer(Disposition.INVALID, str(error.details()), Status.REQUEST_ENTITY_TOO_LARGE)
-            return Answer(Disposition.UNKNOWN, self._describe(error))
+            advice = PROXY_ADVICE if len(request) > PROXY_BYTES_MAX else ""
+            return Answer(Disposition.UNKNOWN, self._describe(error) + advice)
         except ValueError:
             return Answer(Disposition.UNKNOWN, f"{self.address} sent no valid response")
 
@@ -235,7 +238,7 @@ class Orderer:
         """Returns the connection for a new call. The caller holds CONNECTIONS."""
         if self._is_closed:
             raise ClosedError
-        return own.current or own.open(self._connect())
+        return own.current or own.open(self._connect)
 
     def _record_failure(self, error: grpc.RpcError, connection: grpc.Channel, expected_since: float) -> None:
         if self._is_closed:

@@ -11,7 +11,7 @@ from hashlib import sha256
 from .certificate import Certificate, subject, unpadded
 from .config import INVALID, BareIdentity, ChannelConfig, faulty_max
 from .errors import ClientError
-from .messages import Block, Message, encode
+from .messages import Block, Envelope, Message, encode
 from .msp import GROUPS, ORDERER, Identity, child
 from .signer import transaction_id
 from .transaction import stated_time
@@ -282,7 +282,7 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
     payload = file.message(4).message(1)
     channel_header, signature_header = payload.embedded(1).message(1), payload.embedded(1).message(2)
     _require(channel_header.text(4) == last.config.channel, "the transaction names another channel")
-    if not (signer := ordered_under.config.organisations.signer(file.message(4))):
+    if not (signer := ordered_under.config.organisations.signer(Envelope(file.bytes(4)))):
         raise ValueError(
             f"no X.509 member of config block {ordered_under.block.number} has signed the transaction; "
             "an organisation that is unverified or uses Idemix needs `ordain verify`"

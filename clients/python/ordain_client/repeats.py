@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
-from .messages import Block, Message
+from .messages import Block
 from .threads import PerProcess
 
 if TYPE_CHECKING:
@@ -71,8 +71,8 @@ class Repeats:
 
     def is_repeat(self, transaction: Transaction, block: Block) -> bool:
         """Remembers the transaction, unless it repeats a remembered one."""
-        payload = Message(block.entries[transaction.place.index]).bytes(1)
-        header = Message(payload).embedded(1).message(2)
+        envelope = block.envelope(transaction.place.index)
+        payload, header = envelope.payload, envelope.signature_header()
         # Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
         signed = _digest(b"\1" + sha256(header.bytes(2) or payload).digest() + header.bytes(1))
         # Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.

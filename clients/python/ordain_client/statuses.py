@@ -27,11 +27,13 @@ ADVICE = {
     ENVELOPE_TOO_LARGE: "send less data, or raise AbsoluteMaxBytes with ordain config set-batch --absolute-bytes",
     IDENTITY_EXPIRED: "renew the certificate of the connection file's identity",
 }
-NOT_A_WRITER = "the identity does not satisfy the channel's writers policy; check msp_id and msp in the connection file"
+FORBIDDEN_CAUSES = (
+    "the certificate may be revoked, expired or from outside the channel, or its role may not {}; "
+    "the node's log has the reason"
+)
 DELIVER_CAUSES: dict[int, str] = {
     Status.BAD_REQUEST: "the clocks differ by more than 15 minutes, or a proxy replaces the TLS client certificate",
-    Status.FORBIDDEN: "the identity does not satisfy the channel's readers policy, or has expired; "
-    "check msp_id and msp in the connection file",
+    Status.FORBIDDEN: FORBIDDEN_CAUSES.format("read"),
     Status.NOT_FOUND: "the node does not serve this channel, or has no such block",
     Status.INTERNAL_SERVER_ERROR: "the next block is corrupt on the node's disk; run ordain doctor",
     Status.SERVICE_UNAVAILABLE: "the node is not currently ordering the channel",
@@ -90,5 +92,5 @@ class Answer:
         """Describes a refusal, and the next step."""
         advice = [advice for text, advice in ADVICE.items() if text in self.reason]
         if self.status == Status.FORBIDDEN:
-            advice.append(NOT_A_WRITER)
+            advice.append(FORBIDDEN_CAUSES.format("write"))
         return "; ".join([f"refused with {status_name(self.status)}: {self.reason}", *advice])

@@ -27,6 +27,7 @@ from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
 from .search import covering_height, find, overlapping_quorum, reached_height
 from .statuses import IDENTITY_EXPIRED, ONLY_TRANSACTIONS, Answer, Disposition
+from .threads import report
 from .transaction import Origin, Receipt, SignedTransaction
 from .window import Shared
 
@@ -122,7 +123,7 @@ class Submitter:
             await self._chain.recent(CONFIG_TTL)
         except RefusedError as error:
             if error.status == Status.BAD_REQUEST:
-                await on_thread(_warn_of_wrong_time, error)  # the application's handlers may block
+                _warn_of_wrong_time(error)
             # The identity may be a writer only, and cannot rule out BFT.
             return faulty_max(max(trust.claimed_consenters, len(self._chain.orderers)))
         return max(faulty_max(trust.claimed_consenters), trust.witnesses - 1)
@@ -334,7 +335,7 @@ class Round:
 
 
 def _warn_of_wrong_time(error: RefusedError) -> None:
-    warnings.warn(f"transactions may state a wrong time: {error}", RuntimeWarning, stacklevel=1)
+    report(lambda: warnings.warn(f"transactions may state a wrong time: {error}", RuntimeWarning, stacklevel=1))
 
 
 def _is_in_doubt(transaction: SignedTransaction) -> bool:

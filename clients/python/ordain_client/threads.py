@@ -8,10 +8,13 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, TypeVar
+from weakref import WeakSet
 
 EXIT_WAIT_MAX = 5.0
 """Seconds for which a blocked thread may delay the program's exit."""
+REPORTS_MAX = 512
+"""Diagnostics that may wait for the application's handlers: one for each call in flight. Further ones are dropped."""
 
 Result = TypeVar("Result")
 
@@ -55,8 +58,43 @@ def _settle(future: Future[Result], work: Callable[[], Result]) -> None:
         future.set_exception(error)
 
 
-# Exit handlers run in reverse order, so all clients are closed by then.
-@atexit.register
+_reports = PerProcess(lambda: threading.Semaphore(REPORTS_MAX))
+
+
+def report(diagnostic: Callable[[], None]) -> None:
+    """Logs or warns without waiting, because the application's handlers may block, or wait for the caller."""
+    if (free := _reports()).acquire(blocking=False):
+        spawn(diagnostic).add_done_callback(lambda _: free.release())
+
+
+class Closable(Protocol):
+    def close(self) -> None: ...
+
+
+_open: WeakSet[Closable] = WeakSet()
+close_at_exit = _open.add
+"""gRPC can deadlock if a channel is still open when the interpreter shuts down."""
+
+
+class _Exit:
+    """Python frees its exit handlers after it has run them all, so even earlier ones such as `logging` can submit."""
+
+    has_run = False
+
+    def __call__(self) -> None:
+        self.has_run = True
+
+    def __del__(self) -> None:
+        # `multiprocessing` frees the handlers of a new child without running them.
+        if self.has_run:
+            for one in list(_open):
+                one.close()
+            _join_workers()
+
+
+atexit.register(_Exit())
+
+
 def _join_workers() -> None:
     """The process aborts if a thread returns from `cryptography` while the interpreter shuts down."""
     deadline = time.monotonic() + EXIT_WAIT_MAX

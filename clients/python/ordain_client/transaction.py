@@ -155,24 +155,22 @@ class Transaction:
 def transactions(channel: str, block: Block, organisations: Organisations | None = None) -> Iterator[Transaction]:
     """The transactions of a block, without configs. Names only signers that `organisations` validates."""
     block_hash = block.hash().hex()
-    for index, entry in enumerate(block.entries):
+    for index in range(len(block.entries)):
         try:
-            envelope = Message(entry)
-            payload = envelope.message(1)
-            header = payload.embedded(1)
-            channel_header, signature_header = header.message(1), header.message(2)
+            envelope = block.envelope(index)
+            channel_header, signature_header = envelope.channel_header, envelope.signature_header()
         except ValueError:
             continue  # orderers accept none of these
-        if channel_header.uint32(1) != HeaderType.CONFIG:
+        if not envelope.is_config:
             signer = organisations.signer(envelope) if organisations and channel_header.text(4) == channel else None
             yield Transaction(
-                data=payload.bytes(2),
+                data=envelope.data,
                 tx_id=transaction_id(signature_header.bytes(2), signature_header.bytes(1)),
                 msp_id=signer.msp.id if signer else "",
                 place=Place(channel, block.number, block_hash, index),
                 certificate=signer.certificate.pem if signer else b"",
                 time=stated_time(channel_header),
-                claimed_msp_id=_claimed_msp_id(signature_header),
+                claimed_msp_id=signer.msp.id if signer else _claimed_msp_id(signature_header),
             )
 
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import as_completed
 from contextlib import contextmanager, suppress
 from functools import partial
+from itertools import pairwise
 from typing import Generic, TypeVar
 
 from .config import INVALID, ChannelConfig, faulty_max
@@ -116,10 +117,13 @@ class Trust(Generic[Node]):
         if not self.is_bft and len(newest) <= faulty_max(members):
             raise UnavailableError(f"too few orderers responded to be trusted: {len(newest)} of {members}")
 
-    def check(self, block: Block, source: Node, current: ChannelConfig | None = None) -> None:
+    def check(
+        self, block: Block, source: Node, current: ChannelConfig | None = None, first: Block | None = None
+    ) -> None:
         """Raises an error unless `block` is verified. Configs are fetched from `source`, which delivered the block.
 
-        `current` is the config after the previous block, if the caller has verified that block.
+        `current` is the config after the previous block, if the caller has verified that block. `first` is an
+        earlier block to which `block` is known to link.
         """
         proven = self._proven if self.is_bft else self._raft_proven
         try:
@@ -129,11 +133,30 @@ class Trust(Generic[Node]):
             config = self._config_for(block, source, proven, current)
             if current:
                 _check_current(block, current, config)
-            new = self._accept(block, config, source, proven)
+            new = self._accept(block, config, source, proven, first)
             if new and block.number >= self._newest_claim():
                 self._save(block, new, proven)
         except INVALID as error:
             raise UntrustedError(f"block {block.number} cannot be verified: {error}") from error
+
+    def verifies_run(self, previous: Block, run: list[Block], source: Node, current: ChannelConfig) -> bool:
+        """Verifies the blocks after `previous` with the signatures of the last one, whose hash links cover the others.
+
+        Returns False for a single block, or unless all are valid and only the last one is a config block.
+        """
+        if len(run) == 1:
+            return False
+        with suppress(RefusedError, UnavailableError, UntrustedError, *INVALID):
+            for before, block in pairwise([previous, *run]):
+                if block.number != before.number + 1 or block.previous_hash != before.hash():
+                    return False
+            for block in run[:-1]:
+                _check_content(block)
+                if block.is_config() or block.last_config != current.number or block.channel() != current.channel:
+                    return False
+            self.check(run[-1], source, current, run[0])
+            return True
+        return False
 
     def config_of(self, block: Block) -> ChannelConfig | None:
         """The config after a verified block."""
@@ -266,10 +289,10 @@ class Trust(Generic[Node]):
                 self._confirm(config, source)
 
     def _accept(
-        self, block: Block, config: ChannelConfig | None, source: Node, proven: Configs
+        self, block: Block, config: ChannelConfig | None, source: Node, proven: Configs, first: Block | None = None
     ) -> ChannelConfig | None:
         """Verifies and records a block that follows `config`. Returns the config that it contains."""
-        self._prove(block, config, source)
+        self._prove(block, config, source, first)
         new = self._next_config(block, config, source) if block.is_config() else None
         self._keep(block, new, proven)
         return new
@@ -344,11 +367,12 @@ class Trust(Generic[Node]):
             return False
         return block.previous_hash != known_hash
 
-    def _prove(self, block: Block, config: ChannelConfig | None, source: Node) -> None:
+    def _prove(self, block: Block, config: ChannelConfig | None, source: Node, first: Block | None = None) -> None:
         _check_content(block)
         if config and config.consenters:
             _check_signatures(block, config)
-            self._prove_in_chain(block, source)
+            if not self._is_linked(first or block):
+                self._prove_in_chain(block, source)
         elif block.number == 0 and self._genesis:
             if block.hash() != self._genesis.hash():
                 raise UntrustedError("block 0 is not the genesis block of the connection file")
@@ -359,8 +383,6 @@ class Trust(Generic[Node]):
 
     def _prove_in_chain(self, block: Block, source: Node) -> None:
         """The same consenters may sign for several channels, so a block needs a hash link or confirmations."""
-        if self._is_linked(block):
-            return
         try:
             self._confirm(block, source)
         except UnavailableError as unconfirmed:

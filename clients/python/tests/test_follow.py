@@ -8,11 +8,12 @@ from hashlib import sha256
 from tempfile import TemporaryDirectory
 from unittest.mock import AsyncMock, patch
 
-from ordain_client import Client, Cursor, PositionLostError, RefusedError, UnavailableError, UntrustedError
+from ordain_client import Client, ClosedError, Cursor, PositionLostError, RefusedError, UnavailableError, UntrustedError
+from ordain_client.config import ChannelConfig
 from ordain_client.messages import Block, Message
 from ordain_client.orderer import Orderer
 
-from .fixtures import ORDERERS, RAFT, client_with, signed
+from .fixtures import BFT, ORDERERS, RAFT, client_with, signed, trust
 from .updates import BATCH_SIZE, NODES_ONLY, updated
 
 NODE, ADMIN = "orderers/o1.ord.vec.test/msp", "users/Admin@ord.vec.test/msp"
@@ -127,3 +128,71 @@ class CurrentConfigTest(unittest.TestCase):
             self.assertEqual(positions(client), positions(client, 1))
             blocks[:] = extended(extended(extended(blocks[:2], DATA), DATA), DATA)
             self.assertEqual([len(positions(client, start)) for start in (3, 4)], [2, 1])
+
+
+def grown(blocks: list[Block], count: int, signer: str = NODE) -> list[Block]:
+    return grown(extended(blocks, DATA, 0, signer), count - 1, signer) if count else blocks
+
+
+def unsigned(block: Block) -> Block:
+    return replace(block, metadata=Message(b""))
+
+
+class RunTest(unittest.TestCase):
+    BLOCKS = grown(RAFT[:1], 14)
+    """Its runs end with the blocks 0, 2, 6 and 14."""
+
+    def assert_ends_before(self, number: int, blocks: list[Block]) -> None:
+        found: list[int] = []
+        with serving(blocks) as client, self.assertRaisesRegex(UntrustedError, f"block {number} "):
+            found.extend(one.block for one in client.follow(0, until="end", drop_repeats=False))
+        self.assertEqual(found, list(range(1, number)))
+
+    def test_only_the_last_signature_of_each_run_is_checked(self) -> None:
+        for size, expected in ((0, [2, 6, 14]), (1 << 19, [2, 4, 6, 8, 10, 12, 14])):
+            spy = patch.object(ChannelConfig, "has_signed", autospec=True, side_effect=ChannelConfig.has_signed)
+            with serving([replace(block, size=size) for block in self.BLOCKS]) as client, spy as checks:
+                self.assertEqual(len(positions(client)), 14)
+            self.assertEqual([call.args[1].number for call in checks.call_args_list], expected)
+
+    def test_no_block_is_returned_without_a_signature_that_covers_it(self) -> None:
+        valid, block, later = self.BLOCKS[:9], self.BLOCKS[9], self.BLOCKS[10:]
+        self.assert_ends_before(9, valid + list(map(unsigned, [block, *later])))
+        for other in (
+            unsigned(extended(valid, DATA * 2)[9]),
+            replace(block, entries=DATA * 2),
+            replace(block, entries=[DATA[0][:9], DATA[0][9:]]),
+            replace(block, last_config=1),
+        ):
+            self.assert_ends_before(9, [*valid, other, *later])
+
+    def test_run_cannot_hide_a_config_block(self) -> None:
+        self.assert_ends_before(4, grown(extended(self.BLOCKS[:4], CLOSED, 0), 2, ADMIN))
+
+    def test_run_on_bft_needs_a_quorum_but_no_confirmation(self) -> None:
+        end = next((block.number for block in BFT[1:] if block.is_config()), len(BFT))
+        run, known = BFT[1 : end + 1], trust(BFT[:1], BFT[:1], BFT[0])
+        known.check(BFT[0], 0)
+        config = known.config_of(BFT[0])
+        assert config
+        self.assertFalse(known.verifies_run(BFT[0], [*run[:-1], unsigned(run[-1])], 0, config))
+        self.assertTrue(known.verifies_run(BFT[0], [unsigned(run[0]), *run[1:]], 0, config))
+
+    def test_stream_that_times_out_after_a_block_is_reopened_silently(self) -> None:
+        def interrupted(orderer: Orderer, request: bytes, *_: object, **__: object) -> Iterator[Block]:
+            blocks = list(deliver(orderer, request, 0))
+            yield from blocks[:4]
+            if blocks[4:]:
+                raise UnavailableError("deadline exceeded")
+
+        with serving(self.BLOCKS) as client, patch("ordain_client.chain.log_failure") as log:
+            deliver = Orderer.deliver
+            with patch.object(Orderer, "deliver", interrupted):
+                self.assertEqual((len(positions(client)), log.call_count), (14, 0))
+
+    def test_closing_ends_follow_within_a_run(self) -> None:
+        with serving(self.BLOCKS) as client:
+            transactions = client.follow(0, until="end", drop_repeats=False)
+            next(one for one in transactions if one.block == 8)
+            client.close()
+            self.assertRaises(ClosedError, next, transactions)

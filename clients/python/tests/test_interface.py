@@ -36,7 +36,7 @@ class InterfaceTest(unittest.TestCase):
             copy = encode({1: Message(envelope).bytes(1), 2: "forged"})
             blocks = [replace(BFT[1], entries=[copy, envelope, envelope])]
             with (
-                patch.object(Chain, "follow", lambda *_: iter(blocks)),
+                patch.object(Chain, "follow", lambda *_: iter([blocks])),
                 patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
             ):
                 self.assertEqual(len(list(client.follow(drop_repeats=False))), 3)
@@ -50,7 +50,7 @@ class InterfaceTest(unittest.TestCase):
         block = replace(BFT[1], entries=[encode({1: encode({1: header, 2: "x"}), 2: "forged"})])
         with (
             client_with() as client,
-            patch.object(Chain, "follow", lambda *_: iter([block])),
+            patch.object(Chain, "follow", lambda *_: iter([[block]])),
             patch.object(Trust, "config_of", lambda *_: ChannelConfig(BFT[0])),
         ):
             self.assertEqual([(one.data, one.claimed_msp_id) for one in client.follow()], [(b"x", "")])
@@ -89,6 +89,18 @@ class InterfaceTest(unittest.TestCase):
         ]
         for changes, expected in cases:
             self.assertRaisesRegex(FileError, expected, client_with, **changes)
+
+    def test_large_or_deeply_nested_file_is_refused(self) -> None:
+        with TemporaryDirectory() as folder:
+            sparse, nested = Path(folder, "large"), Path(folder, "nested")
+            sparse.touch()
+            os.truncate(sparse, 257 << 20)
+            self.assertRaisesRegex(FileError, "exceeds the limit of 256 MiB", client_with, genesis=str(sparse))
+            nested.write_text("[" * 100_000)
+            for read in (Client, Cursor, lambda path: client_with(tls={"ca": str(path)})):
+                self.assertRaises(FileError, read, nested)
+                for path in (sparse, Path("/dev/zero")):
+                    self.assertRaisesRegex(FileError, "exceeds the limit of 4 MiB", read, path)
 
     def test_misspelt_field_is_rejected(self) -> None:
         self.assertRaisesRegex(FileError, "unknown field Genesis; delete it, .* genesis,", client_with, Genesis="block")

@@ -54,7 +54,7 @@ class SubmissionTest(unittest.TestCase):
     def test_refusal_needs_two_of_four(self) -> None:
         for is_old in (False, True):
             with members(*[FORBIDDEN] * 4, is_old=is_old) as (client, _):
-                self.assertRaisesRegex(RefusedError, "writers policy", client.submit, "x")
+                self.assertRaisesRegex(RefusedError, "revoked.* may not write", client.submit, "x")
             for others in (LOST, PAUSED):
                 with members(FORBIDDEN, others, others, others, is_old=is_old) as (client, _):
                     self.assertRaises(UnknownOutcomeError, client.submit, "x")

@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from queue import SimpleQueue
 from unittest.mock import Mock, patch
 
 import grpc
@@ -88,16 +89,19 @@ class IsolationTest(unittest.TestCase):
             client.close()
             self.assertRaisesRegex(UnknownOutcomeError, "closed", slow.result)
 
-    def test_warning_handler_may_call_the_client(self) -> None:
+    def test_warning_handler_may_call_the_client_and_wait_for_the_caller(self) -> None:
         refusal = RefusedError("wrong clock", status=Status.BAD_REQUEST)
-        with members(ordered(1)) as (client, _), client_with(patience=5) as other:
-            heights: list[int] = []
-            with (
-                patch.object(client._chain, "recent", side_effect=refusal),
-                patch("warnings.warn", lambda *_, **__: heights.append(other.height())),
-            ):
-                client.submit("x")
-            self.assertEqual(heights, [1])
+        heights: SimpleQueue[int] = SimpleQueue()
+        has_submitted = threading.Event()
+        with (
+            members(ordered(1)) as (client, _),
+            client_with(patience=5) as other,
+            patch.object(client._chain, "recent", side_effect=refusal),
+            patch("warnings.warn", lambda *_, **__: heights.put(has_submitted.wait(20) and other.height())),
+        ):
+            client.submit("x")
+            has_submitted.set()
+            self.assertEqual(heights.get(timeout=60), 1)
 
     def test_panic_in_a_library_fails_only_its_call(self) -> None:
         class Panic(BaseException):
@@ -110,6 +114,25 @@ class IsolationTest(unittest.TestCase):
 
 
 class LoggingTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.inline = patch("ordain_client.deadline.report", lambda diagnostic: diagnostic())
+        self.inline.start()
+        self.addCleanup(self.inline.stop)
+
+    def test_retry_does_not_wait_for_a_log_handler(self) -> None:
+        self.inline.stop()
+        results: SimpleQueue[bool] = SimpleQueue()
+        for call in (Client.height, lambda client: next(client.follow())):
+            has_ended = threading.Event()
+            with (
+                client_with() as client,
+                patch.object(Orderer, "deliver", side_effect=[*[UnavailableError()] * 4, *[RefusedError()] * 4]),
+                patch("logging.Logger.warning", lambda *_, event=has_ended: results.put(event.wait(20))),
+            ):
+                self.assertRaises(RefusedError, call, client)
+                has_ended.set()
+                self.assertTrue(results.get(timeout=60))
+
     def test_first_failure_of_each_call_is_logged_once(self) -> None:
         with members(LOST) as (client, _), patch.object(Orderer, "deliver", side_effect=UnavailableError("down")):
             for call in (lambda: client.submit("x"), lambda: client.prepare("x"), client.height):

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 from ordain_client import Client, UntrustedError
 from ordain_client.config import ChannelConfig
 from ordain_client.config_file import ConfigFile
-from ordain_client.messages import Block, HeaderType, Message, encode
+from ordain_client.messages import Block, Envelope, HeaderType, Message, encode
 from ordain_client.msp import POLICIES
 from ordain_client.signer import Signer, read_identity
 from ordain_client.trust import Trust
@@ -122,7 +122,7 @@ class UpdateTest(unittest.TestCase):
                 known = Trust(range(1), RAFT[0], lambda _, number: blocks[number], file=file)
                 known.check(blocks[-1], 0)
                 config = known.config_of(blocks[-1])
-                self.assertTrue(config and not config.organisations.signer(Message(ENTRIES[0])))
+                self.assertTrue(config and not config.organisations.signer(Envelope(ENTRIES[0])))
 
     def test_restore_replaces_a_config_with_the_same_number(self) -> None:
         blocks = after(RAFT[:1], ADD_CA, admin(1))

@@ -22,7 +22,9 @@ async function check(file) {
     assert.deepEqual({ block, signer: signer.mspId, config: configBlock }, expected);
   }
   const { channel, organisations } = new ChannelConfig(blocks[proofs[0].config]);
-  const block = Object.assign(blocks.at(-1), { entries: envelopes.map(({ bytes }) => fromHex(bytes)) });
+  const block = Object.assign(new Block(fromHex(encoded.at(-1))), {
+    entries: envelopes.map(({ bytes }) => fromHex(bytes)),
+  });
   assert.deepEqual(
     [...transactions(channel, block, organisations)].map(({ mspId }) => mspId),
     envelopes.map(({ signer }) => signer),

@@ -39,9 +39,8 @@ function produces(update, old, result) {
 }
 
 function signer(envelope, genesis) {
-  const block = new Block(genesis);
-  const { channel, organisations } = new ChannelConfig(block);
-  const [found] = transactions(channel, Object.assign(block, { entries: [envelope] }), organisations);
+  const { channel, organisations } = new ChannelConfig(new Block(genesis));
+  const [found] = transactions(channel, Object.assign(new Block(genesis), { entries: [envelope] }), organisations);
   return found?.mspId ? [found.mspId, found.signer.split(',')[0]] : null;
 }
 
