@@ -24,7 +24,7 @@ if [[ ! -x $result/hello ]]; then
     tools=$(mktemp -d)
     trap 'rm -rf "$tools"' EXIT
     # Provides protoc and the Python package's dependencies.
-    python=$(lib/python.sh grpcio==1.81.1 grpcio-tools==1.81.1 cryptography==48.0.0) || exit 3
+    python=$(lib/python.sh grpcio==1.86.1 grpcio-tools==1.81.1 cryptography==51.0.1) || exit 3
     PYTHON=$python bash "lib/build-$language.sh" "$tools" "$result" >&2
 fi
 echo "$result/hello"

@@ -9,6 +9,7 @@ for package in "$@"; do
     if [[ ! -e $venv/.installed-$package ]]; then
         [[ -x $venv/bin/python ]] || python3 -m venv "$venv" >&2
         "$venv/bin/python" -m pip install --quiet --disable-pip-version-check "$package" >&2
+        rm -f "$venv/.installed-${package%%==*}=="*
         touch "$venv/.installed-$package"
     fi
 done
