@@ -15,7 +15,7 @@ use transaction_index::TransactionIndex;
 
 use crate::live::{LiveState, Rate};
 use crate::refusal::Refusal;
-use crate::source::Source;
+use crate::source::{Source, SourceError};
 use crate::view::cluster::Findings;
 
 /// Maximum number of cached configs. A page of old blocks needs one or two.
@@ -67,6 +67,17 @@ impl App {
             live.height = self.source.choose(true).await?.height;
         }
         Ok(live)
+    }
+
+    /// Returns a block that a user has named.
+    pub(crate) async fn block(&self, number: u64) -> Result<SealedBlock, Refusal> {
+        let block = self.source.block(number).await;
+        block.map_err(|error| match (&error, self.live.borrow().height) {
+            (SourceError::Missing { .. }, height @ 1..) if number >= height => {
+                Refusal::future_block(number, height)
+            }
+            _ => error.into(),
+        })
     }
 
     /// Returns the active config after `block`.

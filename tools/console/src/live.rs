@@ -176,6 +176,7 @@ fn enter(app: &App, block: &SealedBlock) {
     if known.is_some_and(|known| is_parent(&known) && known.hash != newest.previous_hash) {
         app.reset();
     }
+    app.source.keep(block);
     // The first block received was created earlier, so it does not count towards the rate.
     if app.live.borrow().height > 0 {
         app.rate.lock().add(Instant::now(), summary.envelopes);

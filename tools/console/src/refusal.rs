@@ -27,6 +27,11 @@ impl Refusal {
         Self::new(StatusCode::NOT_FOUND, error, next)
     }
 
+    pub(crate) fn future_block(number: u64, height: u64) -> Self {
+        let next = format!("the newest block is {}", height.saturating_sub(1));
+        Self::not_found(format!("block {number} does not exist yet"), next)
+    }
+
     /// Creates an error for an invalid request.
     pub(crate) fn invalid(error: impl Into<String>, next: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, error, next)

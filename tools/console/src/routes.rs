@@ -89,10 +89,12 @@ async fn check_host(State(guard): State<Arc<Guard>>, request: Request, next: Nex
     let token = token(&request).map(str::to_owned);
     let mut response = match (checked, token) {
         (Err(refusal), _) => refusal.into_response(),
-        (Ok(()), Some(token)) => {
-            let reply = log_in(&guard, &token, &request);
-            reply.unwrap_or_else(IntoResponse::into_response)
-        }
+        (Ok(()), Some(token)) => match log_in(&guard, &token, &request) {
+            Ok(redirect) => redirect,
+            Err(refusal) if request.uri().path().starts_with("/api/") => refusal.into_response(),
+            // The page explains how to sign in.
+            Err(refusal) => (refusal.status, page::file(request.uri(), request.headers())).into_response(),
+        },
         (Ok(()), None) => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -250,7 +252,7 @@ async fn envelope_list(
     query: Parameters<EnvelopeParameters>,
 ) -> JsonResult<block::EnvelopePage> {
     let (number, query) = (numbers(path)?, parameters(query)?);
-    let block = app.source.block(number).await?;
+    let block = app.block(number).await?;
     Ok(Json(block::page(&app, &block, query.from).await?))
 }
 
@@ -264,7 +266,7 @@ async fn one_envelope(
 
 async fn block_bytes(Extension(app): Channel, path: Numbers<u64>) -> Result<Response, Refusal> {
     let number = numbers(path)?;
-    let block = app.source.block(number).await?;
+    let block = app.block(number).await?;
     let name = format!("{}-{number}.block", app.source.channel());
     Ok(download(&name, block.bytes().clone()))
 }

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
 use sdk::connection::ConnectError;
@@ -23,6 +23,8 @@ use crate::refusal::Refusal;
 
 const CACHE_BYTES: usize = 32 << 20;
 const CACHE_BLOCKS: usize = 256;
+/// A request for a range of blocks ends after this many bytes, so that the whole range fits in the cache.
+pub(crate) const RANGE_BYTES_MAX: usize = CACHE_BYTES / 2;
 /// Maximum number of concurrent fetches. Together with the cache, the two `live` streams and the data derived from
 /// blocks, this bounds memory at 200 MB.
 const FETCHES_MAX: usize = 3;
@@ -159,12 +161,44 @@ impl Source {
         }
         let block = self.stream(number, number, false).next().await;
         let block = block.map_err(|errors| self.error(number, &errors))?;
-        self.cache.lock().insert(block.clone());
+        self.keep(&block);
         Ok(block)
     }
 
-    pub(crate) async fn decoded(&self, number: u64) -> Result<Block, Refusal> {
-        self.block(number).await?.decode().map_err(Refusal::unreadable)
+    /// Returns block `last`, and caches the blocks from `first` on with the same request. Shortens a range that starts
+    /// with pruned blocks or is too large.
+    pub(crate) async fn block_with_earlier(&self, first: u64, last: u64) -> Result<SealedBlock, SourceError> {
+        let mut earlier = (first..last)
+            .skip_while(|number| self.cached(*number).is_some())
+            .count() as u64;
+        while earlier > 0 && self.cached(last).is_none() {
+            earlier = match self.keep_range(last - earlier, last).await {
+                Ok(count) => earlier.min(count) / 2,
+                Err(SourceError::Missing { .. }) => earlier / 2,
+                Err(error) => return Err(error),
+            };
+        }
+        self.block(last).await
+    }
+
+    /// Caches blocks from `first` on, and returns their number.
+    async fn keep_range(&self, first: u64, last: u64) -> Result<u64, SourceError> {
+        let (mut blocks, mut count, mut bytes) = (self.range(last).await, 0, 0);
+        while count <= last - first && bytes <= RANGE_BYTES_MAX {
+            let block = blocks.get(first + count).await?;
+            self.keep(&block);
+            (count, bytes) = (count + 1, bytes + block.bytes().len());
+        }
+        Ok(count)
+    }
+
+    /// Caches a copy, because a received block shares its stream's buffer, which can be much larger.
+    pub(crate) fn keep(&self, block: &SealedBlock) {
+        if block.bytes().len() <= CACHE_BYTES
+            && let Ok(copy) = SealedBlock::from_bytes(Bytes::copy_from_slice(block.bytes()))
+        {
+            self.cache.lock().insert(copy);
+        }
     }
 
     /// On a BFT channel, checks that no single node has forged `block` together with the config that verifies it.
@@ -239,7 +273,7 @@ impl Source {
         }
     }
 
-    fn cached(&self, number: u64) -> Option<SealedBlock> {
+    pub(crate) fn cached(&self, number: u64) -> Option<SealedBlock> {
         self.cache.lock().get(number)
     }
 
@@ -259,15 +293,7 @@ impl Source {
     }
 
     fn error(&self, number: u64, errors: &ReadErrors) -> SourceError {
-        let names = self.addresses();
-        // The list may have changed since the request.
-        let name = |node: usize| names.get(node).cloned().unwrap_or_default();
-        let texts = errors.iter().map(|(node, error)| match error {
-            ReadError::Connect(error) => error.to_string(),
-            ReadError::Deliver(_) if error.is_not_found() => name(*node),
-            ReadError::Deliver(error) => format!("{}: {error}", name(*node)),
-        });
-        let nodes = texts.collect::<Vec<_>>().join("; ");
+        let nodes = describe(&self.nodes(), errors, true);
         if errors.iter().any(|(_, error)| error.is_not_found()) {
             SourceError::Missing { number, nodes }
         } else {
@@ -299,10 +325,8 @@ impl Source {
             nodes = learned;
             best = nodes.best_tip(SURVEY_TIMEOUT, grace).await;
         }
-        let (tip, node) = best.map_err(|errors| {
-            let texts: Vec<_> = errors.iter().map(|(_, error)| error.to_string()).collect();
-            SourceError::Unavailable(texts.join("; "))
-        })?;
+        let (tip, node) =
+            best.map_err(|errors| SourceError::Unavailable(describe(&nodes, &errors, false)))?;
         nodes.prefer(node);
         Ok(tip)
     }
@@ -313,6 +337,20 @@ fn addresses(nodes: &BlockSource) -> Vec<String> {
         .nodes_from(0)
         .map(|node| nodes.address(node).to_string())
         .collect()
+}
+
+/// Lists the error of each node, always in the same order. A node without an error has not responded.
+fn describe(nodes: &BlockSource, errors: &ReadErrors, is_about_block: bool) -> String {
+    let texts = nodes.nodes_from(0).map(|node| {
+        let address = nodes.address(node);
+        match errors.iter().find(|(failed, _)| *failed == node) {
+            None => format!("{address}: no response within {} s", SURVEY_TIMEOUT.as_secs()),
+            Some((_, ReadError::Connect(error))) => error.to_string(),
+            Some((_, error)) if error.is_not_found() && is_about_block => address.to_string(),
+            Some((_, error)) => format!("{address}: {error}"),
+        }
+    });
+    texts.collect::<Vec<_>>().join("; ")
 }
 
 fn verifying_client(file: &ConnectionFile, service: DeliverService, is_pinned: bool) -> Option<Client> {
@@ -370,7 +408,11 @@ impl BlockCache {
         Some(block)
     }
 
+    /// Replaces a block with the same number.
     fn insert(&mut self, block: SealedBlock) {
+        if self.get(block.number().0).is_some() {
+            self.bytes -= self.blocks.pop_back().map_or(0, |old| old.bytes().len());
+        }
         self.bytes += block.bytes().len();
         self.blocks.push_back(block);
         while self.bytes > CACHE_BYTES || self.blocks.len() > CACHE_BLOCKS {
@@ -384,8 +426,6 @@ impl BlockCache {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[test]

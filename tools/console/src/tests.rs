@@ -283,6 +283,10 @@ async fn config_and_changes_are_described() {
     assert!(!list(&newest["changes"]).is_empty());
     assert!(newest["by"][0].as_str().unwrap().contains("MSP"), "{changes}");
     assert_eq!(browser.get("/api/blocks/3").await["configChange"], *newest);
+    assert_eq!(
+        newest["signers"],
+        browser.get("/api/blocks/3/envelopes/0").await["updateSigners"]
+    );
     let row = browser.get("/api/blocks/3/envelopes/0").await;
     let subject = row["updateSigners"][0]["subject"].as_str().unwrap();
     assert!(subject.contains("OU=admin"), "{row}");
@@ -317,8 +321,8 @@ async fn hostile_blocks_are_shown_and_do_not_verify() {
     assert!(disposition.starts_with("attachment"), "{disposition}");
     assert_eq!(body(download).await.len(), LARGE);
     assert_eq!(
-        browser.get("/api/blocks/1/envelopes/1").await["payload"]["kind"],
-        "hex"
+        browser.get("/api/blocks/1/envelopes/1").await["payload"],
+        json!({ "kind": "text", "text": "<script>alert(1)</script>\u{202e}" })
     );
     assert_eq!(
         browser.json("/api/blocks/1/envelopes/4").await.0,
@@ -435,10 +439,20 @@ async fn cookie_is_required_for_data_but_not_page() {
         ask(request("/assets/missing.js", "")).await.status(),
         StatusCode::NOT_FOUND
     );
-    assert_eq!(
-        ask(request("/?token=wrong", "")).await.status(),
-        StatusCode::UNAUTHORIZED
-    );
+    for (path, kind) in [
+        ("/?token=old", "text/html"),
+        ("/api/live?token=old", "application/json"),
+    ] {
+        let refused = ask(request(path, "")).await;
+        assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
+        assert!(
+            refused.headers()["content-type"]
+                .to_str()
+                .unwrap()
+                .starts_with(kind)
+        );
+        assert!(!refused.headers().contains_key("set-cookie"));
+    }
     let mut other_name = request("/", "");
     other_name
         .headers_mut()
@@ -528,6 +542,125 @@ async fn message_pages_list_each_available_envelope_once() {
     expected.extend((0..70).rev().map(|index| json!([4, index, "pears"])));
     expected.push(json!([3, 0, "old"]));
     assert_eq!(found, expected);
+}
+
+/// Returns the path of the page of messages at `start`.
+fn messages_path(start: &Value) -> String {
+    let envelope = start
+        .get("envelope")
+        .map_or_default(|index| format!("&envelope={index}"));
+    format!("/api/messages?block={}{envelope}", start["block"])
+}
+
+/// Opens a chain with these numbers of envelopes per block, and waits for its index.
+async fn indexed_chain(counts: &[usize]) -> (Arc<FakeOrderer>, Browser) {
+    let payloads = [&b"pears"[..]; 120];
+    let blocks = chain(&counts.iter().map(|count| &payloads[..*count]).collect::<Vec<_>>());
+    let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, blocks).await;
+    let browser = Browser::open_at(CHANNEL, address).await;
+    browser
+        .wait_for(|overview| overview["index"]["to"] == counts.len() + 1)
+        .await;
+    (orderer, browser)
+}
+
+#[tokio::test]
+async fn pages_of_mixed_blocks_need_at_most_three_requests() {
+    let counts = [&[1; 70][..], &[120], &[1; 30], &[7, 60, 2], &[1; 60], &[20]].concat();
+    let (orderer, browser) = indexed_chain(&counts).await;
+    let (mut start, mut listed) = (json!({ "block": 999 }), 0);
+    while !start.is_null() {
+        orderer.seeks.lock().clear();
+        let page = browser.get(&messages_path(&start)).await;
+        let requests = orderer.seeks.lock().len();
+        assert!(requests <= 3, "{requests} requests for {start}");
+        listed += list(&page["items"]).len();
+        start = page["next"].clone();
+        assert!(start.is_null() || list(&page["items"]).len() == 50);
+    }
+    assert_eq!(listed, counts.iter().sum::<usize>());
+}
+
+#[tokio::test]
+async fn previous_page_ends_where_the_page_starts() {
+    let (_orderer, browser) = indexed_chain(&[&[1; 70][..], &[120], &[3; 30]].concat()).await;
+    let mut page = browser.get("/api/messages").await;
+    assert_eq!(page["previous"], Value::Null);
+    for _ in 0..5 {
+        let older = browser.get(&messages_path(&page["next"])).await;
+        let newer = browser.get(&messages_path(&older["previous"])).await;
+        assert_eq!(newer["items"], page["items"]);
+        page = older;
+    }
+}
+
+/// A source that no task follows, and whose requests are therefore all the test's.
+async fn source_of(blocks: Vec<SealedBlock>, faults: Faults) -> (Arc<FakeOrderer>, Source) {
+    let (orderer, address) = FakeOrderer::start_with_blocks(faults, CHANNEL, blocks).await;
+    let folder = tempfile::tempdir().unwrap();
+    let connection = options(&folder, CHANNEL, &address.to_string()).connection;
+    (
+        orderer,
+        Source::new(&connection, DeliverService::Orderer, true).unwrap(),
+    )
+}
+
+#[tokio::test]
+async fn blocks_without_an_index_are_fetched_together() {
+    let (orderer, source) = source_of(chain(&[&[&b"pears"[..]][..]; 160]), Faults::default()).await;
+    let app = App::new(source, Vec::new(), None);
+    app.live.send_modify(|live| live.height = 161);
+    let blocks = view::blocks::blocks(&app, None, 100, transaction_index::Filter::default()).await;
+    assert_eq!(
+        (blocks.unwrap().blocks.len(), orderer.seeks.lock().len()),
+        (100, 1)
+    );
+    let start = serde_json::from_value(json!({ "block": 60 })).unwrap();
+    let page = json!(view::messages::messages(&app, start).await.unwrap());
+    assert_eq!((list(&page["items"]).len(), orderer.seeks.lock().len()), (50, 2));
+}
+
+#[tokio::test]
+async fn oversized_range_is_shortened() {
+    let payload = vec![7; 3 << 20];
+    let entries = |number| protos::block::next(BlockNumber(number), &[0; 32], vec![payload.clone().into()]);
+    let blocks = (0..12).map(|number| SealedBlock::seal(&entries(number)).unwrap());
+    let (orderer, source) = source_of(blocks.collect(), Faults::default()).await;
+    assert_eq!(source.block_with_earlier(0, 11).await.unwrap().number().0, 11);
+    assert_eq!(orderer.seeks.lock().len(), 2);
+    assert!(source.cached(10).is_some() && source.cached(7).is_none());
+}
+
+#[tokio::test]
+async fn silent_nodes_are_named_in_a_fixed_order() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let refusing = Faults {
+        deliver_status: Some(403),
+        ..Faults::default()
+    };
+    let addresses = [
+        silent.local_addr().unwrap(),
+        FakeOrderer::start(refusing, 1, None).await.1,
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    let mut connection = options(&folder, CHANNEL, &addresses[0].to_string()).connection;
+    connection.orderers.push(OrdererAddresses {
+        address: addresses[1].to_string(),
+        ..OrdererAddresses::default()
+    });
+    let source = Source::new(&connection, DeliverService::Peer, true).unwrap();
+    let error = source.choose(true).await.unwrap_err().to_string();
+    let expected = format!("{}: no response within 4 s; {}: ", addresses[0], addresses[1]);
+    assert!(error.contains(&expected), "{error}");
+}
+
+#[tokio::test]
+async fn future_block_is_not_reported_as_pruned() {
+    let (_orderer, browser) = indexed_chain(&[1]).await;
+    for path in ["/api/blocks/999999", "/api/blocks/999999/envelopes/0"] {
+        let expected = json!({ "error": "block 999999 does not exist yet", "next": "the newest block is 1" });
+        assert_eq!(browser.json(path).await, (StatusCode::NOT_FOUND, expected));
+    }
 }
 
 #[tokio::test]

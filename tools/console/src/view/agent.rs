@@ -12,7 +12,7 @@ use protos::envelope::Opened;
 use protos::wire::common::HeaderType;
 use serde::Serialize;
 
-use super::{Omissions, fields, visible};
+use super::{Omissions, fields, isolated, one_line};
 
 static SCHEMA: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let descriptors = include_bytes!(concat!(env!("OUT_DIR"), "/agent.bin"));
@@ -147,7 +147,7 @@ impl AgentMessage {
             let label = wanted.trim_end_matches("[0]");
             Some(format!(
                 "{label} {}",
-                visible(&field.value, SUMMARY_VALUE_CHARS_MAX)
+                isolated(one_line(&field.value, SUMMARY_VALUE_CHARS_MAX))
             ))
         });
         parts.collect::<Vec<_>>().join(", ")
@@ -170,9 +170,15 @@ impl AgentMessage {
 
 /// Returns a module's message types, such as `ordain.asset.AssetMessage` and `ordain.asset.BatchMessage` for `asset`.
 fn module_messages(module: &str) -> impl Iterator<Item = MessageDescriptor> {
-    SCHEMA.all_messages().filter(move |message| {
-        message.package_name().strip_prefix("ordain.") == Some(module) && message.name().ends_with("Message")
-    })
+    static MESSAGES: LazyLock<Vec<MessageDescriptor>> = LazyLock::new(|| {
+        SCHEMA
+            .all_messages()
+            .filter(|message| message.name().ends_with("Message"))
+            .collect()
+    });
+    let is_of_module =
+        move |message: &&MessageDescriptor| message.package_name().strip_prefix("ordain.") == Some(module);
+    MESSAGES.iter().filter(is_of_module).cloned()
 }
 
 fn lookup(table: &[(&str, &str)], key: &str) -> Option<MessageDescriptor> {
@@ -246,7 +252,7 @@ impl Walk {
         };
         self.fields.push(AgentField {
             name: path.to_owned(),
-            value: visible(&text, VALUE_CHARS_MAX),
+            value: one_line(&text, VALUE_CHARS_MAX),
         });
     }
 }

@@ -30,7 +30,7 @@ const ERROR_CHARS_MAX: usize = 1000;
 pub(crate) struct BlockLine {
     pub(crate) number: u64,
     time: Option<String>,
-    bytes: u64,
+    pub(crate) bytes: u64,
     envelopes: u32,
     pub(crate) hash: String,
     pub(crate) previous_hash: String,
@@ -86,7 +86,7 @@ pub(crate) struct EnvelopePage {
 }
 
 pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> {
-    let sealed = app.source.block(number).await?;
+    let sealed = app.block(number).await?;
     let before = app.config_before(number).await;
     let (summary, _) = BlockSummary::read(&sealed);
     let block = sealed.decode().map_err(Refusal::unreadable)?;

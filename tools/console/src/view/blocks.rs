@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use futures::StreamExt as _;
-use futures::stream;
+use protos::SealedBlock;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 use transaction_index::{BlockSummary, Filter, IdPrefix, IndexError, Lookup, Selection, TransactionIndex};
@@ -12,15 +11,12 @@ use transaction_index::{BlockSummary, Filter, IdPrefix, IndexError, Lookup, Sele
 use super::block::BlockLine;
 use crate::app::App;
 use crate::refusal::Refusal;
+use crate::source::{RANGE_BYTES_MAX, SourceError};
 
 /// Page size for blocks.
 pub(crate) const COUNT_MAX: usize = 200;
 /// Maximum number of index entries that one request scans.
 const SEARCHED_MAX: u64 = 20_000;
-/// Maximum bytes of blocks fetched for one response, after the first block.
-const FETCHED_BYTES_MAX: u64 = 32 << 20;
-/// Maximum number of blocks fetched concurrently.
-const CONCURRENT_MAX: usize = 3;
 /// Number of blocks shown in the charts.
 const ACTIVITY_BLOCKS: usize = 500;
 
@@ -113,13 +109,48 @@ fn unusable(error: &IndexError) -> Refusal {
     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string(), next)
 }
 
+/// Returns the summaries of up to `count` indexed blocks before `before`, newest first.
+pub(super) async fn indexed(app: &App, before: u64, count: usize) -> Vec<BlockSummary> {
+    let Some(index) = app.index() else {
+        return Vec::new();
+    };
+    let selection = select(index, before, count, Filter::default()).await;
+    selection.map_or_default(|selection| selection.blocks)
+}
+
+/// Returns block `last` to a caller that reads backwards and needs `wanted` more items. The same request fetches the
+/// earlier blocks that hold these items. `items` maps a block's number and envelope count to its number of items. A block
+/// that is not indexed counts as one envelope, with the size of the newest block.
+pub(super) async fn read_backwards(
+    app: &App,
+    last: u64,
+    mut wanted: usize,
+    items: impl Fn(u64, usize) -> usize,
+) -> Result<SealedBlock, SourceError> {
+    if let Some(block) = app.source.cached(last) {
+        return Ok(block);
+    }
+    let live = app.live.borrow().clone();
+    let unknown = (1, live.newest.map_or(0, |newest| newest.bytes));
+    let known = indexed(app, last + 1, wanted).await;
+    let (mut first, mut bytes) = (last, 0);
+    for number in (live.index.from..=last).rev().take(wanted) {
+        let summary = known.iter().find(|summary| summary.number == number);
+        let (envelopes, size) = summary.map_or(unknown, |summary| (summary.envelopes, summary.bytes));
+        (first, bytes) = (number, bytes + size);
+        wanted = wanted.saturating_sub(items(number, envelopes as usize));
+        if wanted == 0 || bytes > RANGE_BYTES_MAX as u64 {
+            break;
+        }
+    }
+    app.source.block_with_earlier(first, last).await
+}
+
 /// Fetches blocks from a node, for ranges that are not indexed yet.
 async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusal> {
-    let numbers = (before.saturating_sub(count as u64)..before).rev();
-    let mut fetched = stream::iter(numbers.map(|number| app.source.block(number))).buffered(CONCURRENT_MAX);
     let (mut selection, mut bytes) = (Selection::default(), 0);
-    while let Some(block) = fetched.next().await {
-        let block = match block {
+    for number in (0..before).rev().take(count) {
+        let block = match read_backwards(app, number, count - selection.blocks.len(), |_, _| 1).await {
             Ok(block) => block,
             // Older blocks are missing too.
             Err(_) if !selection.blocks.is_empty() => {
@@ -128,11 +159,11 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
             }
             Err(error) => return Err(error.into()),
         };
-        bytes += block.bytes().len() as u64;
+        bytes += block.bytes().len();
         selection.searched += 1;
         selection.next = Some(block.number().0);
         selection.blocks.push(BlockSummary::read(&block).0);
-        if bytes > FETCHED_BYTES_MAX {
+        if bytes > RANGE_BYTES_MAX {
             break;
         }
     }
@@ -172,10 +203,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             format!("multiple ids start with {text}"),
             "enter more digits",
         ),
-        (_, Some(number), _) => Refusal::not_found(
-            format!("block {number} does not exist yet"),
-            format!("the newest block is {newest}"),
-        ),
+        (_, Some(number), _) => Refusal::future_block(number, live.height),
         (.., Err(error)) => Refusal::invalid(
             format!("the search text is neither a block number nor an id: {error}"),
             "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",

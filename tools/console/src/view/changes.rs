@@ -10,7 +10,7 @@ use protos::envelope::Opened;
 use serde::Serialize;
 use transaction_index::EnvelopeHead;
 
-use super::{name, time, update_signers, visible};
+use super::{Signer, name, time, update_signers, visible};
 use crate::app::App;
 use crate::refusal::Refusal;
 
@@ -25,6 +25,8 @@ pub(crate) struct ConfigChange {
     pub(crate) block: u64,
     time: Option<String>,
     /// Valid signers of the update.
+    signers: Vec<Signer>,
+    /// The same signers as text.
     pub(crate) by: Vec<String>,
     pub(crate) changes: Vec<String>,
 }
@@ -79,13 +81,15 @@ pub(crate) async fn config_changes(app: &App, before: Option<u64>) -> Result<Con
 pub(super) fn change(sealed: &SealedBlock, before: Option<&Bundle>, after: Option<&Bundle>) -> ConfigChange {
     let block = sealed.decode().unwrap_or_default();
     let entry = block.data.as_ref().and_then(|data| data.data.first());
+    let opened = entry.and_then(|entry| Opened::open(entry.clone()).ok());
+    let signers = opened
+        .zip(before)
+        .map_or_default(|(config, before)| last_signers(&config, before));
     ConfigChange {
         block: sealed.number().0,
         time: entry.and_then(|entry| time(EnvelopeHead::read(entry).time_ms)),
-        by: entry
-            .and_then(|entry| Opened::open(entry.clone()).ok())
-            .zip(before)
-            .map_or_default(|(config, before)| last_signers(&config, before).iter().map(full_name).collect()),
+        signers: signers.iter().map(Signer::new).collect(),
+        by: signers.iter().map(full_name).collect(),
         changes: match before.zip(after) {
             None if sealed.number().0 == 0 => vec!["The channel was created.".to_owned()],
             None => vec![

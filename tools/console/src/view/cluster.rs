@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use client::consenters::RunningNodes;
 use client::diagnostics::{Code, Finding, Severity, certificates, channel, config, nodes};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
+use configtx::Bundle;
 use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
 use sdk::participation::{AdminError, ChannelInfo, Status};
@@ -20,7 +21,7 @@ use super::name;
 use crate::app::App;
 use crate::refusal::Refusal;
 
-/// Lifetime of cached findings, which need a connection to each consenter.
+/// Lifetime of cached findings, which need a connection to each consenter. They end earlier if their [`Basis`] changes.
 const FINDINGS_TTL: Duration = Duration::from_secs(30);
 /// Timeout for querying the node's version. Short, because the page waits for it.
 const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
@@ -86,8 +87,12 @@ struct FindingView {
 #[derive(Debug)]
 pub(crate) struct Findings {
     at: Instant,
+    basis: Basis,
     found: Vec<Finding>,
 }
+
+/// The number of the config block, and for each node whether it responds and whether it is ordering.
+type Basis = (Option<u64>, Vec<Option<bool>>);
 
 pub(crate) async fn cluster(app: &App) -> ClusterView {
     let with_listeners: Vec<NodeAccess> = app
@@ -96,18 +101,24 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         .filter(|node| node.has_listener())
         .cloned()
         .collect();
-    let ((addresses, responses), status, found) = tokio::join!(
-        app.source.survey(),
-        cluster_status(&with_listeners),
-        config_findings(app)
-    );
+    let ((addresses, responses), status) = tokio::join!(app.source.survey(), cluster_status(&with_listeners));
+    let states: Vec<_> = responses
+        .iter()
+        .map(|tip| Some(tip.as_ref().ok()?.is_fresh))
+        .collect();
+    // A channel that no node orders is not idle.
+    let rate = app
+        .rate
+        .lock()
+        .per_second(Instant::now())
+        .filter(|_| states.contains(&Some(true)));
+    let found = config_findings(app, states).await;
     let all = [nodes::findings(&status), found].concat();
     let mut findings: Vec<FindingView> = all.iter().filter_map(|finding| view(finding, &all)).collect();
     let channel = app.source.channel().as_str();
     let nodes = node_views(&addresses, &responses, &status, channel);
     findings.extend(unexplained_failures(&nodes, &findings));
     findings.sort_by_key(|finding| finding.severity != "error");
-    let rate = app.rate.lock().per_second(Instant::now());
     ClusterView {
         nodes,
         leader: leader(&status, channel),
@@ -159,36 +170,41 @@ fn view(finding: &Finding, all: &[Finding]) -> Option<FindingView> {
 }
 
 /// Checks all consenters, and caches the result for [`FINDINGS_TTL`].
-async fn config_findings(app: &App) -> Vec<Finding> {
+async fn config_findings(app: &App, states: Vec<Option<bool>>) -> Vec<Finding> {
+    let config = app.newest_config().await;
+    let basis = (config.as_ref().ok().map(|(block, _)| *block), states);
     let mut known = app.findings.lock().await;
-    if let Some(Findings { found, .. }) = known.as_ref().filter(|known| known.at.elapsed() < FINDINGS_TTL) {
+    let is_current = |known: &&Findings| known.basis == basis && known.at.elapsed() < FINDINGS_TTL;
+    if let Some(Findings { found, .. }) = known.as_ref().filter(is_current) {
         return found.clone();
     }
-    let found = examine(app).await.unwrap_or_else(|refusal| {
-        let finding = Finding::warning(
-            Code::ConfigUnavailable,
-            "the consenters were not checked",
-            refusal.error,
-        );
-        vec![finding.with_next(refusal.next)]
-    });
+    let found = async { examine(app, &config?.1).await }
+        .await
+        .unwrap_or_else(|refusal| {
+            let finding = Finding::warning(
+                Code::ConfigUnavailable,
+                "the consenters were not checked",
+                refusal.error,
+            );
+            vec![finding.with_next(refusal.next)]
+        });
     *known = Some(Findings {
         at: Instant::now(),
+        basis,
         found: found.clone(),
     });
     found
 }
 
-async fn examine(app: &App) -> Result<Vec<Finding>, Refusal> {
-    let (_, config) = app.newest_config().await?;
+async fn examine(app: &App, config: &Bundle) -> Result<Vec<Finding>, Refusal> {
     let tls = match &app.orderer_tls {
         Some(tls) => tls.clone(),
         None => ClientTls::for_authorities([], None).map_err(Refusal::unreadable)?,
     };
     let mut findings =
-        channel::findings(&config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
-    findings.extend(config::findings(&config));
-    let relied_on = [app.source.certificates(), in_configs([&*config])].concat();
+        channel::findings(config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
+    findings.extend(config::findings(config));
+    let relied_on = [app.source.certificates(), in_configs([config])].concat();
     findings.extend(certificates::findings(&relied_on, &[], SystemTime::now()));
     Ok(findings)
 }

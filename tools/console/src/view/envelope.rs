@@ -12,7 +12,7 @@ use transaction_index::EnvelopeHead;
 
 use super::agent::AgentMessage;
 use super::changes::last_signers;
-use super::payload::{Payload, preview};
+use super::payload::{PREVIEW_CHARS_MAX, Payload, preview};
 use super::transaction::{self, FabricTransaction};
 use super::{Check, Signer, name, time};
 use crate::app::App;
@@ -128,7 +128,13 @@ impl EnvelopeLine {
             chaincode: head.chaincode.as_deref().map(name),
             function: fabric.and_then(transaction::function),
             action: agent.map(|agent| format!("{} {}", agent.module, agent.action)),
-            preview: summary.unwrap_or_else(|| if is_config { String::new() } else { preview(data) }),
+            preview: summary.unwrap_or_else(|| {
+                if is_config {
+                    String::new()
+                } else {
+                    preview(data, PREVIEW_CHARS_MAX)
+                }
+            }),
             verdict: verdicts.get(index),
         }
     }
@@ -181,7 +187,7 @@ pub(crate) async fn envelope(app: &App, number: u64, index: usize) -> Result<Env
 
 /// Returns the serialized envelope, and its block.
 pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block, Bytes), Refusal> {
-    let block = app.source.decoded(number).await?;
+    let block = app.block(number).await?.decode().map_err(Refusal::unreadable)?;
     let entries = block.data.as_ref().map_or(&[][..], |data| &data.data[..]);
     let count = entries.len();
     let entry = entries.get(index).cloned().ok_or_else(|| {

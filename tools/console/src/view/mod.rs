@@ -36,7 +36,6 @@ use configtx::Bundle;
 use configtx::identity::AnyIdentity;
 use configtx::policy::SignedData;
 use configtx::update::Update;
-use input::escape;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -128,10 +127,11 @@ impl Excerpt {
     }
 }
 
-/// Returns the first `bytes_max` bytes, if they are readable text.
+/// Returns the first `bytes_max` bytes, if they are text: UTF-8 of which at most a quarter is control characters other than
+/// white space and the escape of a colour code. The page marks the characters that could deceive.
 pub(crate) fn readable(bytes: &[u8], bytes_max: usize) -> Option<&str> {
-    let is_readable = |char: char| matches!(char, '\n' | '\r' | '\t') || !escape::is_control(char);
-    utf8_start(bytes, bytes_max).filter(|text| text.chars().all(is_readable))
+    let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace() && *byte != 0x1b;
+    utf8_start(bytes, bytes_max).filter(|text| text.bytes().filter(is_binary).count() <= text.len() / 4)
 }
 
 fn utf8_start(bytes: &[u8], bytes_max: usize) -> Option<&str> {
@@ -157,11 +157,37 @@ fn name_from_bytes(bytes: &[u8]) -> String {
     utf8_start(bytes, 4 * NAME_CHARS_MAX + 4).map_or_else(|| name(&start.escape_ascii().to_string()), name)
 }
 
-/// Escapes control and direction characters, and truncates with an ellipsis.
+/// Like [`one_line`], but also escapes control characters and direction overrides, which no name needs.
 pub(crate) fn visible(text: &str, chars_max: usize) -> String {
-    match text.char_indices().nth(chars_max) {
-        Some((end, _)) => escape::line(&text[..end]) + "…",
-        None => escape::line(text),
+    shortened(text, chars_max, |char| {
+        char.is_control() || matches!(char, '\u{202d}' | '\u{202e}')
+    })
+}
+
+/// Escapes line breaks and tabs, and truncates with an ellipsis.
+fn one_line(text: &str, chars_max: usize) -> String {
+    shortened(text, chars_max, |char| matches!(char, '\n' | '\r' | '\t'))
+}
+
+fn shortened(text: &str, chars_max: usize, is_escaped: fn(char) -> bool) -> String {
+    let (mut chars, mut shown) = (text.chars(), String::new());
+    for char in chars.by_ref().take(chars_max) {
+        if is_escaped(char) {
+            shown.extend(char.escape_default());
+        } else {
+            shown.push(char);
+        }
+    }
+    shown.extend(chars.next().map(|_| '…'));
+    shown
+}
+
+/// Lets an item of a list have its own writing direction, so that it cannot change places with its neighbours.
+fn isolated(item: String) -> String {
+    if item.trim_end_matches('…').is_ascii() {
+        item
+    } else {
+        format!("\u{2068}{item}\u{2069}")
     }
 }
 
@@ -224,13 +250,26 @@ mod tests {
         ] {
             assert_eq!(Excerpt::from_bytes(bytes).kind, kind, "{bytes:?}");
         }
-        assert_eq!(Excerpt::from_bytes("a\u{202e}b".as_bytes()).kind, "hex");
+    }
+
+    #[test]
+    fn direction_marks_and_few_controls_stay_text() {
+        for text in [
+            "8\u{200f}/1",
+            "a\u{202e}b",
+            "\x1b[31mE\x1b[0m\r\n",
+            "8=FIX.4.4\x019=5\x01",
+        ] {
+            let excerpt = Excerpt::from_bytes(text.as_bytes());
+            assert_eq!((excerpt.kind, &*excerpt.text), ("text", text));
+        }
     }
 
     #[test]
     fn names_are_escaped_and_truncated_visibly() {
         assert_eq!(name("Org1\u{202e}PSM\0"), r"Org1\u{202e}PSM\u{0}");
         assert_eq!(name(&"x".repeat(99_999)), "x".repeat(NAME_CHARS_MAX) + "…");
+        assert_eq!(name("דנה\u{200f} 1"), "דנה\u{200f} 1");
         assert_eq!(name_from_bytes(b"a\xff"), r"a\xff");
     }
 

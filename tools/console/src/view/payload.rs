@@ -5,7 +5,7 @@ use protos::wire::common::HeaderType;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{readable, transaction, visible};
+use super::{one_line, readable, transaction};
 
 /// Larger payloads are not part of the JSON response. They have their own route.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
@@ -77,11 +77,11 @@ impl Payload {
 }
 
 /// Formats the start of `data` on one line, as text if possible.
-pub(crate) fn preview(data: &[u8]) -> String {
+pub(crate) fn preview(data: &[u8], chars_max: usize) -> String {
     // A character has at most four bytes, so truncated input always gets its ellipsis.
-    let hex = || hex::encode(&data[..data.len().min(PREVIEW_CHARS_MAX)]);
+    let hex = || format!("0x{}", hex::encode(&data[..data.len().min(PREVIEW_CHARS_MAX)]));
     let text = readable(data, 4 * PREVIEW_CHARS_MAX + 4).map_or_else(hex, str::to_owned);
-    visible(&text, PREVIEW_CHARS_MAX)
+    one_line(&text, chars_max)
 }
 
 #[cfg(test)]
@@ -115,8 +115,9 @@ mod tests {
 
     #[test]
     fn preview_is_one_line_and_marks_truncation() {
+        let preview = |data: &[u8]| preview(data, PREVIEW_CHARS_MAX);
         assert_eq!(preview(b"a\nb"), "a\\nb");
-        assert_eq!(preview(&[0, 255]), "00ff");
+        assert_eq!(preview(&[0, 255]), "0x00ff");
         assert!(preview(&[b'x'; 999]).ends_with("x…") && preview(&[0; 999]).ends_with("0…"));
     }
 }

@@ -8,16 +8,15 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use configtx::Bundle;
 use protos::SealedBlock;
 use protos::envelope::Opened;
-use sdk::deliver::DeliverService;
+use protos::wire::common::Block;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
 use super::agent::AgentMessage;
 use super::envelope::{EnvelopeLine, Verdicts};
-use super::{spelling, visible};
+use super::{one_line, spelling};
 use crate::app::App;
 use crate::refusal::Refusal;
 use crate::source::SourceError;
@@ -26,6 +25,8 @@ const HITS_MAX: usize = 100;
 /// Time after which a request stops reading further blocks.
 const TIME_SLICE: Duration = Duration::from_millis(500);
 const TEXT_BYTES_MAX: usize = 1024;
+/// Smaller blocks are searched on the calling thread, because switching threads would cost more than the search.
+const BLOCKING_BYTES_MIN: usize = 64 << 10;
 /// Bytes shown before and after a match.
 const CONTEXT_BYTES: (usize, usize) = (24, 120);
 
@@ -85,7 +86,6 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         missing: 0,
     };
     let started_at = Instant::now();
-    let service = app.source.service;
     let mut blocks = app.source.range(to).await;
     let mut first = query.envelope;
     let mut config = None;
@@ -106,6 +106,21 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
             }
             block => block?,
         };
+        let decoded = block.decode().map_err(Refusal::unreadable)?;
+        let verdicts = Verdicts::from_block(&decoded, app.source.service);
+        let (needle, limit) = (Arc::clone(&needle), HITS_MAX - page.hits.len());
+        let find = move || needle.matches(decoded, first, limit);
+        let matches = if block.bytes().len() < BLOCKING_BYTES_MIN {
+            find()
+        } else {
+            spawn_blocking(find).await.map_err(|error| {
+                let error = format!("the search failed: {error}");
+                Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error, "try again")
+            })?
+        };
+        if matches.is_empty() {
+            continue;
+        }
         let key = Some(signing_config_key(&block));
         if key != config_key {
             // The range holds one of the few permits that fetching the config needs.
@@ -114,19 +129,12 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
             config_key = key;
             blocks = app.source.range(to).await;
         }
-        let config = config.clone();
-        let needle = Arc::clone(&needle);
-        let limit = HITS_MAX - page.hits.len();
-        let hits =
-            spawn_blocking(move || needle.hits(&block, first, limit, service, config.as_deref())).await;
-        let failed = |error| {
-            Refusal::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                format!("the search failed: {error}"),
-                "try again",
-            )
-        };
-        page.hits.extend(hits.map_err(failed)??);
+        page.hits
+            .extend(matches.into_iter().map(|(index, entry, excerpt)| Hit {
+                block: number,
+                envelope: EnvelopeLine::from_entry(index, &entry, &verdicts, config.as_deref()),
+                excerpt,
+            }));
         if let Some(last) = page.hits.get(HITS_MAX - 1) {
             page.next = Some(Position {
                 from: number,
@@ -149,6 +157,7 @@ struct Needle {
     text: String,
     /// The decoded bytes, if the search text is hex with a `0x` prefix.
     bytes: Option<Vec<u8>>,
+    sieve: Option<spelling::Sieve>,
 }
 
 impl Needle {
@@ -171,36 +180,24 @@ impl Needle {
             .strip_prefix("0x")
             .and_then(|digits| hex::decode(digits).ok());
         Ok(Self {
+            sieve: spelling::Sieve::new(&text),
             text,
             bytes: bytes.filter(|bytes| !bytes.is_empty()),
         })
     }
 
-    /// Returns up to `limit` matching envelopes, starting at index `first`.
-    fn hits(
-        &self,
-        sealed: &SealedBlock,
-        first: usize,
-        limit: usize,
-        service: DeliverService,
-        config: Option<&Bundle>,
-    ) -> Result<Vec<Hit>, Refusal> {
-        let block = sealed.decode().map_err(Refusal::unreadable)?;
-        let verdicts = Verdicts::from_block(&block, service);
+    /// Returns the index, the entry and the excerpt of up to `limit` matching envelopes, starting at index `first`.
+    fn matches(&self, block: Block, first: usize, limit: usize) -> Vec<(usize, Bytes, String)> {
         let entries = block
             .data
-            .iter()
-            .flat_map(|data| &data.data)
+            .unwrap_or_default()
+            .data
+            .into_iter()
             .enumerate()
             .skip(first);
-        let hits = entries.filter_map(|(index, entry)| {
-            Some(Hit {
-                excerpt: self.in_envelope(entry)?,
-                block: sealed.number().0,
-                envelope: EnvelopeLine::from_entry(index, entry, &verdicts, config),
-            })
-        });
-        Ok(hits.take(limit).collect())
+        let found = entries
+            .filter_map(|(index, entry)| self.in_envelope(&entry).map(|excerpt| (index, entry, excerpt)));
+        found.take(limit).collect()
     }
 
     fn in_envelope(&self, entry: &Bytes) -> Option<String> {
@@ -209,8 +206,15 @@ impl Needle {
         let data = opened.as_ref().map_or(entry, |opened| &opened.data);
         agent
             .and_then(|agent| self.in_text(&agent.text()))
-            .or_else(|| self.in_text(&String::from_utf8_lossy(data)))
+            .or_else(|| self.in_data(data))
             .or_else(|| self.in_bytes(data))
+    }
+
+    fn in_data(&self, data: &[u8]) -> Option<String> {
+        if let Some(sieve) = &self.sieve {
+            self.in_text(&sieve.candidates(data))?;
+        }
+        self.in_text(&String::from_utf8_lossy(data))
     }
 
     fn in_text(&self, text: &str) -> Option<String> {
@@ -226,7 +230,7 @@ impl Needle {
         let text = spelling::composed(text);
         let found = spelling::find(&text, &self.text)?;
         let start = (0..=found.saturating_sub(CONTEXT_BYTES.0)).rfind(|at| text.is_char_boundary(*at))?;
-        let excerpt = visible(
+        let excerpt = one_line(
             &text[start..],
             CONTEXT_BYTES.0 + self.text.len() + CONTEXT_BYTES.1,
         );
@@ -239,7 +243,7 @@ impl Needle {
 
     fn in_bytes(&self, data: &[u8]) -> Option<String> {
         let wanted = self.bytes.as_ref()?;
-        let found = data.windows(wanted.len()).position(|window| window == wanted)?;
+        let found = memchr::memmem::find(data, wanted)?;
         Some(format!("{} at byte {found}", self.text))
     }
 }
@@ -254,6 +258,7 @@ mod tests {
             ("ZÜRICH", r"Z\u00fcrich", "Zürich"),
             ("Zürich", "Zu\u{308}rich", "Zürich"),
             (r"Z\u00fc", r"Z\u00fcrich", r"Z\u00fcrich"),
+            ("\u{338}x", "h\u{307}\u{338}x", "ḣ\u{338}x"),
             ("a & b", r"a \\u0026 b", "a & b"),
             ("a/😀", r"\ud83d a\/\ud83d\ude00\", r"\ud83d a/😀\"),
             (r"c:\new", r"C:\\new", r"C:\new"),
@@ -263,6 +268,43 @@ mod tests {
             let needle = Needle::new(typed).unwrap();
             assert_eq!(needle.in_text(payload).as_deref(), Some(excerpt), "{typed}");
             assert_eq!(needle.in_text(r"other \u00fc"), None);
+            let binary = [b"\xff", payload.as_bytes(), b"\xc3"].concat();
+            assert_eq!(
+                needle.in_data(&binary),
+                Some(format!("\u{fffd}{excerpt}\u{fffd}"))
+            );
+        }
+    }
+
+    #[test]
+    fn match_spans_invalid_bytes_only_if_typed() {
+        let is_found = |typed| Needle::new(typed).unwrap().in_data(b"pears\xffapples").is_some();
+        assert_eq!(
+            ["pearsapples", "pears\0apples", "s\u{fffd}a"].map(is_found),
+            [false, false, true]
+        );
+    }
+
+    #[test]
+    fn sieve_keeps_every_spelling_of_every_character() {
+        let nfd = icu_normalizer::DecomposingNormalizerBorrowed::new_nfd();
+        for char in ('!'..='\u{3100}')
+            .chain('\u{fb00}'..='\u{fb4f}')
+            .chain(['한', '😀'])
+        {
+            let text = char.to_string().repeat(2);
+            let Ok(needle) = Needle::new(&text) else { continue };
+            let escaped: Vec<_> = text.encode_utf16().map(|unit| format!("\\u{unit:04X}")).collect();
+            for spelling in [
+                &text,
+                &*nfd.normalize(&text),
+                &text.to_uppercase(),
+                &escaped.concat(),
+            ] {
+                let data = [b"\xff", spelling.as_bytes(), b"\xc3"].concat();
+                let expected = needle.in_text(&String::from_utf8_lossy(&data));
+                assert_eq!(needle.in_data(&data), expected, "{spelling}");
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::fields::{all, at, bytes, number};
 use super::payload::{PREVIEW_CHARS_MAX, preview};
 use super::rwset::ReadWriteSet;
-use super::{Excerpt, Omissions, Signer, name_from_bytes, visible};
+use super::{Excerpt, Omissions, Signer, isolated, name_from_bytes};
 
 /// The first action of a transaction. Peers do not accept transactions with more than one action.
 #[derive(Debug, Serialize)]
@@ -108,9 +108,17 @@ pub(crate) fn function(data: &Bytes) -> Option<String> {
 /// application.
 pub(crate) fn arguments_preview(data: &Bytes) -> Option<String> {
     let call = at(&action(data)?, &CALL)?;
-    let arguments = arguments(&call).skip(1).take(PREVIEW_CHARS_MAX);
-    let arguments: Vec<String> = arguments.map(|argument| preview(&argument)).collect();
-    Some(visible(&arguments.join(", "), PREVIEW_CHARS_MAX))
+    let (mut shown, mut chars) = (Vec::new(), 0);
+    for argument in arguments(&call).skip(1) {
+        let Some(chars_max @ 1..) = PREVIEW_CHARS_MAX.checked_sub(chars) else {
+            shown.push("…".to_owned());
+            break;
+        };
+        let text = preview(&argument, chars_max);
+        chars += text.chars().count() + 2;
+        shown.push(isolated(text));
+    }
+    Some(shown.join(", "))
 }
 
 impl FabricTransaction {
@@ -254,6 +262,14 @@ mod tests {
         assert_eq!(read.function, "First");
         assert_eq!(read.not_shown.0, ["1 further actions"]);
         assert_eq!(arguments_preview(&two).unwrap(), "a, b");
+    }
+
+    #[test]
+    fn previewed_arguments_keep_their_order_and_are_truncated() {
+        let preview = |arguments: &[&str]| arguments_preview(&transaction(arguments, 0)).unwrap();
+        assert_eq!(preview(&["Pay", "דנה", "100"]), "\u{2068}דנה\u{2069}, 100");
+        assert!(preview(&["Pay", &"ד".repeat(999), "100"]).ends_with("ד…\u{2069}, …"));
+        assert!(preview(&[""; 999]).len() <= PREVIEW_CHARS_MAX + "…".len());
     }
 
     #[test]

@@ -1,4 +1,6 @@
-import { useEffect, useState } from 'preact/hooks';
+import { createContext } from 'preact';
+import { useContext, useEffect } from 'preact/hooks';
+import { useKept } from './visit';
 
 export interface Overview {
   channel: string;
@@ -62,6 +64,11 @@ export interface LiveState {
   problem: { error: string; next: string } | null;
 }
 
+export interface Signer {
+  mspId: string;
+  subject: string | null;
+}
+
 export interface EnvelopeSummary {
   index: number;
   bytes: number;
@@ -70,7 +77,7 @@ export interface EnvelopeSummary {
   mspId: string | null;
   creator: string | null;
   /** For a config, the valid signers of its update. */
-  updateSigners: { mspId: string; subject: string | null }[];
+  updateSigners: Signer[];
   time: string | null;
   chaincode: string | null;
   function: string | null;
@@ -191,7 +198,7 @@ export interface ConfigView {
 export interface ConfigChange {
   block: number;
   time: string | null;
-  by: string[];
+  signers: Signer[];
   changes: string[];
 }
 
@@ -205,7 +212,13 @@ export interface Explanation {
 
 export interface MessagePage {
   items: (EnvelopeSummary & { block: number })[];
-  next: { block: number; envelope?: number } | null;
+  next: MessageStart | null;
+  previous: MessageStart | null;
+}
+
+export interface MessageStart {
+  block: number;
+  envelope?: number;
 }
 
 export interface NodeView {
@@ -246,8 +259,7 @@ export async function request<T>(
   options?: RequestInit,
   read: Reader<T> = body => body.json(),
 ): Promise<T> {
-  const lost = (error: Error): never => {
-    if (options?.signal?.aborted) throw error;
+  const lost = (): never => {
     throw new Problem('The console is not responding.', 'Restart `ordain console` and open the link that it prints.');
   };
   const response = await fetch(url, options).catch(lost);
@@ -265,35 +277,71 @@ export interface Loaded<T> {
   problem?: Problem;
 }
 
-/** Loads `path`, unless it is null. */
+export interface Live {
+  overview?: Overview;
+  newest?: BlockSummary;
+  height: number;
+  /** Whether the page reaches the console, and the console reaches a node. */
+  connected: boolean;
+  problem?: Problem;
+  /** Changes whenever a response may have become outdated. */
+  revision: string;
+}
+
+export const Channel = createContext<Live>({ height: 0, connected: false, revision: '' });
+
+/** Minimum time between two requests for the same data, so that a busy channel stays readable. */
+const RELOAD_SECONDS = 1;
+/** Longer than the console waits for a node. */
+const POLL_TIMEOUT_MS = 30_000;
+
+interface ResponseOptions<T> {
+  /** Polls at this interval, for data that also changes without a new block. */
+  refreshSeconds?: number;
+  /** Whether this value needs no reload. */
+  isFinal?: (value: T) => boolean;
+  /** Keeps the value for a return to this history entry. */
+  keep?: boolean;
+  read?: Reader<T>;
+  /** Makes this a POST request. */
+  body?: ArrayBuffer;
+}
+
+export const FINAL = { isFinal: () => true };
+
+/**
+ * Loads `path`, unless it is null, and keeps the result true: it reloads when the channel has changed, and retries after
+ * an outage. All views load their data through this hook.
+ */
 export function useResponse<T>(
   path: string | null,
-  { refreshSeconds: seconds, read }: { refreshSeconds?: number; read?: Reader<T> } = {},
+  { refreshSeconds, isFinal, keep, read, body }: ResponseOptions<T> = {},
 ): Loaded<T> {
-  const [known, setKnown] = useState<Loaded<T> & { path: string | null }>({ path });
+  const { revision } = useContext(Channel);
+  const [last, setLast] = useKept<Loaded<T> & { path: string; revision: string; at: number }>(keep ? path : null);
+  const known = last?.path === path ? last : undefined;
+  const hasFailed = known?.problem && (known.problem.status ?? 500) >= 500;
+  const isOutdated = known?.revision !== revision && (known?.value === undefined || !isFinal?.(known.value));
+  const isDue = Boolean(refreshSeconds || hasFailed || isOutdated);
   useEffect(() => {
-    if (!path) return;
+    if (!path || !isDue) return;
     const stop = new AbortController();
-    let timer: ReturnType<typeof setTimeout>;
     const load = async () => {
-      try {
-        const value = await request<T>(path, { signal: stop.signal }, read);
-        setKnown({ path, value });
-      } catch (problem) {
-        if (stop.signal.aborted) return;
-        setKnown(before => ({
-          path,
-          value: before.path === path ? before.value : undefined,
-          problem: problem as Problem,
-        }));
-      }
-      if (seconds && !stop.signal.aborted) timer = setTimeout(load, seconds * 1000);
+      const signal = refreshSeconds
+        ? AbortSignal.any([stop.signal, AbortSignal.timeout(POLL_TIMEOUT_MS)])
+        : stop.signal;
+      const loaded = await request<T>(path, { signal, method: body ? 'POST' : 'GET', body }, read).then(
+        value => ({ value }),
+        problem => ({ value: known?.value, problem }),
+      );
+      if (!stop.signal.aborted) setLast({ ...loaded, path, revision, at: performance.now() });
     };
-    load();
+    const seconds = Math.min(refreshSeconds ?? RELOAD_SECONDS, known?.problem ? RELOAD_SECONDS : Infinity);
+    const timer = setTimeout(load, known ? known.at + 1000 * seconds - performance.now() : 0);
     return () => {
       stop.abort();
       clearTimeout(timer);
     };
-  }, [path, seconds]);
-  return known.path === path ? known : {};
+  }, [path, known, isDue, keep && history.state]);
+  return known ?? {};
 }

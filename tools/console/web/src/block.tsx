@@ -1,42 +1,52 @@
-import { useLayoutEffect, useState } from 'preact/hooks';
+import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { type Block, type EnvelopeSummary, request, useResponse } from './api';
+import { type Block, Channel, type EnvelopeSummary, Problem, useResponse } from './api';
 import { Changes } from './config';
 import { EnvelopeRow } from './envelope';
-import { commonName, count, counted, size } from './format';
-import type { Live } from './live';
-import { Alert, Checked, Copied, Download, Fact, Facts, Loading, Time } from './parts';
+import { commonName, count, counted, signerNames, size } from './format';
+import { Checked, Copied, Download, Fact, Facts, Pending, Time } from './parts';
 import { NONE_SEEN, Rows, useLoaded } from './rows';
 import { apiUrl, viewUrl } from './urls';
 
 const ROW_HEIGHT = 52;
 
-export function BlockPage({ number, live }: { number: string; live: Live }) {
-  const { value: block, problem } = useResponse<Block>(apiUrl(`/blocks/${number}`));
-  const at = Number(number);
+const isVerified = ({ link, data, signed }: Block) => link.ok && data.ok && signed.ok;
+
+const UNVERIFIED = new Problem(
+  'This block is not verified.',
+  'Do not rely on its contents. The checks below give the reason.',
+);
+
+export function BlockPage({ number: at }: { number: number }) {
+  const { value: block, problem } = useResponse<Block>(apiUrl(`/blocks/${at}`), {
+    // A check also fails while the nodes that it needs are unavailable.
+    isFinal: isVerified,
+  });
   return (
     <section class="page split fill">
       <header class="title">
         <h1>Block {count(at)}</h1>
-        <Neighbours at={at} height={live.height} />
+        <Neighbours at={at} />
       </header>
-      {problem && <Alert problem={problem} />}
-      {block ? (
+      <Pending value={block} problem={problem ?? (block && !isVerified(block) ? UNVERIFIED : undefined)} />
+      {block && (
         <>
           <BlockFacts block={block} />
           <Envelopes key={at} block={block} />
         </>
-      ) : (
-        !problem && <Loading />
       )}
     </section>
   );
 }
 
 /** Links to the previous and next block, which the arrow keys also follow. */
-function Neighbours({ at, height }: { at: number; height: number }) {
+function Neighbours({ at }: { at: number }) {
+  const { height } = useContext(Channel);
   const { route } = useLocation();
-  const [before, after] = [at > 0 && viewUrl(`/blocks/${at - 1}`), at + 1 < height && viewUrl(`/blocks/${at + 1}`)];
+  const [before, after] = [
+    at > 0 && at <= height && viewUrl(`/blocks/${at - 1}`),
+    at + 1 < height && viewUrl(`/blocks/${at + 1}`),
+  ];
   // Runs before painting, so that a key never navigates relative to the previously shown block.
   useLayoutEffect(() => {
     const follow = (event: KeyboardEvent) => {
@@ -58,8 +68,8 @@ function Neighbours({ at, height }: { at: number; height: number }) {
 const BlockFacts = ({ block }: { block: Block }) => (
   <aside>
     <ul class="checks" aria-label="Checks">
-      {[block.signed, block.data, block.link].map(check => (
-        <li key={check.text}>
+      {[block.signed, block.data, block.link].map((check, index) => (
+        <li key={index}>
           <Checked check={check} />
         </li>
       ))}
@@ -100,18 +110,26 @@ const BlockFacts = ({ block }: { block: Block }) => (
 
 function Envelopes({ block }: { block: Block }) {
   const [seen, setSeen] = useState(NONE_SEEN);
-  const { rows, problem } = useLoaded(from => loadEnvelopes(block, from), seen.startIndex, seen.stopIndex);
+  const { rows, keep, problem } = useLoaded(
+    from => apiUrl(`/blocks/${block.number}/envelopes?from=${from}`),
+    (page: { items: EnvelopeSummary[] }) => page.items.map(envelope => [envelope.index, envelope]),
+    seen.startIndex,
+    seen.stopIndex,
+  );
+  for (const envelope of block.items) keep(envelope.index, envelope);
   return (
     <div class="envelopes">
       {block.configChange && (
         <section class="config-change">
           <h2>Config changes</h2>
           <Changes changes={block.configChange.changes} />
-          {block.configChange.by.length > 0 && <small>Update signed by {block.configChange.by.join('; ')}</small>}
+          {block.configChange.signers.length > 0 && (
+            <small>Update signed by {signerNames(block.configChange.signers)}</small>
+          )}
         </section>
       )}
       <h2>{counted(block.envelopes, 'envelope')}</h2>
-      {problem && <Alert problem={problem} />}
+      {problem && <Pending problem={problem} />}
       <Rows
         label="Envelopes"
         count={block.envelopes}
@@ -121,12 +139,4 @@ function Envelopes({ block }: { block: Block }) {
       />
     </div>
   );
-}
-
-async function loadEnvelopes(block: Block, from: number): Promise<[number, EnvelopeSummary][]> {
-  const items =
-    from < block.items.length
-      ? block.items
-      : (await request<{ items: EnvelopeSummary[] }>(apiUrl(`/blocks/${block.number}/envelopes?from=${from}`))).items;
-  return items.map(envelope => [envelope.index, envelope]);
 }

@@ -1,25 +1,23 @@
-import { useCallback, useEffect, useLayoutEffect, useReducer, useRef, useState } from 'preact/hooks';
+import { useCallback, useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { type BlockPage, type BlockSummary, type ConfigView, Problem, request, useResponse } from './api';
+import { type BlockPage, type BlockSummary, Channel, type ConfigView, FINAL, useResponse } from './api';
 import { count, counted, kinds, size } from './format';
-import type { Live } from './live';
-import { Alert, Time } from './parts';
+import { Pending, Time } from './parts';
 import { NONE_SEEN, ROWS_MAX, Rows, useLoaded } from './rows';
-import { apiUrl, viewUrl } from './urls';
+import { apiUrl, numberIn, viewUrl } from './urls';
+import { useKept } from './visit';
 
 const ROW_HEIGHT = 34;
+/** New blocks are added to the results of a filter only up to this number; then the list starts again. */
+const FOUND_MAX = 10_000;
 const TYPES = ['transaction', 'message', 'config'];
 const FILTERS = { organization: 'Organisation', type: 'Type', chaincode: 'Chaincode' };
 
 /** Lists the newest blocks, the blocks before `?before=`, or the blocks that match a filter. */
-export function Blocks({ live }: { live: Live }) {
-  const { query, route } = useLocation();
-  const [visit, visitAgain] = useReducer((visits: number) => visits + 1, 0);
+export function Blocks() {
+  const { height } = useContext(Channel);
+  const { query } = useLocation();
   const filter = new URLSearchParams(chosenFilters(query)).toString();
-  const showNewest = () => {
-    route(viewUrl('/blocks'));
-    visitAgain(0);
-  };
   return (
     <section class="page list fill">
       <h1 class="unseen">Blocks</h1>
@@ -34,26 +32,26 @@ export function Blocks({ live }: { live: Live }) {
       {filter ? (
         <FoundBlocks key={filter} filter={filter} />
       ) : (
-        live.height > 0 && (
-          <Chain
-            key={`${query.before} ${visit}`}
-            before={Number(query.before) >= 1 ? Math.floor(Number(query.before)) : null}
-            live={live}
-            onNewest={showNewest}
-          />
-        )
+        height > 0 && <Chain before={numberIn(query.before) || undefined} />
       )}
     </section>
   );
 }
 
-function Chain({ live, before, onNewest }: { live: Live; before: number | null; onNewest: () => void }) {
+function Chain({ before }: { before: number | undefined }) {
+  const live = useContext(Channel);
+  const { route } = useLocation();
   // Keeps the rows in place once the user has scrolled.
-  const [held, setHeld] = useState(before);
+  const [held = before, setHeld] = useKept<number>('top');
+  const showNewest = () => {
+    route(viewUrl('/blocks'));
+    setHeld(undefined);
+  };
   const top = Math.min(held ?? live.height, live.height);
   const [seen, setSeen] = useState(NONE_SEEN);
   const { rows, keep, problem } = useLoaded(
-    loadBlocks,
+    newest => apiUrl(`/blocks?before=${newest + 1}&count=100`),
+    (page: BlockPage) => page.blocks.map(block => [block.number, block]),
     Math.max(0, top - 1 - seen.startIndex),
     Math.max(0, top - 1 - seen.stopIndex),
   );
@@ -70,9 +68,9 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
   };
   return (
     <>
-      {problem && <Alert problem={problem} />}
+      {problem && <Pending problem={problem} />}
       {newer > 0 && (
-        <button type="button" class="newer" onClick={onNewest}>
+        <button type="button" class="newer" onClick={showNewest}>
           ↑ {counted(newer, 'newer block')}
         </button>
       )}
@@ -83,7 +81,7 @@ function Chain({ live, before, onNewest }: { live: Live; before: number | null; 
         rowKey={numberAt}
         rowHeight={ROW_HEIGHT}
         onSeen={setSeen}
-        onScroll={offset => before ?? setHeld(offset > 0 ? top : null)}
+        onScroll={offset => before ?? setHeld(offset > 0 ? top : undefined)}
       />
     </>
   );
@@ -147,44 +145,49 @@ function FilterInput({ name, label, value, onChange }: FilterInputProps) {
 const chosenFilters = (query: Record<string, string>) =>
   Object.fromEntries(Object.keys(FILTERS).flatMap(name => (query[name] ? [[name, query[name]]] : [])));
 
-async function loadBlocks(newest: number): Promise<[number, BlockSummary][]> {
-  try {
-    const page = await request<BlockPage>(apiUrl(`/blocks?before=${newest + 1}&count=100`));
-    return page.blocks.map(block => [block.number, block]);
-  } catch (problem) {
-    // The block was pruned.
-    if (problem instanceof Problem && problem.status === 404) return [];
-    throw problem;
-  }
+/** The results of a filter, and the response from which the newest ones come. */
+type Found = BlockPage & { newest: BlockPage };
+
+/** Puts the newest results before the older ones. Drops the older ones unless the two ranges overlap. */
+function withNewest(found: Found | undefined, newest: BlockPage): Found {
+  const from = newest.next ?? 0;
+  const overlap = found?.newest.next ? found.newest.next + found.newest.searched - from : -1;
+  if (!found || !from || overlap < 0 || found.blocks.length > FOUND_MAX) return { ...newest, newest };
+  const blocks = [...newest.blocks, ...found.blocks.filter(({ number }) => number < from)];
+  return { blocks, next: found.next, searched: found.searched + newest.searched - overlap, newest };
 }
 
 function FoundBlocks({ filter }: { filter: string }) {
-  const [found, setFound] = useState<BlockPage>({ blocks: [], next: Number.MAX_SAFE_INTEGER, searched: 0 });
-  const [problem, setProblem] = useState<Problem>();
+  const [found, setFound] = useKept<Found>('found');
+  const [isScrolled, setScrolled] = useKept<boolean>('scrolled');
   const [seen, setSeen] = useState(NONE_SEEN);
-  const { blocks, next, searched } = found;
-  const wantsMore = next !== null && seen.stopIndex >= blocks.length - 1;
+  const { blocks = [], next, searched = 0 } = found ?? {};
+  const url = (range: string) => apiUrl(`/blocks?${range}count=100&${filter}`);
+  const newest = useResponse<BlockPage>(found && isScrolled ? null : url(''), { keep: true });
+  const older = useResponse<BlockPage>(
+    next && seen.stopIndex >= blocks.length - 1 ? url(`before=${next}&`) : null,
+    FINAL,
+  );
   useEffect(() => {
-    if (!wantsMore) return;
-    const stop = new AbortController();
-    request<BlockPage>(apiUrl(`/blocks?before=${next}&count=100&${filter}`), { signal: stop.signal }).then(
-      page => setFound({ blocks: [...blocks, ...page.blocks], next: page.next, searched: searched + page.searched }),
-      problem => stop.signal.aborted || setProblem(problem),
-    );
-    return () => stop.abort();
-  }, [wantsMore, next]);
+    const page = older.value;
+    if (newest.value && newest.value !== found?.newest) setFound(withNewest(found, newest.value));
+    else if (found && page)
+      setFound({ ...found, blocks: [...blocks, ...page.blocks], next: page.next, searched: searched + page.searched });
+  });
+  const problem = newest.problem ?? older.problem;
   return (
     <>
       <p class="note" role="status">
         {counted(blocks.length, 'block')} found in {count(searched)} {next === null ? 'indexed' : 'searched so far'}.
       </p>
-      {problem && <Alert problem={problem} />}
+      {problem && <Pending problem={problem} />}
       <Rows
         label="Blocks found"
         count={blocks.length}
         row={index => blocks[index] && <BlockRow number={blocks[index].number} block={blocks[index]} />}
         rowHeight={ROW_HEIGHT}
         onSeen={setSeen}
+        onScroll={offset => setScrolled(offset > 0)}
       />
     </>
   );

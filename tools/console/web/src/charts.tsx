@@ -1,6 +1,6 @@
 import { type Activity, useResponse } from './api';
 import { count, rate, size, time } from './format';
-import { Alert } from './parts';
+import { Pending } from './parts';
 import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 5;
@@ -16,7 +16,7 @@ interface Bar {
 
 export function Charts() {
   const { value, problem } = useResponse<Activity>(apiUrl('/activity'), { refreshSeconds: REFRESH_SECONDS });
-  if (!value) return problem ? <Alert problem={problem} /> : null;
+  if (!value) return <Pending problem={problem} />;
   const sizes = value.blocks.map(block => ({ label: `block ${count(block.number)}`, value: block.bytes }));
   return (
     <div class="charts">

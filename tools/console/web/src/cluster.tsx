@@ -1,7 +1,7 @@
 import { type ClusterView, type NodeView, useResponse } from './api';
 import { Charts } from './charts';
 import { counted, rate, size } from './format';
-import { Alert, Expiry, Loading, Mark, Table } from './parts';
+import { Expiry, Mark, Pending, Table } from './parts';
 import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 2;
@@ -14,8 +14,8 @@ export function ClusterPage() {
         <h1>Cluster</h1>
         {cluster && <Summary cluster={cluster} />}
       </header>
-      {problem && <Alert problem={problem} />}
-      {cluster ? <Cluster cluster={cluster} /> : !problem && <Loading />}
+      <Pending value={cluster} problem={problem} />
+      {cluster && <Cluster cluster={cluster} />}
     </section>
   );
 }

@@ -1,11 +1,12 @@
-import { useEffect, useState } from 'preact/hooks';
-import { type ConfigChange, type ConfigView, type Explanation, type Problem, request, useResponse } from './api';
-import { count, date } from './format';
-import { Alert, Copied, Expiry, Loading, Table, Time } from './parts';
+import { useState } from 'preact/hooks';
+import { type ConfigChange, type ConfigView, type Explanation, FINAL, useResponse } from './api';
+import { count, date, signerNames } from './format';
+import { Copied, Expiry, Pending, Table, Time } from './parts';
 import { apiUrl, viewUrl } from './urls';
+import { useKept } from './visit';
 
 export function ConfigPage() {
-  const { value: config, problem } = useResponse<ConfigView>(apiUrl('/config'));
+  const { value: config, problem } = useResponse<ConfigView>(apiUrl('/config'), { keep: true });
   return (
     <section class="page">
       <header class="title">
@@ -17,8 +18,8 @@ export function ConfigPage() {
           </span>
         )}
       </header>
-      {problem && <Alert problem={problem} />}
-      {config ? <Config config={config} /> : !problem && <Loading />}
+      <Pending value={config} problem={problem} />
+      {config && <Config config={config} />}
     </section>
   );
 }
@@ -46,7 +47,7 @@ const Config = ({ config }: { config: ConfigView }) => (
         none="No policies."
       />
     </details>
-    <Update />
+    <Update config={config.block} />
     <h2>Organisations</h2>
     <Table
       label="Organisations"
@@ -75,23 +76,18 @@ const Config = ({ config }: { config: ConfigView }) => (
       ])}
       none="The config lists no consenters."
     />
-    <History />
+    <h2>History</h2>
+    <small class="clock">Each time comes from the clock of the node or tool that created the config.</small>
+    <History before={config.block + 1} />
   </>
 );
 
-/** Explains an uploaded config update. */
-function Update() {
-  const [explained, setExplained] = useState<{ file: string; answer?: Explanation; problem?: Problem }>();
-  const explain = async (file: File | undefined) => {
-    if (!file) return;
-    setExplained({ file: file.name });
-    try {
-      const answer = await request<Explanation>(apiUrl('/config/explain'), { method: 'POST', body: file });
-      setExplained({ file: file.name, answer });
-    } catch (problem) {
-      setExplained({ file: file.name, problem: problem as Problem });
-    }
-  };
+/** Explains an uploaded config update, again whenever there is a new config block. */
+function Update({ config }: { config: number }) {
+  const [upload, setUpload] = useState<{ file: string; body: ArrayBuffer; serial: number }>();
+  // Reads the file now, because signing changes it.
+  const explain = async (file: File | undefined) =>
+    file && setUpload({ file: file.name, body: await file.arrayBuffer(), serial: (upload?.serial ?? 0) + 1 });
   return (
     <>
       <h2>Check a config update</h2>
@@ -107,14 +103,19 @@ function Update() {
         <b>Choose a config update file</b>{' '}
         <small>to see its changes and its missing signatures. Nothing is sent to the channel.</small>
       </label>
-      {explained && (
-        <div class="explained" role="status">
-          <h3>{explained.file}</h3>
-          {explained.problem && <Alert problem={explained.problem} />}
-          {explained.answer && <Explained answer={explained.answer} file={explained.file} />}
-        </div>
-      )}
+      {upload && <Upload key={`${upload.serial} ${config}`} file={upload.file} body={upload.body} />}
     </>
+  );
+}
+
+function Upload({ file, body }: { file: string; body: ArrayBuffer }) {
+  const { value, problem } = useResponse<Explanation>(apiUrl('/config/explain'), { ...FINAL, body });
+  return (
+    <div class="explained" role="status">
+      <h3>{file}</h3>
+      <Pending value={value} problem={problem} />
+      {value && <Explained answer={value} file={file} />}
+    </div>
   );
 }
 
@@ -149,32 +150,36 @@ export const Changes = ({ changes }: { changes: string[] }) => (
   </ul>
 );
 
-function History() {
-  const [before, setBefore] = useState<number | null>(null);
-  const [changes, setChanges] = useState<ConfigChange[]>([]);
-  const address = apiUrl(`/config/changes${before === null ? '' : `?before=${before}`}`);
-  const { value: page, problem } = useResponse<{ changes: ConfigChange[]; next: number | null }>(address);
-  useEffect(() => {
-    if (page) setChanges(known => [...known, ...page.changes]);
-  }, [page]);
+/** The config blocks before a block, and the older ones on request. */
+function History({ before }: { before: number }) {
+  const url = apiUrl(`/config/changes?before=${before}`);
+  const { value: page, problem } = useResponse<{ changes: ConfigChange[]; next: number | null }>(url, {
+    ...FINAL,
+    keep: true,
+  });
+  const [showsOlder, setShowsOlder] = useKept<boolean>(`older than ${before}`);
+  if (!page) return <Pending problem={problem} />;
   return (
     <>
-      <h2>History</h2>
-      <small class="clock">Each time comes from the clock of the node or tool that created the config.</small>
-      {problem && <Alert problem={problem} />}
       <ol class="history">
-        {changes.map(change => (
-          <li key={change.block}>
-            <a href={viewUrl(`/blocks/${change.block}`)}>Block {count(change.block)}</a> <Time utc={change.time} />{' '}
-            <span class="quiet">{change.by.length > 0 && `by ${change.by.join(', ')}`}</span>
-            <Changes changes={change.changes} />
+        {page.changes.map(({ block, time, signers, changes }) => (
+          <li key={block}>
+            <a href={viewUrl(`/blocks/${block}`)}>Block {count(block)}</a> <Time utc={time} />{' '}
+            <span class="quiet">{signers.length > 0 && `by ${signerNames(signers)}`}</span>
+            <Changes changes={changes} />
           </li>
         ))}
       </ol>
-      {page && page.next !== null && (
-        <button type="button" onClick={() => setBefore(page.next)}>
-          Older changes
-        </button>
+      {page.next !== null && (
+        <div>
+          {showsOlder ? (
+            <History before={page.next} />
+          ) : (
+            <button type="button" onClick={() => setShowsOlder(true)}>
+              Older changes
+            </button>
+          )}
+        </div>
       )}
     </>
   );

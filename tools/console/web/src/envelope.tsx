@@ -1,6 +1,6 @@
 import { type Envelope, type EnvelopeSummary, useResponse } from './api';
-import { commonName, count, size } from './format';
-import { Alert, Checked, Copied, Download, Escaped, Fact, Facts, Loading, Outcome, Time } from './parts';
+import { commonName, count, signerNames, size } from './format';
+import { Checked, Copied, Download, Fact, Facts, Outcome, Pending, Time } from './parts';
 import { PayloadViews } from './payload';
 import { ProofDownload } from './proof';
 import { AgentTransaction, Transaction } from './transaction';
@@ -9,18 +9,21 @@ import { apiUrl, viewUrl } from './urls';
 /** Number of transaction ID digits shown in a row. The search box accepts this prefix. */
 const SHORT_ID_DIGITS = 12;
 
-export function EnvelopePage({ number, index }: { number: string; index: string }) {
+export function EnvelopePage({ number, index }: { number: number; index: number }) {
   const path = `/blocks/${number}/envelopes/${index}`;
-  const { value: envelope, problem } = useResponse<Envelope>(apiUrl(path));
+  const { value: envelope, problem } = useResponse<Envelope>(apiUrl(path), {
+    // Without the config, the signature was not checked.
+    isFinal: envelope => envelope.signature !== null,
+  });
   const block = viewUrl(`/blocks/${number}`);
   return (
     <section class="page split">
       <header class="title">
         <h1>Envelope {index}</h1>
-        <a href={block}>of block {count(Number(number))}</a>
+        <a href={block}>of block {count(number)}</a>
       </header>
-      {problem && <Alert problem={problem} />}
-      {envelope ? (
+      <Pending value={envelope} problem={problem} />
+      {envelope && (
         <>
           <EnvelopeFacts envelope={envelope} path={path} />
           <div>
@@ -39,8 +42,6 @@ export function EnvelopePage({ number, index }: { number: string; index: string 
             />
           </div>
         </>
-      ) : (
-        !problem && <Loading />
       )}
     </section>
   );
@@ -82,7 +83,7 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
     )}
     <Fact name={envelope.type === 'config' ? 'Written by' : 'Created by'}>
       {envelope.mspId ? (
-        <a href={viewUrl(`/?${new URLSearchParams({ organization: envelope.mspId })}`)}>{envelope.mspId}</a>
+        <a href={viewUrl(`/blocks?${new URLSearchParams({ organization: envelope.mspId })}`)}>{envelope.mspId}</a>
       ) : (
         'no verified signer'
       )}
@@ -119,8 +120,7 @@ interface EnvelopeRowProps {
 /** An orderer signs a config's envelope, but the signers of its update are responsible for it. */
 function senders({ type, mspId, creator, updateSigners }: EnvelopeSummary): string {
   if (type !== 'config') return [mspId, creator && commonName(creator)].filter(Boolean).join(' · ');
-  const names = updateSigners.map(({ mspId, subject }) => (subject ? `${commonName(subject)} of ${mspId}` : mspId));
-  return names.length > 0 ? `signed by ${names.join(', ')}` : '';
+  return updateSigners.length > 0 ? `signed by ${signerNames(updateSigners)}` : '';
 }
 
 export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProps) {
@@ -132,9 +132,7 @@ export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProp
           <span>
             {(envelope.action ?? envelope.function) && <strong>{envelope.action ?? envelope.function} </strong>}
             {envelope.type === 'config' && !excerpt && <span class="config">Channel config</span>}
-            <code>
-              <Escaped text={excerpt ?? envelope.preview} />
-            </code>
+            <code>{excerpt ?? envelope.preview}</code>
           </span>
           {envelope.verdict.kind !== 'ordered' && <Outcome envelope={envelope} />}
           <small>

@@ -1,8 +1,11 @@
+import type { Signer } from './api';
+
 const number = new Intl.NumberFormat('en');
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const clock = new Intl.DateTimeFormat('en-GB', {
   day: 'numeric',
   month: 'short',
+  year: 'numeric',
   hour: '2-digit',
   minute: '2-digit',
   second: '2-digit',
@@ -28,6 +31,10 @@ export const date = (utc: string) => day.format(new Date(utc));
 
 /** Returns the common name of a subject such as `CN=User1,OU=client`, or else the whole subject. */
 export const commonName = (subject: string) => /(?:^|[,+/]\s*)CN=((?:\\.|[^,+/\\])+)/.exec(subject)?.[1] ?? subject;
+
+/** `Admin of Org1MSP, Admin of Org2MSP` */
+export const signerNames = (signers: Signer[]) =>
+  signers.map(({ mspId, subject }) => (subject ? `${commonName(subject)} of ${mspId}` : mspId)).join(', ');
 
 const COUNTABLE = /(transaction|message|config|update)$/;
 

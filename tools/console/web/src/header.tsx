@@ -116,6 +116,7 @@ function Find({ oldest }: { oldest: number }) {
         <input
           ref={input}
           type="search"
+          dir="auto"
           aria-label="Find a block or transaction"
           placeholder="Block number, hash, transaction ID or text"
           onInput={() => setProblem(undefined)}

@@ -1,32 +1,31 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
-import { type BlockSummary, type LiveState, type Overview, Problem, useResponse } from './api';
+import { type Live, type LiveState, type Overview, Problem, useResponse } from './api';
 import { apiUrl } from './urls';
 
 const OVERVIEW_SECONDS = 5;
 const LIVE_SECONDS = 0.5;
-
-export interface Live {
-  overview?: Overview;
-  newest?: BlockSummary;
-  height: number;
-  /** Whether the page reaches the console, and the console reaches a node. */
-  connected: boolean;
-  problem?: Problem;
-}
 
 /** The state of the channel. It is polled, because browsers allow only six open streams for all tabs together. */
 export function useLive(): Live {
   const { value: overview, problem } = useResponse<Overview>(apiUrl('/overview'), { refreshSeconds: OVERVIEW_SECONDS });
   const { value: live, problem: failure } = useResponse<LiveState>(apiUrl('/live'), { refreshSeconds: LIVE_SECONDS });
   const newest = useMemo(() => live?.newest ?? undefined, [live?.newest?.hash]);
-  useReloadOnIncrease(live?.resets);
-  return {
-    overview: overview && { ...overview, index: live?.index ?? overview.index },
+  const isSignedOut = failure?.status === 401;
+  // A restarted console may show another chain.
+  useReloadOnIncrease(isSignedOut ? -1 : live?.resets);
+  const index = live?.index ?? overview?.index;
+  const height = newest ? newest.number + 1 : (overview?.height ?? 0);
+  const connected = live !== undefined && !failure && !live.problem;
+  const state = {
+    overview: overview && index && { ...overview, index },
     newest,
-    height: newest ? newest.number + 1 : (overview?.height ?? 0),
-    connected: live !== undefined && !failure && !live.problem,
-    problem: problem ?? (live?.problem ? new Problem(live.problem.error, live.problem.next) : undefined),
+    height,
+    connected,
+    problem: failure ?? (live?.problem ? new Problem(live.problem.error, live.problem.next) : problem),
+    revision: [height, index?.to, connected, overview?.stale].join(),
   };
+  // A link to the current URL starts a new history entry without rendering anything.
+  return useMemo(() => state, [JSON.stringify(state), state.problem?.message, history.state]);
 }
 
 /** After the chain was replaced, everything on the page is out of date. */

@@ -1,6 +1,6 @@
 import { render } from 'preact';
 import { LocationProvider, Route, Router } from 'preact-iso';
-import { Problem } from './api';
+import { Channel, type Live, Problem } from './api';
 import { BlockPage } from './block';
 import { Blocks } from './blocks';
 import { ClusterPage } from './cluster';
@@ -8,11 +8,13 @@ import { ConfigPage } from './config';
 import { EnvelopePage } from './envelope';
 import { count, counted } from './format';
 import { Header } from './header';
-import { type Live, useLive } from './live';
+import { useLive } from './live';
 import { Messages } from './messages';
 import { Alert } from './parts';
 import { SearchPage } from './search';
-import { ICON, viewUrl } from './urls';
+import { ICON, numberIn, viewUrl } from './urls';
+import { keepFocus } from './visit';
+import './text';
 import './style.css';
 
 /** The index is always some blocks behind the newest one. */
@@ -22,25 +24,34 @@ function App() {
   const live = useLive();
   return (
     <LocationProvider>
-      <Header channel={live.overview?.channel} oldest={live.overview?.index.from ?? 0} />
-      <main>
-        {live.problem && <Alert problem={live.problem} />}
-        {(live.overview || live.problem) && (
-          <Router>
-            <Route path={viewUrl('/')} component={Messages} live={live} />
-            <Route path={viewUrl('/blocks')} component={Blocks} live={live} />
-            <Route path={viewUrl('/blocks/:number')} component={BlockPage} live={live} />
-            <Route path={viewUrl('/blocks/:number/envelopes/:index')} component={EnvelopePage} />
-            <Route path={viewUrl('/search')} component={SearchPage} live={live} />
-            <Route path={viewUrl('/config')} component={ConfigPage} />
-            <Route path={viewUrl('/cluster')} component={ClusterPage} />
-            <Route default component={NotFound} />
-          </Router>
-        )}
-      </main>
-      <Status live={live} />
+      <Channel.Provider value={live}>
+        <Header channel={live.overview?.channel} oldest={live.overview?.index.from ?? 0} />
+        <main>
+          {live.problem && <Alert problem={live.problem} />}
+          {(live.overview || live.problem) && live.problem?.status !== 401 && (
+            <Router>
+              <Route path={viewUrl('/')} component={Messages} />
+              <Route path={viewUrl('/blocks')} component={Blocks} />
+              <Route path={viewUrl('/blocks/:number')} component={Entry} />
+              <Route path={viewUrl('/blocks/:number/envelopes/:index')} component={Entry} />
+              <Route path={viewUrl('/search')} component={SearchPage} />
+              <Route path={viewUrl('/config')} component={ConfigPage} />
+              <Route path={viewUrl('/cluster')} component={ClusterPage} />
+              <Route default component={NotFound} />
+            </Router>
+          )}
+        </main>
+        <Status live={live} />
+      </Channel.Provider>
     </LocationProvider>
   );
+}
+
+/** A block, or one of its envelopes. */
+function Entry(path: { number: string; index?: string }) {
+  const [number, index] = [numberIn(path.number), numberIn(path.index)];
+  if (number === undefined || (path.index && index === undefined)) return <NotFound />;
+  return index === undefined ? <BlockPage number={number} /> : <EnvelopePage number={number} index={index} />;
 }
 
 /** The source of the page's data. */
@@ -76,4 +87,5 @@ const NotFound = () => <Alert problem={new Problem('Page not found.', 'Choose a 
 // The browser would resolve the relative URL of index.html again after each navigation.
 document.querySelector('link[rel=icon]')?.setAttribute('href', ICON);
 
+keepFocus();
 render(<App />, document.body);

@@ -1,58 +1,62 @@
-import { useEffect, useReducer, useRef, useState } from 'preact/hooks';
+import { useContext, useRef } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { type MessagePage, type Problem, request } from './api';
+import { Channel, type MessagePage, type MessageStart, useResponse } from './api';
 import { EnvelopeRow } from './envelope';
 import { count, counted } from './format';
-import type { Live } from './live';
-import { Alert, Loading, Time } from './parts';
-import { apiUrl, viewUrl } from './urls';
+import { Pending, Step, Time } from './parts';
+import { useScrollPosition } from './rows';
+import { apiUrl, numberIn, viewUrl } from './urls';
+import { useKept } from './visit';
 
-/** Minimum time between two requests, so that a busy channel stays readable. */
-const REFRESH_MS = 1000;
+const position = ({ block, envelope }: MessageStart) =>
+  `?block=${block}${envelope === undefined ? '' : `&envelope=${envelope}`}`;
 
 /** Lists the newest envelopes, or those up to `?block=` and `&envelope=`. */
-export function Messages({ live }: { live: Live }) {
-  const { query, url } = useLocation();
-  return <Page key={url} height={live.height} start={query.block ? position(query) : null} />;
-}
-
-const position = ({ block, envelope }: { block?: number | string; envelope?: number | string }) =>
-  `block=${Number(block)}${envelope === undefined ? '' : `&envelope=${Number(envelope)}`}`;
-
-function Page({ height, start }: { height: number; start: string | null }) {
-  const [pausedAt, setPausedAt] = useState<number | null>(null);
-  const newest = (pausedAt ?? height) - 1;
-  const { page, problem } = usePage(start ?? (newest < 0 ? null : position({ block: newest })));
+export function Messages() {
+  const { height } = useContext(Channel);
+  const { query } = useLocation();
+  const block = numberIn(query.block);
+  const start = block === undefined ? '' : position({ block, envelope: numberIn(query.envelope) });
+  const [isPaused, setPaused] = useKept<boolean>('paused');
+  const { value: page, problem } = useResponse<MessagePage>(apiUrl(`/messages${start}`), {
+    isFinal: page => Boolean(start ? page.previous : isPaused),
+    keep: true,
+  });
   const list = useRef<HTMLUListElement>(null);
-  const pause = () => setPausedAt(before => before ?? (page?.items[0]?.block ?? newest) + 1);
-  const resume = () => {
-    list.current?.scrollTo(0, 0);
-    setPausedAt(null);
+  const scrolled = useScrollPosition(() => list.current, page !== undefined);
+  const toggle = () => {
+    if (isPaused) list.current?.scrollTo(0, 0);
+    setPaused(!isPaused);
   };
-  const newer = height - 1 - newest;
+  const newer = isPaused ? height - 1 - (page?.items[0]?.block ?? height) : 0;
   return (
     <section class="page list fill">
       <header class="title">
         <h1>Messages</h1>
         <nav aria-label="Message navigation">
           {start ? (
-            <a href={viewUrl('/')}>Newest</a>
+            <>
+              <a href={viewUrl('/')}>Newest</a>
+              <Step url={page?.previous && viewUrl(`/${position(page.previous)}`)}>Newer</Step>
+            </>
           ) : (
-            <button type="button" onClick={pausedAt === null ? pause : resume}>
-              {pausedAt === null ? 'Pause' : 'Resume'}
+            <button type="button" onClick={toggle}>
+              {isPaused ? 'Resume' : 'Pause'}
               {newer > 0 && ` (${counted(newer, 'newer block')})`}
             </button>
           )}
-          {page?.next && <a href={viewUrl(`/?${position(page.next)}`)}>Older</a>}
+          <Step key="older" url={page?.next && viewUrl(`/${position(page.next)}`)}>
+            Older
+          </Step>
         </nav>
       </header>
       <small class="clock">Newest first, in ledger order. Each time comes from the sender's clock.</small>
-      {problem ? <Alert problem={problem} /> : !page && <Loading />}
+      <Pending value={page} problem={problem} />
       <ul
         ref={list}
         class="rows messages plain"
         aria-label="Messages"
-        onScroll={event => event.currentTarget.scrollTop > 0 && pause()}
+        onScroll={event => scrolled(event) > 0 && setPaused(true)}
       >
         {page?.items.map(message => (
           <li key={`${message.block} ${message.index}`}>
@@ -66,25 +70,4 @@ function Page({ height, start }: { height: number; start: string | null }) {
       </ul>
     </section>
   );
-}
-
-/** Keeps the previous page until the one at `start` has loaded, and retries after errors. */
-function usePage(start: string | null) {
-  const [loaded, setLoaded] = useState<{ start?: string; page?: MessagePage; problem?: Problem }>({});
-  const [attempts, attemptEnded] = useReducer((before: number) => before + 1, 0);
-  const isBusy = useRef(false);
-  const attempt = async (start: string) => {
-    isBusy.current = true;
-    await request<MessagePage>(apiUrl(`/messages?${start}`)).then(
-      page => setLoaded({ start, page }),
-      problem => setLoaded(({ page }) => ({ page, problem })),
-    );
-    await new Promise(resolve => setTimeout(resolve, REFRESH_MS));
-    isBusy.current = false;
-    attemptEnded(0);
-  };
-  useEffect(() => {
-    if (start && start !== loaded.start && !isBusy.current) attempt(start);
-  }, [start, attempts]);
-  return loaded;
 }

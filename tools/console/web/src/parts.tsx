@@ -1,13 +1,10 @@
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
-import type { Check, EnvelopeSummary, Problem, Text } from './api';
+import { useContext, useState } from 'preact/hooks';
+import { Channel, type Check, type EnvelopeSummary, type Loaded, type Problem, type Text } from './api';
 import { counted, size, time } from './format';
 
 /** Certificates that expire within this many days are highlighted. */
 const EXPIRY_WARNING_DAYS = 30;
-
-/** Characters that a browser would hide, or that would reorder the text around them. */
-const INVISIBLE = /((?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Noncharacter_Code_Point}])/u;
 
 export function Alert({ problem, children }: { problem: Problem; children?: ComponentChildren }) {
   return (
@@ -19,7 +16,19 @@ export function Alert({ problem, children }: { problem: Problem; children?: Comp
   );
 }
 
-export const Loading = () => <p class="quiet late">Loading …</p>;
+/** Shows why a response is missing or outdated, unless the page already reports a problem of the whole channel. */
+export function Pending({ value, problem }: Loaded<unknown>) {
+  if (useContext(Channel).problem) return null;
+  if (problem) return <Alert problem={problem} />;
+  return value === undefined ? <p class="quiet late">Loading …</p> : null;
+}
+
+/** A link to a neighbouring page. It remains at the end of the pages, so that it keeps the focus. */
+export const Step = ({ url, children }: { url: string | false | null | undefined; children: ComponentChildren }) => (
+  <a href={url || undefined} role={url ? undefined : 'link'} aria-disabled={!url} tabIndex={0}>
+    {children}
+  </a>
+);
 
 export const Time = ({ utc }: { utc: string | null }) =>
   utc ? (
@@ -97,14 +106,6 @@ export function Expiry({ days }: { days: number | null }) {
   return <span class={days < EXPIRY_WARNING_DAYS ? 'warn' : ''}>expires in {counted(days, 'day')}</span>;
 }
 
-/** Text in which invisible characters are replaced by their highlighted code points. */
-export function Escaped({ text }: { text: string }) {
-  const codePoint = (char: string) => `U+${char.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
-  return (
-    <>{text.split(INVISIBLE).map((part, index) => (index % 2 ? <mark key={index}>{codePoint(part)}</mark> : part))}</>
-  );
-}
-
 export function Value({ value }: { value: Text }) {
   const shown = value.kind === 'hex' ? value.text.length / 2 : new TextEncoder().encode(value.text).length;
   if (!value.bytes) return <span class="quiet">empty</span>;
@@ -112,7 +113,7 @@ export function Value({ value }: { value: Text }) {
     <>
       <code class="value">
         {value.kind === 'hex' && <span class="quiet">0x</span>}
-        <Escaped text={value.text} />
+        {value.text}
       </code>
       {shown < value.bytes && <span class="quiet"> … truncated from {size(value.bytes)}</span>}
     </>

@@ -1,7 +1,7 @@
-import { useState } from 'preact/hooks';
-import { type Payload, useResponse } from './api';
+import { useMemo, useState } from 'preact/hooks';
+import { FINAL, type Payload, useResponse } from './api';
 import { count, size } from './format';
-import { Alert, Download, Escaped, Loading } from './parts';
+import { Download, Pending } from './parts';
 
 /** The raw and hex views show this many bytes at a time. */
 const PAGE_BYTES = 16 * 1024;
@@ -15,6 +15,7 @@ const FIRST_VIEW = { json: 'JSON', text: 'Raw', hex: 'Hex', large: undefined } a
 /** The payload of an envelope. `url` serves its bytes. */
 export function PayloadViews({ payload, url, open }: { payload: Payload; url: string; open: boolean }) {
   const [view, setView] = useState<View | undefined>(FIRST_VIEW[payload.kind]);
+  const json = useMemo(() => payload.kind === 'json' && <Listing>{indent(payload.text)}</Listing>, [payload]);
   const views: View[] = payload.kind === 'json' ? ['JSON', 'Raw', 'Hex'] : ['Raw', 'Hex'];
   return (
     <details class="payload" open={open}>
@@ -30,9 +31,7 @@ export function PayloadViews({ payload, url, open }: { payload: Payload; url: st
       {payload.kind === 'large' && !view && <p class="note">{size(payload.bytes)}. Choose a view to load it.</p>}
       {payload.kind === 'json' && view === 'JSON' && (
         <>
-          <Listing>
-            <Escaped text={indent(payload.text)} />
-          </Listing>
+          {json}
           <small>
             {payload.message
               ? `Decoded from ${payload.message}, without unknown fields. Raw and Hex show the signed bytes.`
@@ -74,10 +73,9 @@ function indent(json: string): string {
 const readBytes = async (response: Response) => new Uint8Array(await response.arrayBuffer());
 
 function Bytes({ url, view }: { url: string; view: 'Raw' | 'Hex' }) {
-  const { value: bytes, problem } = useResponse(url, { read: readBytes });
+  const { value: bytes, problem } = useResponse(url, { ...FINAL, read: readBytes });
   const [start, setStart] = useState(0);
-  if (problem) return <Alert problem={problem} />;
-  if (!bytes) return <Loading />;
+  if (!bytes) return <Pending problem={problem} />;
   if (!bytes.length) return <p class="note">The payload is empty.</p>;
   const end = Math.min(start + PAGE_BYTES, bytes.length);
   return (
@@ -91,10 +89,14 @@ function Bytes({ url, view }: { url: string; view: 'Raw' | 'Hex' }) {
       </Listing>
       {bytes.length > PAGE_BYTES && (
         <div class="toolbar">
-          <button type="button" disabled={start === 0} onClick={() => setStart(start - PAGE_BYTES)}>
+          <button type="button" aria-disabled={start === 0} onClick={() => setStart(Math.max(0, start - PAGE_BYTES))}>
             Previous
           </button>
-          <button type="button" disabled={end === bytes.length} onClick={() => setStart(end)}>
+          <button
+            type="button"
+            aria-disabled={end === bytes.length}
+            onClick={() => end < bytes.length && setStart(end)}
+          >
             Next
           </button>
           <small>
@@ -117,7 +119,7 @@ const hex = (value: number, digits = 2) => value.toString(16).padStart(digits, '
 /** UTF-8 as text. Other data as ASCII, with the remaining bytes escaped. */
 function Raw({ bytes }: { bytes: Uint8Array }) {
   try {
-    return <Escaped text={new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)} />;
+    return <>{new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)}</>;
   } catch {
     const runs = String.fromCharCode(...bytes).split(/([^ -~\n]+)/);
     const escaped = (run: string) => Array.from(run, byte => `\\x${hex(byte.charCodeAt(0))}`).join('');

@@ -23,7 +23,7 @@ export function ProofDownload({ url }: { url: string }) {
   };
   return (
     <>
-      <button type="button" disabled={busy} onClick={download}>
+      <button type="button" aria-disabled={busy} onClick={busy ? undefined : download}>
         {busy ? 'Collecting signatures …' : 'Download proof'}
       </button>
       {problem && <Alert problem={problem} />}

@@ -1,9 +1,8 @@
 import type { ComponentChildren } from 'preact';
-import { useEffect, useReducer, useRef, useState } from 'preact/hooks';
-import { List, type RowComponentProps, useListRef } from 'react-window';
-import type { Problem } from './api';
-
-const RETRY_MS = 2000;
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { List, type RowComponentProps, useListCallbackRef } from 'react-window';
+import { FINAL, useResponse } from './api';
+import { visit } from './visit';
 
 /** Browsers limit the height of an element to about 17 million pixels. */
 export const ROWS_MAX = 500_000;
@@ -34,18 +33,33 @@ interface RowsProps {
   onScroll?: (offset: number) => void;
 }
 
-/** A virtualised list that renders only the visible rows. The arrow keys move between rows. */
+/** Restores the scroll position of a list on a return to its history entry. Returns the list's scroll handler. */
+export function useScrollPosition(list: () => Element | null | undefined, isFilled: boolean) {
+  const values = visit();
+  useLayoutEffect(() => {
+    if (isFilled) list()?.scrollTo(0, Number(values.scrollTop ?? 0));
+  }, [values, isFilled]);
+  return ({ currentTarget }: Event) => {
+    const { scrollTop } = currentTarget as Element;
+    if (isFilled) values.scrollTop = scrollTop;
+    return scrollTop;
+  };
+}
+
+/** A virtualised list that renders only the visible rows. The arrow and page keys move the focus between rows. */
 export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }: RowsProps) {
-  const list = useListRef(null);
+  const [handle, setHandle] = useListCallbackRef(null);
+  const list = handle?.element;
+  const scrolled = useScrollPosition(() => list, count > 0 && Boolean(list));
   const move = (event: KeyboardEvent) => {
-    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    const from = (event.target as HTMLElement).closest('[aria-posinset]');
-    if (!step || !from) return;
+    const page = Math.floor((list?.clientHeight ?? 0) / rowHeight);
+    const step = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, End: count, Home: -count }[event.key];
+    if (!step || !list || !count) return;
     event.preventDefault();
-    const position = Number(from.getAttribute('aria-posinset')) + step;
-    if (position < 1 || position > count) return;
-    list.current?.scrollToRow({ index: position - 1 });
-    const link = () => list.current?.element?.querySelector<HTMLElement>(`[aria-posinset="${position}"] a`);
+    const focused = (event.target as HTMLElement).closest('[aria-posinset]')?.getAttribute('aria-posinset');
+    const position = Math.max(1, Math.min(count, Number(focused ?? Math.ceil(list.scrollTop / rowHeight)) + step));
+    handle.scrollToRow({ index: position - 1 });
+    const link = () => list.querySelector<HTMLElement>(`[aria-posinset="${position}"] a`);
     // Focus immediately if the row exists, because the next key may arrive before the next frame.
     if (link()) link()?.focus();
     else requestAnimationFrame(() => link()?.focus());
@@ -55,7 +69,7 @@ export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }:
       aria-label={label}
       className="rows"
       style={{ flexGrow: 0 }}
-      listRef={list}
+      listRef={setHandle}
       rowCount={count}
       rowHeight={rowHeight}
       rowComponent={Row}
@@ -64,7 +78,10 @@ export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }:
       overscanCount={10}
       onRowsRendered={onSeen}
       onKeyDown={move}
-      onScroll={() => onScroll?.(list.current?.element?.scrollTop ?? 0)}
+      onScroll={(event: Event) => {
+        const offset = scrolled(event);
+        onScroll?.(offset);
+      }}
     />
   );
 }
@@ -78,40 +95,33 @@ function Row({ index, style, ariaAttributes, row }: RowComponentProps<{ row: Dra
 }
 
 /**
- * Rows by number. Loads those from `first` to `last`, starting at `first`, and retries after errors. `load` returns the requested
- * row and any number of following ones; a row that it omits becomes null.
+ * Rows by number. Loads those from `first` to `last`, starting at `first`. The response of `url` has the requested row and
+ * any number of following ones; a row that it omits, or that no node has, becomes null.
  */
-export function useLoaded<T>(load: (first: number) => Promise<[number, T][]>, first: number, last: number) {
+export function useLoaded<P, T>(
+  url: (first: number) => string,
+  read: (page: P) => [number, T][],
+  first: number,
+  last: number,
+) {
   const rows = useRef(new Map<number, T | null>()).current;
-  const loading = useRef(false);
-  const [problem, setProblem] = useState<Problem>();
-  const [attempts, attemptEnded] = useReducer((before: number) => before + 1, 0);
-
+  // Stays the same until it is loaded, so that a moving range does not cancel every request.
+  const [wanted, setWanted] = useState<number>();
+  const { value, problem } = useResponse<P>(wanted === undefined ? null : url(wanted), FINAL);
   const keep = (number: number, row: T | null) => {
     rows.set(number, row);
     const [oldest] = rows.keys();
     if (rows.size > ROWS_KEPT_MAX && oldest !== undefined) rows.delete(oldest);
   };
-  const attempt = async (missing: number) => {
-    loading.current = true;
-    try {
-      const loaded = await load(missing);
-      keep(missing, null);
-      for (const [number, row] of loaded) keep(number, row);
-      setProblem(undefined);
-    } catch (problem) {
-      setProblem(problem as Problem);
-      await new Promise(resolve => setTimeout(resolve, RETRY_MS));
-    }
-    loading.current = false;
-    attemptEnded(0);
-  };
-  // Runs again after each attempt, since the range may have changed during it.
+  const isPruned = problem?.status === 404;
+  if (wanted !== undefined && (value || isPruned)) {
+    keep(wanted, null);
+    for (const [number, row] of value ? read(value) : []) keep(number, row);
+  }
   useEffect(() => {
-    const missing = firstMissing(rows, { first, last });
-    if (missing !== undefined && !loading.current) attempt(missing);
-  }, [first, last, attempts]);
-  return { rows, keep, problem };
+    if (wanted === undefined || rows.has(wanted)) setWanted(firstMissing(rows, { first, last }));
+  });
+  return { rows, keep, problem: isPruned ? undefined : problem };
 }
 
 function firstMissing(rows: Map<number, unknown>, { first, last }: { first: number; last: number }) {

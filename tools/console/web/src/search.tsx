@@ -1,16 +1,17 @@
-import { useEffect, useReducer, useState } from 'preact/hooks';
+import { useContext, useEffect, useReducer } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { type Problem, request, type SearchResults } from './api';
+import { Channel, FINAL, type SearchResults, useResponse } from './api';
 import { EnvelopeRow } from './envelope';
 import { count, counted } from './format';
-import type { Live } from './live';
-import { Alert } from './parts';
-import { apiUrl, viewUrl } from './urls';
+import { Pending } from './parts';
+import { apiUrl, numberIn, viewUrl } from './urls';
+import { useKept } from './visit';
 
 /** The search pauses after this many new results. */
 const RESULTS_PER_RUN = 200;
 
-export function SearchPage({ live }: { live: Live }) {
+export function SearchPage() {
+  const live = useContext(Channel);
   const { query, route, url } = useLocation();
   const [submissions, submitted] = useReducer((before: number) => before + 1, 0);
   const oldest = live.overview?.index.from ?? 0;
@@ -32,7 +33,7 @@ export function SearchPage({ live }: { live: Live }) {
       <form key={url} class="search-form" onSubmit={submit}>
         <label>
           Text
-          <input name="text" required defaultValue={query.text} />
+          <input name="text" dir="auto" required defaultValue={query.text} />
         </label>
         <label>
           From block
@@ -48,44 +49,42 @@ export function SearchPage({ live }: { live: Live }) {
         <Results
           key={`${url} ${submissions}`}
           text={query.text}
-          from={Number(query.from) || 0}
-          to={query.to ? Number(query.to) : live.height - 1}
+          from={numberIn(query.from) ?? 0}
+          to={numberIn(query.to)}
         />
       )}
     </section>
   );
 }
 
-function Results({ text, from, to }: { text: string; from: number; to: number }) {
-  const [results, setResults] = useState<SearchResults>({ hits: [], next: { from, envelope: 0 }, to, missing: 0 });
+/** Searches up to block `to`, which may not exist yet. Without it, the search continues with each new block. */
+function Results({ text, from, to }: { text: string; from: number; to: number | undefined }) {
+  const newest = Math.min(useContext(Channel).height - 1, to ?? Infinity);
+  const [results = { hits: [], next: { from, envelope: 0 }, to: newest, missing: 0 }, setResults] =
+    useKept<SearchResults>('results');
   // The search runs while it has fewer results than this. 0 cancels it.
-  const [limit, setLimit] = useState(RESULTS_PER_RUN);
-  const [problem, setProblem] = useState<Problem>();
-  const { hits, next, missing } = results;
-  const isRunning = next !== null && hits.length < limit && !problem;
+  const [limit = RESULTS_PER_RUN, setLimit] = useKept<number>('limit');
+  const { hits, missing } = results;
+  const start = results.next ?? (results.to < newest ? { from: results.to + 1, envelope: 0 } : null);
+  const isRunning = hits.length < limit;
+  // New blocks are searched without a change of the status.
+  const next = isRunning ? results.next : start;
+  const range = start && `from=${start.from}&envelope=${start.envelope}${to === undefined ? '' : `&to=${to}`}`;
+  const url = isRunning && range ? apiUrl(`/search?${new URLSearchParams({ text })}&${range}`) : null;
+  const { value: page, problem } = useResponse<SearchResults>(url, FINAL);
   useEffect(() => {
-    if (!isRunning) return;
-    const stop = new AbortController();
-    const range = `from=${next.from}&envelope=${next.envelope}&to=${results.to}`;
-    request<SearchResults>(apiUrl(`/search?${new URLSearchParams({ text })}&${range}`), { signal: stop.signal }).then(
-      page => setResults({ ...page, hits: [...hits, ...page.hits], missing: missing + page.missing }),
-      problem => stop.signal.aborted || setProblem(problem),
-    );
-    return () => stop.abort();
-  }, [isRunning, next]);
-  const resume = () => {
-    setProblem(undefined);
-    setLimit(hits.length + RESULTS_PER_RUN);
-  };
-  const total = Math.max(0, results.to + 1 - from);
+    if (page) setResults({ ...page, hits: [...hits, ...page.hits], missing: missing + page.missing });
+  }, [page]);
+  const resume = () => setLimit(hits.length + RESULTS_PER_RUN);
+  const total = Math.max(0, (next ? newest : results.to) + 1 - from);
   const searched = next ? next.from - from : total;
   return (
     <>
       <div class="toolbar">
         <progress aria-label="Search progress" value={searched} max={total} />
         <span role="status">
-          {next === null ? 'Finished' : isRunning ? 'Searching' : 'Stopped'}: {counted(hits.length, 'result')} in{' '}
-          {count(searched)} of {counted(total, 'block')}.
+          {next === null ? 'Finished' : isRunning && !problem ? 'Searching' : 'Stopped'}:{' '}
+          {counted(hits.length, 'result')} in {count(searched)} of {counted(total, 'block')}.
           {missing > 0 && <span class="warn"> Skipped {counted(missing, 'unavailable block')}.</span>}
         </span>
         {next && (
@@ -94,7 +93,7 @@ function Results({ text, from, to }: { text: string; from: number; to: number })
           </button>
         )}
       </div>
-      {problem && <Alert problem={problem} />}
+      {problem && <Pending problem={problem} />}
       {hits.length > 0 && (
         <ul class="rows results plain" aria-label="Results">
           {hits.map(hit => (

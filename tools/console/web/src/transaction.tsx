@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import type { AgentMessage, FabricTransaction, Read, ScopedKey, Text, Write } from './api';
-import { Escaped, Fact, Facts, Table, Value } from './parts';
+import { Fact, Facts, Table, Value } from './parts';
 
 const NotShown = ({ parts }: { parts: string[] }) =>
   parts.length > 0 ? (
@@ -24,13 +24,7 @@ export const AgentTransaction = ({ message }: { message: AgentMessage }) => (
         <span key="name" class="field">
           {name}
         </span>,
-        value ? (
-          <code class="value">
-            <Escaped text={value} />
-          </code>
-        ) : (
-          <span class="quiet">empty</span>
-        ),
+        value ? <code class="value">{value}</code> : <span class="quiet">empty</span>,
       ])}
     />
   </>
@@ -156,7 +150,7 @@ function KeyText({ text }: { text: Text }) {
     <span class="composite" title="Composite key">
       {parts.slice(1, -1).map((part, index) => (
         <code key={index} class="value">
-          <Escaped text={part} />
+          {part}
         </code>
       ))}
     </span>

@@ -21,3 +21,6 @@ export function apiUrl(path: string): string {
   const url = `${ROOT}/api${path}`;
   return CHANNEL ? `${url}${path.includes('?') ? '&' : '?'}channel=${CHANNEL}` : url;
 }
+
+/** Reads a block number or an index from a part of a URL. */
+export const numberIn = (text: string | undefined) => (/^\d{1,15}$/.test(text ?? '') ? Number(text) : undefined);

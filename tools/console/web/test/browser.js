@@ -42,7 +42,7 @@ export async function openWindow(browser, options) {
   page.on('pageerror', error => errors.push(String(error)));
   page.on('console', message => {
     // The page itself displays API errors.
-    const isRefusal = message.location().url.includes('/api/');
+    const isRefusal = /\/api\/|token=old/.test(message.location().url);
     if (message.type() === 'error' && !isRefusal) errors.push(`${message.text()} (${message.location().url})`);
   });
   return {

@@ -1,4 +1,4 @@
-// Tests the real console on three nodes whose leader is killed. ORDAIN is the path of `ordain`; `orderer` must be in
+// Tests the real console on real nodes. ORDAIN is the path of `ordain`; `orderer` must be in
 // the same directory.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -13,10 +13,10 @@ import { openWindow, startBrowser } from './browser.js';
 
 const ORDAIN = process.env.ORDAIN ?? assert.fail('ORDAIN must be set to the path of the ordain binary');
 
-/** Starts three nodes and the console, and returns its link and the process of each node by address. */
-async function startNetwork(/** @type {string} */ folder) {
+/** Starts the nodes and the console, and returns its link and the process of each node by address. */
+async function startNetwork(/** @type {string} */ folder, /** @type {string[]} */ options) {
   const orderer = join(dirname(ORDAIN), 'orderer');
-  const network = spawn(orderer, ['quickstart', '--nodes', '3', '--count', '1000', '--console', '--dir', folder], {
+  const network = spawn(orderer, ['quickstart', ...options, '--console', '--dir', folder], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   /** @type {Map<string, number>} */
@@ -34,21 +34,42 @@ async function startNetwork(/** @type {string} */ folder) {
   return { network, processes, link };
 }
 
-test('the page shows the leader and every new block across a leader failure', async () => {
+/**
+ * Runs `use` with a browser window and a new network.
+ * @param {string[]} options
+ * @param {(context: Awaited<ReturnType<typeof openWindow>> & Awaited<ReturnType<typeof startNetwork>> & { folder: string, ordain: (words: string[], input?: string) => Promise<unknown> }) => Promise<void>} use
+ */
+async function withNetwork(options, use) {
   const folder = await mkdtemp(join(tmpdir(), 'ordain-console.'));
-  const { network, processes, link } = await startNetwork(join(folder, 'network'));
+  const started = await startNetwork(join(folder, 'network'), options);
   const browser = await startBrowser();
+  const ordain = (/** @type {string[]} */ words, input = '') => {
+    const running = promisify(execFile)(ORDAIN, words, { cwd: join(folder, 'network') });
+    running.child.stdin?.end(input);
+    return running;
+  };
   try {
-    const { page, picture, done } = await openWindow(browser);
+    const window = await openWindow(browser, { baseURL: started.link });
+    await use({ ...window, ...started, folder, ordain });
+    await window.done();
+  } finally {
+    await browser.close();
+    started.network.kill('SIGINT');
+    await once(started.network, 'exit');
+    await rm(folder, { recursive: true });
+  }
+}
+
+const BROADCAST = ['broadcast', '--acknowledge', 'committed'];
+
+test('the page shows the leader and every new block across a leader failure', () =>
+  withNetwork(['--nodes', '3', '--count', '1000'], async ({ page, picture, processes, link, folder, ordain }) => {
     const order = promisify(execFile);
     const blocks = page.getByRole('list', { name: 'Blocks' });
     /** Orders an envelope, which the page must show in a new block. */
     const orderOne = async () => {
       const newest = await blocks.getByRole('link').first().getAttribute('href');
-      const connection = join(folder, 'network', 'connection.json');
-      const ordering = order(ORDAIN, ['broadcast', '-c', connection, '--acknowledge', 'committed']);
-      ordering.child.stdin?.end('{"crate":7731,"id":9007199254740993}\n');
-      await ordering;
+      await ordain(BROADCAST, '{"crate":7731,"id":9007199254740993}\n');
       const next = Number(newest?.split('/').pop()) + 1;
       await blocks.locator(`a[href="/blocks/${next}"]`).waitFor();
       return next;
@@ -88,11 +109,49 @@ test('the page shows the leader and every new block across a leader failure', as
     await page.getByRole('link', { name: 'Config' }).click();
     await page.getByRole('table', { name: 'Organisations' }).getByText('OrdererMSP').waitFor();
     await picture('cluster-config');
-    await done();
-  } finally {
-    await browser.close();
-    network.kill('SIGINT');
-    await once(network, 'exit');
-    await rm(folder, { recursive: true });
-  }
-});
+    await ordain(['config', 'set-batch', '--timeout', '51ms', '--yes']);
+    await page.getByRole('list', { name: 'Changes' }).getByText('51ms').waitFor();
+  }));
+
+test('a BFT channel shows its quorum and any script, and recovers after an outage', () =>
+  withNetwork(['--consensus', 'bft', '--count', '0'], async ({ page, picture, processes, link, ordain }) => {
+    await page.goto('/?token=old');
+    await page.getByRole('alert').getByText('open the link that `ordain console` printed').waitFor();
+    await page.goto(link);
+    const date = 'تاريخ 8\u200f/1\u200f/2027';
+    await ordain(BROADCAST, `\x1b[31mERROR\x1b[0m disk full\n${JSON.stringify({ date })}\n`);
+    await page.getByText('\\e[31mERROR\\e[0m disk full').waitFor();
+    await page.getByRole('link', { name: 'تاريخ' }).click();
+    assert.equal(await page.locator('pre').textContent(), `{\n  "date": "${date}"\n}`);
+    await page.getByRole('link', { name: /^of block/ }).click();
+    await page.getByRole('list', { name: 'Checks' }).getByRole('img', { name: 'passed' }).nth(2).waitFor();
+    assert.ok((await page.getByText(/^Orderer\w*MSP, consenter \d/).count()) >= 3);
+    await picture('bft-block');
+    await page.getByRole('link', { name: 'Config' }).click();
+    await page.getByText(/^BFT · /).waitFor();
+    assert.equal(await page.getByRole('table', { name: 'Consenters' }).getByRole('row').count(), 5);
+
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    const passed = page.getByRole('table', { name: 'Nodes' }).getByRole('img', { name: 'passed' });
+    const unreachable = page.getByText(/\d of 4 consenters are reachable/);
+    await passed.nth(3).waitFor();
+    await picture('bft-cluster');
+    const signal = (/** @type {string} */ name) => processes.forEach(id => void process.kill(id, name));
+    page.setDefaultTimeout(60_000);
+    signal('SIGSTOP');
+    try {
+      await page
+        .getByRole('alert')
+        .getByText(/any node: \S+: no response within/)
+        .waitFor();
+      await page.getByText('0 of 4 consenters are reachable').waitFor();
+      assert.equal(await passed.count(), 0);
+      assert.equal(await page.getByText('idle').count(), 0);
+      await picture('bft-frozen');
+    } finally {
+      signal('SIGCONT');
+    }
+    await passed.nth(3).waitFor();
+    assert.equal(await unreachable.count(), 0);
+    await page.getByRole('alert').waitFor({ state: 'detached' });
+  }));

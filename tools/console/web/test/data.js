@@ -248,24 +248,30 @@ export const config = {
   capabilities: ['V3_0'],
 };
 
+/** @param {string} mspId */
+const administrator = mspId => ({
+  mspId,
+  subject: `CN=Admin@${mspId.slice(0, -3).toLowerCase()}.example.com,OU=admin`,
+});
+
 /** @type {import('../src/api').ConfigChange[]} */
 export const changes = [
   {
     block: 4705,
     time: time(4705),
-    by: ['CN=Admin@example.com of OrdererMSP'],
+    signers: [administrator('OrdererMSP')],
     changes: ['/Channel/Orderer/BatchTimeout changed: timeout 2s -> 250ms'],
   },
   {
     block: 4200,
     time: time(4200),
-    by: ['CN=Admin@grower.example.com of GrowerMSP', 'CN=Admin@shipper.example.com of ShipperMSP'],
+    signers: ['GrowerMSP', 'ShipperMSP'].map(administrator),
     changes: ['/Channel/Application/RetailMSP added', '/Channel/Application/RetailMSP/MSP added: MSP id RetailMSP'],
   },
   {
     block: 3,
     time: time(3),
-    by: ['CN=Admin@grower.example.com of GrowerMSP'],
+    signers: [administrator('GrowerMSP')],
     changes: ['/Channel/Application/ShipperMSP added'],
   },
 ];

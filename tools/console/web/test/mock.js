@@ -9,10 +9,13 @@ const CONTENT_TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css
 /** Blocks that one search request covers. */
 const SEARCH_STEP = 1000;
 
-/** A channel with `height` blocks, read from a peer or an orderer, and served below `prefix`. `add` orders a block. */
+const OUTAGE = { error: 'cannot fetch blocks from any node', next: 'check that a node is running' };
+
+/** A channel with `height` blocks, read from a peer or an orderer, and served below `prefix`. `add` orders a block, and `isDown` stops all nodes. */
 export async function startMock({ height = 4712, peer = false, port = 0, indexed = 3000, prefix = '' } = {}) {
   /** @type {import('../src/api').BlockSummary | null} */
   let newest = null;
+  const nodes = { isDown: false };
   const index = () => ({ from: height - indexed, to: height, height, problem: null });
 
   /** @type {import('../src/api').Overview} */
@@ -41,6 +44,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
   const messages = newest => ({
     items: Array.from({ length: 50 }, (_, age) => ({ ...data.item(newest - age, 0, peer), block: newest - age })),
     next: { block: newest - 50, envelope: 0 },
+    previous: newest + 1 < height ? { block: Math.min(newest + 50, height - 1) } : null,
   });
 
   /** @param {string} text */
@@ -55,7 +59,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
 
   /** Matches the first envelope of each step. @param {URLSearchParams} query @returns {import('../src/api').SearchResults} */
   const search = query => {
-    const [from, to] = [Number(query.get('from')), Number(query.get('to'))];
+    const [from, to] = [Number(query.get('from')), Math.min(Number(query.get('to') ?? height), height - 1)];
     const hit = { ...data.item(from, 0, peer), block: from, excerpt: `…ripe ${query.get('text')}` };
     return {
       hits: [hit],
@@ -70,9 +74,9 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     const block = Number(number);
     if (view === 'overview')
       return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
-    if (view === 'live') return { newest, index: index(), resets: 0, problem: null };
+    if (view === 'live') return { newest, index: index(), resets: 0, problem: nodes.isDown ? OUTAGE : null };
     if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
-    if (view === 'messages') return messages(Number(query.get('block')));
+    if (view === 'messages') return messages(Number(query.get('block') ?? height - 1));
     if (view === 'search') return search(query);
     if (view === 'activity') return { blocks: blocks(new URLSearchParams('count=200')).blocks.reverse() };
     if (view === 'find') return find(query.get('text') ?? '');
@@ -91,7 +95,9 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     if (!request.url?.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
     const { pathname, searchParams } = new URL(request.url.slice(prefix.length), 'http://mock');
     response.setHeader('Content-Security-Policy', "default-src 'self'");
-    if (/\/(bytes|payload)$/.test(pathname)) {
+    if (nodes.isDown && /^\/api\/(?!live)/.test(pathname)) {
+      response.writeHead(503).end(JSON.stringify(OUTAGE));
+    } else if (/\/(bytes|payload)$/.test(pathname)) {
       response.setHeader('Content-Disposition', 'attachment');
       response.end(data.payload(Number(pathname.split('/')[3])));
     } else if (pathname.startsWith('/api/')) {
@@ -114,6 +120,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
 
   return {
     url: `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}${prefix}/`,
+    nodes,
     add() {
       height += 1;
       newest = data.summary(height - 1);

@@ -1,33 +1,8 @@
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
-import { openWindow, startBrowser } from './browser.js';
+import { test } from 'node:test';
 import * as data from './data.js';
 import { startMock } from './mock.js';
-
-/** @type {import('playwright-core').Browser} */
-let browser;
-before(async () => {
-  browser = await startBrowser();
-});
-after(() => browser.close());
-
-/**
- * Runs `use` with a browser window on a mock console.
- * @param {{ channel?: Parameters<typeof startMock>[0], window?: import('playwright-core').BrowserContextOptions }} options
- * @param {(window: Awaited<ReturnType<typeof openWindow>>, mock: Awaited<ReturnType<typeof startMock>>) => Promise<void>} use
- */
-async function withPage({ channel, window: options }, use) {
-  const mock = await startMock(channel);
-  try {
-    const window = await openWindow(browser, { baseURL: mock.url, ...options });
-    await window.page.goto('./blocks');
-    await window.page.getByRole('status').getByText('live').waitFor();
-    await use(window, mock);
-    await window.done();
-  } finally {
-    mock.close();
-  }
-}
+import { withPage } from './setup.js';
 
 /**
  * Delays the matching requests until the returned function is called.
@@ -46,7 +21,7 @@ async function hold(page, pattern) {
 const LOOKS = {
   light: { colorScheme: /** @type {const} */ ('light') },
   dark: { colorScheme: /** @type {const} */ ('dark') },
-  phone: { viewport: { width: 390, height: 800 }, hasTouch: true },
+  phone: { viewport: { width: 360, height: 800 }, hasTouch: true },
 };
 
 for (const [look, window] of Object.entries(LOOKS)) {
@@ -88,7 +63,7 @@ test('the first page shows new messages until the user scrolls, and has older pa
     const first = messages.getByRole('listitem').first();
     await first.getByText('Block 4,711').waitFor();
     assert.equal(page.url(), mock.url);
-    await page.route('**/api/messages?*', route => route.fulfill({ status: 503 }), { times: 1 });
+    await page.route('**/api/messages*', route => route.fulfill({ status: 503 }), { times: 1 });
     mock.add();
     await first.getByText('Block 4,712').waitFor();
     await messages.evaluate(list => list.scrollTo(0, 200));
@@ -253,11 +228,15 @@ test('transactions are shown as valid only when read from a peer', async () => {
     await envelope.click();
     await page.getByText('ordered', { exact: true }).waitFor();
   });
-  await withPage({ channel: { peer: true } }, async ({ page }) => {
+  await withPage({ channel: { peer: true } }, async ({ page, picture, assertAccessible }) => {
     await page.goto('/blocks/4710');
     await page.getByText('✓ valid').first().waitFor();
+    await picture('peer-block');
     await page.getByText('✗ invalid').click();
-    await page.getByText('MVCC_READ_CONFLICT').waitFor();
+    await page.getByText('✗ invalid MVCC_READ_CONFLICT').waitFor();
+    await assertAccessible();
+    await page.getByRole('link', { name: 'Messages', exact: true }).click();
+    await page.getByRole('list', { name: 'Messages' }).getByText('✓ valid').first().waitFor();
   });
 });
 
