@@ -98,7 +98,7 @@ for (const width of [1280, 360]) {
   test(`a Hebrew sentence starts at the right at ${width} px`, () =>
     withPage({ window: { viewport: { width, height: 800 } } }, async ({ page, picture }) => {
       const words = ['יוסי', 'PayPal', 'דנה'];
-      const json = JSON.stringify({ note: PAYMENT, names: ['אבי', 'גיל'] });
+      const json = JSON.stringify({ note: `${PAYMENT} היום בבוקר`, names: ['אבי', 'גיל'] });
       const rows = await showMessages(page, [
         `${PAYMENT} ${'מאוד '.repeat(30)}`,
         json,
@@ -106,12 +106,12 @@ for (const width of [1280, 360]) {
         ...HARMLESS,
       ]);
       await assertFromLeft(rows.nth(0), words);
-      await assertFromLeft(rows.nth(1), ['note', 'יוסי', 'PayPal']);
+      await assertFromLeft(rows.nth(1), ['note', 'PayPal', 'דנה']);
       await assertFromLeft(rows.nth(2), ['דנה', '100', 'גיל']);
       await picture(`text-rows-${width}`);
       await assertFromLeft(await showPayload(page, `Received:\n${PAYMENT}`, 'text'), words);
       const listing = await showPayload(page, json, 'json');
-      await assertFromLeft(listing, ['note', ...words]);
+      await assertFromLeft(listing, ['note', 'PayPal', 'דנה']);
       await picture(`text-json-${width}`);
       if (width === 360) return;
       await page.getByRole('button', { name: 'Raw' }).click();
