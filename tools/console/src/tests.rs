@@ -615,9 +615,10 @@ async fn blocks_without_an_index_are_fetched_together() {
         (blocks.unwrap().blocks.len(), orderer.seeks.lock().len()),
         (100, 1)
     );
+    // One more request for the range, and one for the config.
     let start = serde_json::from_value(json!({ "block": 60 })).unwrap();
     let page = json!(view::messages::messages(&app, start).await.unwrap());
-    assert_eq!((list(&page["items"]).len(), orderer.seeks.lock().len()), (50, 2));
+    assert_eq!((list(&page["items"]).len(), orderer.seeks.lock().len()), (50, 3));
 }
 
 #[tokio::test]
@@ -656,7 +657,12 @@ async fn silent_nodes_are_named_in_a_fixed_order() {
 
 #[tokio::test]
 async fn future_block_is_not_reported_as_pruned() {
-    let (_orderer, browser) = indexed_chain(&[1]).await;
+    let missing = Faults {
+        pruned: Some(999_999),
+        ..Faults::default()
+    };
+    let browser = Browser::open(CHANNEL, chain(&[&[b"pears"]]), missing).await;
+    browser.wait_for(|overview| overview["index"]["to"] == 2).await;
     for path in ["/api/blocks/999999", "/api/blocks/999999/envelopes/0"] {
         let expected = json!({ "error": "block 999999 does not exist yet", "next": "the newest block is 1" });
         assert_eq!(browser.json(path).await, (StatusCode::NOT_FOUND, expected));

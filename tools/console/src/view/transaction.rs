@@ -266,9 +266,9 @@ mod tests {
 
     #[test]
     fn previewed_arguments_keep_their_order_and_are_truncated() {
-        let preview = |arguments: &[&str]| arguments_preview(&transaction(arguments, 0)).unwrap();
+        let preview = |arguments: &[&'static str]| arguments_preview(&transaction(arguments, 0)).unwrap();
         assert_eq!(preview(&["Pay", "דנה", "100"]), "\u{2068}דנה\u{2069}, 100");
-        assert!(preview(&["Pay", &"ד".repeat(999), "100"]).ends_with("ד…\u{2069}, …"));
+        assert!(preview(&["Pay", "ד".repeat(999).leak(), "100"]).ends_with("ד…\u{2069}, …"));
         assert!(preview(&[""; 999]).len() <= PREVIEW_CHARS_MAX + "…".len());
     }
 

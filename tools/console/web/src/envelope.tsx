@@ -1,4 +1,5 @@
-import { type Envelope, type EnvelopeSummary, useResponse } from './api';
+import { useContext } from 'preact/hooks';
+import { Channel, type Envelope, type EnvelopeSummary, useResponse } from './api';
 import { commonName, count, signerNames, size } from './format';
 import { Checked, Copied, Download, Fact, Facts, Outcome, Pending, Time } from './parts';
 import { PayloadViews } from './payload';
@@ -15,6 +16,7 @@ export function EnvelopePage({ number, index }: { number: number; index: number 
     // Without the config, the signature was not checked.
     isFinal: envelope => envelope.signature !== null,
   });
+  const hasProofs = useContext(Channel).overview?.source !== 'peer';
   const block = viewUrl(`/blocks/${number}`);
   return (
     <section class="page split">
@@ -25,7 +27,7 @@ export function EnvelopePage({ number, index }: { number: number; index: number 
       <Pending value={envelope} problem={problem} />
       {envelope && (
         <>
-          <EnvelopeFacts envelope={envelope} path={path} />
+          <EnvelopeFacts envelope={envelope} path={path} hasProofs={hasProofs} />
           <div>
             {envelope.type === 'config' && (
               <p class="call">
@@ -47,7 +49,7 @@ export function EnvelopePage({ number, index }: { number: number; index: number 
   );
 }
 
-const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string }) => (
+const EnvelopeFacts = ({ envelope, path, hasProofs }: { envelope: Envelope; path: string; hasProofs: boolean }) => (
   <Facts>
     <Fact name="Status">
       <Outcome envelope={envelope} />
@@ -100,7 +102,7 @@ const EnvelopeFacts = ({ envelope, path }: { envelope: Envelope; path: string })
     <Fact name="Size">
       {size(envelope.bytes)} <Download url={apiUrl(`${path}/bytes`)}>Download envelope</Download>
     </Fact>
-    {envelope.type !== 'config' && (
+    {hasProofs && envelope.type !== 'config' && (
       <Fact name="Offline proof">
         <ProofDownload key={path} url={apiUrl(`${path}/proof`)} />
       </Fact>

@@ -234,6 +234,7 @@ test('transactions are shown as valid only when read from a peer', async () => {
     await picture('peer-block');
     await page.getByText('✗ invalid').click();
     await page.getByText('✗ invalid MVCC_READ_CONFLICT').waitFor();
+    assert.equal(await page.getByText('Download proof').count(), 0);
     await assertAccessible();
     await page.getByRole('link', { name: 'Messages', exact: true }).click();
     await page.getByRole('list', { name: 'Messages' }).getByText('✓ valid').first().waitFor();
