@@ -47,16 +47,11 @@ struct Message {
 
 pub(crate) async fn messages(app: &App, start: Start) -> Result<MessagePage, Refusal> {
     let newest = app.live().await?.height.saturating_sub(1);
-    let top = start.block.unwrap_or(newest).min(newest);
+    let named = start.block.unwrap_or(newest);
+    let top = named.min(newest);
     // The number of envelopes to list, if the page starts within a block.
-    let limit = |block| {
-        Some(
-            start
-                .envelope
-                .filter(|_| start.block.unwrap_or(newest) == block)?
-                .saturating_add(1),
-        )
-    };
+    let count = start.envelope.map(|index| index.saturating_add(1));
+    let limit = |block| count.filter(|_| block == named);
     let (mut page, mut bytes, started_at) = (MessagePage::default(), 0, Instant::now());
     for block in (0..=top).rev() {
         if bytes > RANGE_BYTES_MAX || (bytes > 0 && started_at.elapsed() > TIME_SLICE) {

@@ -17,7 +17,7 @@ pub(super) fn folded(text: &str) -> String {
     folded
 }
 
-/// Looks most characters up in a table, because the standard library's case mappings take five times as long.
+/// Looks most characters up in a table, because the standard library's case mappings take several times as long.
 fn push_folded(folded: &mut String, char: char) {
     /// For each page of 256 characters, those that become a single character other than a space.
     static PAGES: [OnceLock<Vec<Option<char>>>; 256] = [const { OnceLock::new() }; 256];
