@@ -123,7 +123,8 @@ pub fn initial_state(
                 own,
                 &newest_blocks,
                 |block, current, message, signature| {
-                    let former = identity_for(support, block, id);
+                    let former = identity_for(support, block, id)
+                        .filter(|_| !was_unlisted_after(block, &newest_blocks, id));
                     verify_own_vote(support, former.as_ref().unwrap_or(current), message, signature)
                 },
             )
@@ -223,6 +224,15 @@ fn identity_for(
 ) -> Option<MemberIdentity> {
     let mut members = Member::listed(&config_before(support, block).ok()??).into_iter();
     members.find(|member| member.id == id)?.identity
+}
+
+/// Whether a config in `block` or in a later one of `newest` lacks `id`. The ID may since have gone to another node.
+fn was_unlisted_after(block: &Block, newest: &[Block], id: ConsenterId) -> bool {
+    let later = newest.iter().filter(|later| number_of(later) >= number_of(block));
+    later
+        .filter(|later| is_config_block(later))
+        .filter_map(|later| Bundle::from_block(later).ok())
+        .any(|config| Member::listed(&config).iter().all(|member| member.id != id))
 }
 
 /// Rebuilds the history from the blocks of the common window, and from the readable blocks before them.
