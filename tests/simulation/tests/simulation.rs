@@ -32,6 +32,8 @@ use simulation::{Bft, Bug, Protocol, Raft, Report, run, run_with_retries};
 
 /// The seeds that run by default. One of them must catch each planted bug.
 const DEFAULT_SEEDS: Range<u64> = 0..300;
+/// Rare schedules: a BFT node returns under another node's former ID, and a Raft node knows no reachable source.
+const RARE_SEEDS: [u64; 2] = [910_357, 910_672];
 const RETRY_SEEDS: Range<u64> = 0..10;
 const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
 
@@ -84,7 +86,9 @@ impl Selection {
     fn tests<P: Protocol>(&self, threads: usize) -> Vec<Trial> {
         match self {
             Self::Default => {
-                let seeds = DEFAULT_SEEDS.map(|seed| seed_test::<P>(seed, false));
+                let seeds = DEFAULT_SEEDS
+                    .chain(RARE_SEEDS)
+                    .map(|seed| seed_test::<P>(seed, false));
                 self_checks::<P>()
                     .chain(seeds)
                     .chain([retries_test::<P>(RETRY_SEEDS, false)])

@@ -120,8 +120,8 @@ impl World<Raft> {
 
     /// A node fetches blocks only from the orderers that it knows, so progress requires that one of them is reachable and has
     /// the node's next config, or the blocks that the node has lost. Returns the nodes for which this does not hold among
-    /// `nodes`. The result is empty while any node that is behind can still advance, so a stall for another reason remains
-    /// a violation.
+    /// `nodes`. While any node that is behind can still advance, only those without any source among `nodes` count, so a
+    /// stall for another reason remains a violation.
     pub(super) fn stranded(&self, nodes: &[usize]) -> Vec<usize> {
         // The ledger and the sources of a node are known only while it runs.
         let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
@@ -143,12 +143,12 @@ impl World<Raft> {
                 .any(|source| nodes.contains(&source) && !self.refuses_deliver(source) && can_supply(source))
                 || self.has_voting_majority(self.config_of(*node), nodes)
         };
-        let behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
+        let has_source = |node: usize| self.sources(node).iter().any(|source| nodes.contains(source));
+        let mut behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
         if behind.iter().any(can_advance) {
-            Vec::new()
-        } else {
-            behind
+            behind.retain(|node| !can_advance(node) && !has_source(*node));
         }
+        behind
     }
 
     /// A majority of voting members has every entry that was committed under `config`, so it must be able to write the
