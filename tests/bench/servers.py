@@ -71,7 +71,7 @@ def node_command(program: str, *arguments: object) -> list[object]:
 
 def install_python_packages() -> str:
     """Return the interpreter that has them."""
-    return call(HERE.parent / "interop/lib/python.sh", "grpcio==1.81.1", "cryptography==48.0.0").strip()
+    return call(HERE.parent / "interop/lib/python.sh", "grpcio==1.86.1", "cryptography==51.0.1").strip()
 
 
 def python_command(program: str, *arguments: object) -> list[object]:
