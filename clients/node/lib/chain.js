@@ -232,6 +232,7 @@ class Chain {
         throw new UnavailableError(`${source.address} ended the stream before block ${first}`);
       } catch (error) {
         signal?.throwIfAborted();
+        if (first > last) return; // only the final status is missing
         this.#undelivered.set(source, first);
         if (waits && error instanceof UnavailableError) throw error;
         // A stream's timeout includes the application's time, so it shows no fault. Other orderers come first, because

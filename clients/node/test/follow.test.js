@@ -170,6 +170,18 @@ test('a stream that times out after a block is reopened without a warning', asyn
   assert.deepEqual([(await positions(client)).length, warnings.callCount()], [14, 0]);
 });
 
+test('a stream that fails after its last block is not reopened beyond it', async (context) => {
+  const [client, { deliver }] = [serving([LONG]), Orderer.prototype];
+  const controller = new AbortController();
+  context.mock.method(Orderer.prototype, 'deliver', function* (request, _, { mayIdle } = {}) {
+    if (mayIdle) controller.abort();
+    const blocks = deliver.call(this, request);
+    yield* blocks;
+    if (blocks.length > 1) throw new UnavailableError('deadline exceeded');
+  });
+  await assert.rejects(Array.fromAsync(client.follow(0, { signal: controller.signal })), { name: 'AbortError' });
+});
+
 test('closing ends follow within a run', async () => {
   const client = serving([LONG]);
   const transactions = client.follow(0, { until: 'end', dropRepeats: false });

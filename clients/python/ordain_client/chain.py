@@ -197,6 +197,8 @@ class Chain:
                     return
                 raise UnavailableError(f"{source.address} ended the stream before block {first}")
             except (RefusedError, UnavailableError, UntrustedError) as error:
+                if first > last:
+                    return  # only the final status is missing
                 self._undelivered[source] = first
                 if waits and isinstance(error, UnavailableError):
                     raise

@@ -190,6 +190,20 @@ class RunTest(unittest.TestCase):
             with patch.object(Orderer, "deliver", interrupted):
                 self.assertEqual((len(positions(client)), log.call_count), (14, 0))
 
+    def test_stream_that_fails_after_its_last_block_is_complete(self) -> None:
+        def without_status(orderer: Orderer, request: bytes, *_: object, **__: object) -> Iterator[Block]:
+            if not (blocks := list(deliver(orderer, request, 0))):
+                raise RefusedError("BAD_REQUEST")
+            yield from blocks
+            raise UnavailableError("deadline exceeded")
+
+        with serving(self.BLOCKS) as client:
+            deliver, chain = Orderer.deliver, client._chain
+            preferred = chain.newest(1)[0]
+            with patch.object(Orderer, "deliver", without_status):
+                runs = list(chain._deliver(preferred, 1, 3))
+        self.assertEqual([block.number for run, _ in runs for block in run], [1, 2, 3])
+
     def test_closing_ends_follow_within_a_run(self) -> None:
         with serving(self.BLOCKS) as client:
             transactions = client.follow(0, until="end", drop_repeats=False)
