@@ -134,19 +134,19 @@ impl World<Raft> {
         let goal = |node: usize| newest.max(self.nodes[node].state.former_height);
         let synced = |node: usize| self.nodes[node].state.synced.max(Height(1));
         let is_behind = |node: &usize| self.nodes[*node].runs > 0 && synced(*node) < goal(*node);
+        let serving_sources = |node: usize| {
+            let sources = self.sources(node).into_iter();
+            sources.filter(|source| nodes.contains(source) && !self.refuses_deliver(*source))
+        };
         let can_advance = |node: &usize| {
             let can_supply = |source: usize| {
                 self.config_of(source) > self.config_of(*node) || synced(source) >= goal(*node)
             };
-            let mut sources = self.sources(*node).into_iter();
-            sources
-                .any(|source| nodes.contains(&source) && !self.refuses_deliver(source) && can_supply(source))
-                || self.has_voting_majority(self.config_of(*node), nodes)
+            serving_sources(*node).any(can_supply) || self.has_voting_majority(self.config_of(*node), nodes)
         };
-        let has_source = |node: usize| self.sources(node).iter().any(|source| nodes.contains(source));
         let mut behind: Vec<_> = nodes.iter().copied().filter(is_behind).collect();
         if behind.iter().any(can_advance) {
-            behind.retain(|node| !can_advance(node) && !has_source(*node));
+            behind.retain(|node| !can_advance(node) && serving_sources(*node).next().is_none());
         }
         behind
     }
