@@ -157,10 +157,10 @@ fn name_from_bytes(bytes: &[u8]) -> String {
     utf8_start(bytes, 4 * NAME_CHARS_MAX + 4).map_or_else(|| name(&start.escape_ascii().to_string()), name)
 }
 
-/// Like [`one_line`], but also escapes control characters and direction overrides, which no name needs.
+/// Like [`one_line`], but also escapes control characters and direction embeddings, which no name needs.
 pub(crate) fn visible(text: &str, chars_max: usize) -> String {
     shortened(text, chars_max, |char| {
-        char.is_control() || matches!(char, '\u{202d}' | '\u{202e}')
+        char.is_control() || matches!(char, '\u{202a}'..='\u{202e}') || is_isolate(char)
     })
 }
 
@@ -187,8 +187,12 @@ fn isolated(item: String) -> String {
     if item.trim_end_matches('…').is_ascii() {
         item
     } else {
-        format!("\u{2068}{item}\u{2069}")
+        format!("\u{2068}{}\u{2069}", shortened(&item, usize::MAX, is_isolate))
     }
+}
+
+fn is_isolate(char: char) -> bool {
+    matches!(char, '\u{2066}'..='\u{2069}')
 }
 
 /// Formats milliseconds since the Unix epoch in RFC 3339. Returns `None` if out of range.
@@ -270,7 +274,13 @@ mod tests {
         assert_eq!(name("Org1\u{202e}PSM\0"), r"Org1\u{202e}PSM\u{0}");
         assert_eq!(name(&"x".repeat(99_999)), "x".repeat(NAME_CHARS_MAX) + "…");
         assert_eq!(name("דנה\u{200f} 1"), "דנה\u{200f} 1");
+        assert_eq!(name("a\u{2066}.\u{2069}"), r"a\u{2066}.\u{2069}");
         assert_eq!(name_from_bytes(b"a\xff"), r"a\xff");
+    }
+
+    #[test]
+    fn list_item_cannot_close_its_isolate() {
+        assert_eq!(isolated("\u{2069}א".to_owned()), "\u{2068}\\u{2069}א\u{2069}");
     }
 
     #[test]

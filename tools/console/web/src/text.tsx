@@ -1,7 +1,8 @@
 // Every string on the page passes through this module, so no view can omit it for text that others have written.
 import { type ComponentChild, type ComponentChildren, Fragment, h, options } from 'preact';
 
-const RTL_LETTER = /(?=\p{L})[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]/u;
+const RTL_LETTER =
+  /(?=\p{L})(?!\p{Lm})[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]/u;
 
 /** Characters that a browser would hide, or that would reorder the text around them. A colour code counts as one. */
 const INVISIBLE =
@@ -25,9 +26,17 @@ const SPELLING = new RegExp(
   'uy',
 );
 
-/** The positions inside a number, or inside a word of an alphabet that needs no invisible characters. */
+/**
+ * The positions inside a number, or inside a word of an alphabet that needs no invisible characters. A long run of
+ * them could hide such a position.
+ */
 const INSIDE_WORD =
-  /(?<=[\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}\p{Nd}][\p{M}\p{DI}]{0,8})\p{DI}{1,8}[\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}\p{Nd}]|(?<=\p{Nd}[.,]?\p{DI}{0,8})\p{DI}{1,8}[.,]?\p{Nd}/uy;
+  /(?<=\p{DI}{4})|(?<=[\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}\p{Nd}][\p{M}\p{DI}]{0,8})\p{DI}{1,8}[\p{sc=Latin}\p{sc=Greek}\p{sc=Cyrillic}\p{Nd}]|(?<=\p{Nd}[.,]?\p{DI}{0,8})\p{DI}{1,8}[.,]?\p{Nd}/uy;
+
+/** Dates, prices and signed numbers in right-to-left languages have direction marks, but need not have letters. */
+const LOCALISED_NUMBER = /\p{Sc}|(?!\p{DI})\p{sc=Arabic}|\u200f\/|\u200e[-+%]/u;
+
+const EMPTY_PAIR = /\p{DI}{1,4}[\u202c\u2069]/uy;
 
 /** Maps each character that opens an embedding, an override or an isolate to the one that closes it. */
 const CLOSERS: Record<string, string> = {
@@ -48,8 +57,7 @@ function deceptive(line: string): RegExpExecArray[] {
     return pattern.test(line);
   };
   const hasRtl = RTL_LETTER.test(line);
-  // Dates and prices in right-to-left languages have direction marks, but need not have letters.
-  const needsMarks = hasRtl || !/\p{L}/u.test(line.replace(INVISIBLE, ''));
+  const needsMarks = hasRtl || (LOCALISED_NUMBER.test(line) && !/\p{L}/u.test(line.replace(INVISIBLE, '')));
   const harmless = new Set<RegExpExecArray>();
   const open: RegExpExecArray[] = [];
   for (const match of found) {
@@ -60,7 +68,8 @@ function deceptive(line: string): RegExpExecArray[] {
     } else if (opener && CLOSERS[opener[0]] === char) {
       open.pop();
       const isNeeded = /[\u202a\u2066\u2068]/.test(opener[0]) || (hasRtl && /[\u202b\u2067]/.test(opener[0]));
-      if (isNeeded && !isAt(INSIDE_WORD, opener) && !isAt(INSIDE_WORD, match)) harmless.add(opener).add(match);
+      const isMisplaced = isAt(EMPTY_PAIR, opener) || isAt(INSIDE_WORD, opener) || isAt(INSIDE_WORD, match);
+      if (isNeeded && !isMisplaced) harmless.add(opener).add(match);
     } else if (/[\u061c\u200e\u200f]/.test(char) ? needsMarks && !isAt(INSIDE_WORD, match) : isAt(SPELLING, match)) {
       harmless.add(match);
     }
