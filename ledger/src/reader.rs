@@ -6,20 +6,24 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
 use crate::cache::RecentBlocks;
 use crate::disk::{Directory, File, is_out_of_descriptors};
 use crate::locator::RecordLocator;
 use crate::notify::{CorruptionWatcher, HeightWatcher, UnreadableBlock, Watchers};
-use crate::segment::record::Head;
-use crate::segment::recover::{CorruptRecord, ReadFault, read_record};
+use crate::segment::record::{HEAD_BYTES, Head};
+use crate::segment::recover::{CorruptRecord, ReadFault, read_record, take_record};
 use crate::segment::search::{RecordSearch, SearchFault};
 use crate::segment::{RecordLocation, RecordStart, file_name};
 use crate::{kept, spare};
 
 /// How many segment files of a channel are kept open for reading.
 const OPEN_FILES_MAX: usize = 8;
+/// An iterator reads this many bytes at once after a small block, which otherwise costs less than its system calls.
+const AHEAD_BYTES: usize = 128 << 10;
+const SMALL_BLOCK_BYTES_MAX: usize = AHEAD_BYTES / 8;
 
 /// An error from reading a block below the height.
 #[derive(Debug, thiserror::Error)]
@@ -197,6 +201,29 @@ impl Shared {
         let block = read_record(&*file, start.offset, len, number).map_err(|fault| (start, fault))?;
         self.locator.remember_read(start.next(len));
         Ok(block)
+    }
+
+    /// Reads consecutive small blocks with one call, if the position of block `first` is known. Stops at any fault, which
+    /// [`read`](Self::read) then handles.
+    fn read_ahead(&self, first: BlockNumber) -> Option<VecDeque<SealedBlock>> {
+        let (height, next_segment) = (self.height().next_number(), self.locator.segments_around(first).1);
+        let end = next_segment.map_or(height, |next| next.min(height));
+        let is_in_segment = (self.locator.first()..end).contains(&first);
+        let mut next = is_in_segment
+            .then(|| self.locator.find(first))
+            .filter(|start| start.number == first)?;
+        let (file, mut bytes) = (self.files.get(next.segment).ok()?, vec![0; AHEAD_BYTES]);
+        let len = file.read_at(next.offset, &mut bytes).ok()?;
+        let (mut bytes, mut blocks) = (Bytes::from(bytes).slice(..len), VecDeque::new());
+        while next.number < end
+            && let Ok(block) = take_record(&mut bytes, next.number)
+            && block.bytes().len() <= SMALL_BLOCK_BYTES_MAX
+        {
+            next = next.next((HEAD_BYTES + block.bytes().len()) as u64);
+            blocks.push_back(block);
+        }
+        self.locator.remember_read(next);
+        Some(blocks)
     }
 
     /// Finds the record of block `number`, which is at or after `start`.
@@ -397,6 +424,8 @@ impl BlockReader {
         Blocks {
             reader: self.clone(),
             next: Some(first),
+            is_after_small: false,
+            ahead: VecDeque::new(),
         }
     }
 
@@ -417,6 +446,9 @@ impl BlockReader {
 pub struct Blocks {
     reader: BlockReader,
     next: Option<BlockNumber>,
+    is_after_small: bool,
+    /// Blocks from `next` on. They share one buffer.
+    ahead: VecDeque<SealedBlock>,
 }
 
 impl Iterator for Blocks {
@@ -424,8 +456,17 @@ impl Iterator for Blocks {
 
     fn next(&mut self) -> Option<Self::Item> {
         let number = self.next?;
-        let block = self.reader.get(number).transpose()?;
+        if self.is_after_small && self.ahead.is_empty() && self.reader.recent(number).is_none() {
+            self.ahead = self.reader.0.read_ahead(number).unwrap_or_default();
+        }
+        let block = match self.ahead.pop_front() {
+            Some(block) => self.reader.check_not_removed().map(|()| block),
+            None => self.reader.get(number).transpose()?,
+        };
         self.next = block.is_ok().then(|| number.next());
+        self.is_after_small = block
+            .as_ref()
+            .is_ok_and(|block| block.bytes().len() <= SMALL_BLOCK_BYTES_MAX);
         Some(block)
     }
 }

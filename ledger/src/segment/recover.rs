@@ -104,14 +104,31 @@ pub(crate) fn read_record(
     let mut bytes = vec![0; len];
     read_exact_at(file, offset, &mut bytes)?;
     let head = Head::decode(&bytes)?;
-    if head.number != number {
-        return Err(RecordFault::WrongNumber { found: head.number }.into());
+    Ok(verify_record(
+        &head,
+        Bytes::from(bytes).slice(HEAD_BYTES..),
+        number,
+    )?)
+}
+
+/// Reads and fully verifies the record of block `number` at the start of `bytes`, and advances `bytes` past it.
+pub(crate) fn take_record(bytes: &mut Bytes, number: BlockNumber) -> Result<SealedBlock, RecordFault> {
+    let head = Head::decode(bytes)?;
+    let len = HEAD_BYTES + head.len as usize;
+    if bytes.len() < len {
+        return Err(RecordFault::Short);
     }
-    let body = Bytes::from(bytes).slice(HEAD_BYTES..);
+    verify_record(&head, bytes.split_to(len).split_off(HEAD_BYTES), number)
+}
+
+fn verify_record(head: &Head, body: Bytes, number: BlockNumber) -> Result<SealedBlock, RecordFault> {
+    if head.number != number {
+        return Err(RecordFault::WrongNumber { found: head.number });
+    }
     head.check_body(&body)?;
     let block = SealedBlock::from_bytes(body).map_err(|_| RecordFault::NotABlock)?;
     if block.number() != number {
-        return Err(RecordFault::NotABlock.into());
+        return Err(RecordFault::NotABlock);
     }
     Ok(block)
 }

@@ -75,6 +75,34 @@ fn a_block_is_seen_only_after_its_sync() {
 }
 
 #[test]
+fn iterator_reads_blocks_of_mixed_sizes_up_to_the_durable_height() {
+    let limits = StoreLimits {
+        segment_bytes_max: 400_000,
+        cache_bytes_max: 0,
+    };
+    let folder = SimDisk::new(1).root().folder("one").unwrap();
+    let mut store = BlockStore::open(&channel(), folder, Arc::<MemoryIndex>::default(), limits).unwrap();
+    let sizes = [[3000; 60].as_slice(), &[200_000, 10, 20_000, 10, 10]]
+        .concat()
+        .repeat(3);
+    let (mut blocks, mut previous) = (Vec::new(), [0; 32]);
+    for (number, size) in (0..).zip(sizes) {
+        let block = protos::block::next(BlockNumber(number), &previous, vec![vec![7; size].into()]);
+        let block = SealedBlock::seal(&block).unwrap();
+        previous = *block.hash();
+        blocks.push(block);
+    }
+    let (durable, unsynced) = blocks.split_at(150);
+    append_all(&mut store, durable);
+    store.sync().unwrap();
+    append_all(&mut store, &unsynced[..2]);
+    assert!(read_all(&store) == durable);
+    append_all(&mut store, &unsynced[2..]);
+    store.sync().unwrap();
+    assert!(read_all(&store) == blocks);
+}
+
+#[test]
 fn newest_blocks_are_served_from_memory() {
     let mut store = open(&SimDisk::new(1));
     let reader = store.reader();
