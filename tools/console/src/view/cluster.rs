@@ -102,7 +102,7 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         .cloned()
         .collect();
     let ((addresses, responses), status) = tokio::join!(app.source.survey(), cluster_status(&with_listeners));
-    let states: Vec<_> = responses
+    let ordering: Vec<_> = responses
         .iter()
         .map(|tip| Some(tip.as_ref().ok()?.is_fresh))
         .collect();
@@ -111,8 +111,8 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         .rate
         .lock()
         .per_second(Instant::now())
-        .filter(|_| states.contains(&Some(true)));
-    let found = config_findings(app, states).await;
+        .filter(|_| ordering.contains(&Some(true)));
+    let found = config_findings(app, ordering).await;
     let all = [nodes::findings(&status), found].concat();
     let mut findings: Vec<FindingView> = all.iter().filter_map(|finding| view(finding, &all)).collect();
     let channel = app.source.channel().as_str();

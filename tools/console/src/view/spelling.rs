@@ -80,6 +80,10 @@ impl Sieve {
     }
 
     /// Returns a text that matches if `data` matches.
+    #[expect(
+        clippy::needless_bitwise_bool,
+        reason = "branches on random bytes are mispredicted"
+    )]
     pub(super) fn candidates(&self, data: &[u8]) -> String {
         let byte = |at: usize| data.get(at).copied().unwrap_or_default();
         // Without branches, which random data would mispredict.
