@@ -214,12 +214,13 @@ async fn reference_lists_every_route_and_method() {
         let head = format!("PATCH {} HTTP/1.1", path.replace(['{', '}'], ""));
         let reply = send(addr, &head, b"").await;
         let methods = reply.header("allow").expect("the allowed methods").split(", ");
-        served.extend(methods.map(|method| format!("| `{method}` | `{path}`")));
+        served.extend(methods.map(|method| format!("`{method} {path}`")));
     }
     let page = include_str!("../../../../docs/reference/admin-api.md");
-    let rows = page.lines().filter(|line| line.contains("` | `/"));
-    let cells = rows.map(|row| row.split(" | ").take(2).collect::<Vec<_>>().join(" | "));
-    assert_eq!(served, cells.collect());
+    let routes = page
+        .lines()
+        .filter(|line| line.starts_with('`') && line.ends_with('`') && line.contains(" /"));
+    assert_eq!(served, routes.map(str::to_owned).collect());
 }
 
 /// Sends `head` (request line and headers, separated by `\n`) and `body` on a new connection.
