@@ -251,6 +251,7 @@ fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
     let from = protos::ConsenterId(follower);
     world.step(leader, Event::Received { from, message });
     world.cut.clear();
+    world.has_unsearched_block = true;
     world.start(follower).unwrap();
     world.tick(700);
     assert_eq!(
@@ -286,6 +287,22 @@ fn valid_envelope_overtaken_by_another_nodes_copy_is_ordered_once() {
     forward_behind_config(&mut world, (leader, follower), &["a", "b"]);
     world.tick(1_500);
     assert_eq!(world.save(follower), 1, "the leader's copy of b was matched");
+    world.fire(leader);
+    assert_eq!(times_ordered(&world, leader, "a"), 1);
+}
+
+#[test]
+fn restored_envelope_overtaken_by_another_nodes_copy_is_ordered_once() {
+    let (mut world, leader, follower) = with_open_batch();
+    world.submit(leader, "b");
+    forward_behind_config(&mut world, (leader, follower), &["a"]);
+    assert_eq!(world.save(follower), 1);
+    world.tick(2);
+    world.crash(follower);
+    world.start(follower).unwrap();
+    world.tick(3);
+    world.submit(follower, "b");
+    world.tick(1_500);
     world.fire(leader);
     assert_eq!(times_ordered(&world, leader, "a"), 1);
 }

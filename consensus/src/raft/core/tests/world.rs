@@ -87,6 +87,8 @@ pub(super) struct World {
     pub(super) limits: Limits,
     /// Whether clients submit at level `accepted`.
     pub(super) needs_save: bool,
+    /// Whether a starting member cannot read one of its blocks.
+    pub(super) has_unsearched_block: bool,
     /// The other options of new configs.
     pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
@@ -147,6 +149,7 @@ impl World {
             snapshot_interval: 0,
             limits: Limits::default(),
             needs_save: false,
+            has_unsearched_block: false,
             options: RaftOptions {
                 tick_interval: Duration::from_millis(100),
                 election_ticks: 10,
@@ -272,6 +275,7 @@ impl World {
         let (core, actions) = RaftCore::open(Start {
             channel,
             restored: restored.envelopes,
+            has_unsearched_block: self.has_unsearched_block,
             id: ConsenterId(id),
             tick: Duration::from_millis(100),
             eviction_suspicion: SUSPICION,
