@@ -32,8 +32,9 @@ use simulation::{Bft, Bug, Protocol, Raft, Report, run, run_with_retries};
 
 /// The seeds that run by default. One of them must catch each planted bug.
 const DEFAULT_SEEDS: Range<u64> = 0..300;
-/// Rare schedules: a BFT node returns under another node's former ID, and a Raft node knows no reachable source.
-const RARE_SEEDS: [u64; 2] = [910_357, 910_672];
+/// Rare schedules: a BFT node returns under another node's former ID; a Raft node knows no reachable source, restores an
+/// envelope that another node's copy overtakes, or fetches its own earlier copy of a saved envelope.
+const RARE_SEEDS: [u64; 4] = [910_357, 910_672, 911_758, 912_013];
 const RETRY_SEEDS: Range<u64> = 0..10;
 const DETERMINISM_SEEDS: [u64; 4] = [3, 14, 159, 265];
 

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use consensus::ticket::{Outcome, TicketId};
 use consensus::{SubmissionKind, TicketError};
 use protos::wire::common::{Block, HeaderType};
-use protos::{BlockNumber, Envelope};
+use protos::{BlockNumber, Envelope, Height};
 
 use super::Violation;
 use crate::kernel::Run;
@@ -46,6 +46,8 @@ struct Promise {
     needs_save: bool,
     /// The node may have responded with SUCCESS at level `accepted`.
     is_saved: bool,
+    /// The node has since lost the block of this submission.
+    is_block_lost: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +107,7 @@ impl Acknowledged {
             may_expire: false,
             needs_save,
             is_saved: false,
+            is_block_lost: false,
         });
     }
 
@@ -196,6 +199,14 @@ impl Acknowledged {
                 let is_owed = promise.is_saved && promise.kind == SubmissionKind::Normal;
                 promise.state = if is_owed { State::Saved } else { State::Open };
             }
+        }
+    }
+
+    /// Records the height with which a node starts. A node that fetches its lost blocks again cannot distinguish their
+    /// entries from those of other nodes (ADR 016).
+    pub fn started(&mut self, node: usize, height: Height) {
+        for (_, promise) in self.promises.iter_mut().filter(|((run, _), _)| run.node == node) {
+            promise.is_block_lost |= matches!(promise.state, State::InBlock(number) if number.0 >= height.0);
         }
     }
 
@@ -316,7 +327,7 @@ impl Acknowledged {
         self.check_saved(occurrences)
     }
 
-    /// Saved submissions need entries in addition to those that the same node has acknowledged.
+    /// Saved submissions need entries in addition to those that the same node has acknowledged and still has.
     fn check_saved(
         &self,
         occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
@@ -324,7 +335,7 @@ impl Acknowledged {
         let mut needed: BTreeMap<_, (u64, bool)> = BTreeMap::new();
         for ((run, _), promise) in &self.promises {
             let is_saved = matches!(promise.state, State::Saved | State::InSomeBlock);
-            if is_saved || matches!(promise.state, State::InBlock(_)) {
+            if is_saved || (matches!(promise.state, State::InBlock(_)) && !promise.is_block_lost) {
                 let (count, any_saved) = needed.entry((run.node, &promise.identity)).or_default();
                 *count = if self.merges_duplicates { 1 } else { *count + 1 };
                 *any_saved |= is_saved;
