@@ -115,13 +115,13 @@ async fn invalid_block_is_read_from_another_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_are_printed_only_up_to_a_valid_signature() {
     let network = Network::start().await;
-    let real = network.raft.clone().with_data(5, "real").blocks;
+    let real = network.raft.clone().with_data(7, "real").blocks;
     let invalid = SignedChain::without_signatures(&SignedChain::without_signatures(&real, 4), 5);
     for (others, status, lines) in [(&real, 0, 6), (&invalid, 1, 4)] {
         network.serve(&invalid, others);
         let output = ordain(
             network.folder.path(),
-            "deliver -c connection.json --format blocks",
+            "deliver -c connection.json --to 5 --format blocks",
         );
         let printed = String::from_utf8_lossy(&output.stdout).lines().count();
         assert_eq!((output.status.code(), printed), (Some(status), lines));
