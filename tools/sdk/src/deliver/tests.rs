@@ -164,7 +164,7 @@ async fn peer_delivers_blocks_for_same_request() {
 #[tokio::test]
 async fn error_after_a_run_follows_its_blocks() {
     let faults = Faults {
-        pruned: Some(5),
+        pruned_below: Some(5),
         ..Faults::default()
     };
     let (orderer, address) = FakeOrderer::start(faults, 8, None).await;
@@ -183,7 +183,7 @@ async fn error_after_a_run_follows_its_blocks() {
             Err(error) => break error,
         }
     };
-    assert_eq!(got, orderer.blocks()[..5]);
+    assert_eq!(got, orderer.blocks()[..2]);
     assert!(matches!(error, DeliverError::Refused { status: 404 }), "{error}");
 }
 
