@@ -16,8 +16,8 @@ for runtime in gevent gevent-after-import; do
     works "$runtime" program $runtime
     equal "its transactions" "$(grep -c ^ordered <<<"$output")" 6
 done
-works "a fork under gevent" program gevent-fork
-matches "its warning" "$output" 'RuntimeWarning: gRPC can block the exit'
+fails "a fork under gevent" program gevent-fork
+matches "its error" "$output" '^RuntimeError: .*under gevent'
 works "a buffered log handler" program logging
 matches "its record" "$output" '^ordered last$'
 fails "eventlet" program eventlet

@@ -11,7 +11,6 @@ import os
 import queue
 import sys
 import threading
-import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
@@ -20,7 +19,7 @@ from weakref import WeakSet
 
 import grpc
 
-from .threads import PerProcess, report
+from .threads import PerProcess
 
 PAUSE_WAIT_MAX = 1.0
 """Seconds for which a fork waits for the thread of one connection."""
@@ -62,20 +61,25 @@ class Connections:
         self.current = self.previous = None
 
 
+FORK_SUPPORT = "GRPC_ENABLE_FORK_SUPPORT"
 _instances = PerProcess(WeakSet[Connections])
 _forks: list[tuple[threading.Event, list[Connections]]] = []
 """The event that resumes the parent, and its connections. A child keeps them, because freeing closes them."""
 _first_user = cache(os.getpid)
 """The process that has started gRPC's threads."""
-GEVENT_FORK = (
-    "gRPC can block the exit of this process, whose parent has used it under gevent; make no call before a fork"
-)
 
 
 @cache
 def _init_gevent() -> int:
     """Otherwise gRPC's polling thread, now a greenlet, blocks all others. Returns the process that has done this."""
+    # gevent's `subprocess` forks and closes all descriptors, which makes gRPC's threads in the child abort it. gRPC
+    # reads the variable with its first channel, and other programs must not inherit it.
+    is_default = FORK_SUPPORT not in os.environ
+    os.environ.setdefault(FORK_SUPPORT, "0")
     import_module("grpc.experimental.gevent").init_gevent()
+    grpc.insecure_channel("localhost").close()  # does not connect
+    if is_default:
+        del os.environ[FORK_SUPPORT]
     return os.getpid()
 
 
@@ -84,17 +88,19 @@ def _check_runtime() -> None:
     if _first_user() != os.getpid() and _fork_support() in ("0", "f", "false", "n", "no"):
         raise RuntimeError(
             "cannot connect in a forked process: its parent has used gRPC with "
-            f"GRPC_ENABLE_FORK_SUPPORT={_fork_support()}; unset the variable, or use no client before the fork"
+            f"{FORK_SUPPORT}={_fork_support()}; unset the variable, or use no client before the fork"
         )
     if (eventlet := sys.modules.get("eventlet.patcher")) and eventlet.is_monkey_patched("thread"):
         raise RuntimeError("cannot connect: gRPC does not work with eventlet's threads; use gevent, or real threads")
     gevent = sys.modules.get("gevent.monkey")
     if gevent and gevent.is_module_patched("threading") and _init_gevent() != os.getpid():
-        report(lambda: warnings.warn(GEVENT_FORK, RuntimeWarning, stacklevel=1))
+        raise RuntimeError(
+            "cannot connect in a forked process: its parent has used gRPC under gevent; use no client before the fork"
+        )
 
 
 def _fork_support() -> str:
-    return os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "").lower()
+    return os.environ.get(FORK_SUPPORT, "").lower()
 
 
 def _pause(connection: grpc.Channel, resume: threading.Event) -> None:

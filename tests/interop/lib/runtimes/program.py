@@ -41,13 +41,12 @@ elif RUNTIME.endswith("fork"):
     if child := os.fork():
         sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
     submit_and_read("last")
-    if RUNTIME == "gevent-fork":
-        os._exit(0)
 else:
     threads = [threading.Thread(target=submit_and_read, args=(str(number),)) for number in range(4)]
     for thread in threads:
         thread.start()
-    subprocess.run(["true"], check=True)  # gevent forks for this
+    for _ in range(100):
+        subprocess.run(["true"], check=True)  # gevent forks for this
     for thread in threads:
         thread.join()
     submit_and_read("last")
