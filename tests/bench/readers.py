@@ -55,9 +55,9 @@ class Readers:
         return [self.binaries / "ordain", "deliver", "-c", self.connection_file(), f"--to={last_block}", *flags]
 
     def cost(self, command: Callable[[int], Command], end: int) -> float:
-        """Exclude the start of the process, which is the cost of `command(0)`."""
-        start = min(command_cpu_seconds(command(0)) for _ in range(2))
-        return (command_cpu_seconds(command(end)) - start) * 1e6 / self.envelopes
+        """Exclude the start of the process, which is the cost of `command(0)`. Noise only adds time."""
+        start, whole = (min(command_cpu_seconds(command(one)) for _ in range(3)) for one in (0, end))
+        return (whole - start) * 1e6 / self.envelopes
 
     def deliver_cost(self, *flags: str) -> float:
         return self.cost(lambda last_block: self.deliver(last_block, *flags), self.last_block)

@@ -74,7 +74,7 @@ LARGE_BLOCKS = replace(SMALL_BLOCKS, block_envelopes=500, connections=4, envelop
 READERS = [
     Row("read-small", "Raft, small blocks", SMALL_BLOCKS),
     Row("read-large", "Raft, large blocks", LARGE_BLOCKS),
-    Row("read-bft-small", "BFT, small blocks", replace(on_bft(SMALL_BLOCKS), others=(BASELINE,), envelopes=2000)),
+    Row("read-bft-small", "BFT, small blocks", replace(on_bft(SMALL_BLOCKS), others=(BASELINE,), envelopes=5000)),
     Row("read-bft-large", "BFT, large blocks", replace(on_bft(LARGE_BLOCKS), others=(BASELINE,), envelopes=15_000)),
 ]
 READER_COSTS = {
