@@ -21,7 +21,7 @@ use crate::{kept, spare};
 
 /// How many segment files of a channel are kept open for reading.
 const OPEN_FILES_MAX: usize = 8;
-/// An iterator reads this many bytes at once after a small block, which otherwise costs less than its system calls.
+/// An iterator reads this many bytes per call after a small block, which otherwise costs less than its system calls.
 const AHEAD_BYTES: usize = 128 << 10;
 const SMALL_BLOCK_BYTES_MAX: usize = AHEAD_BYTES / 8;
 

@@ -35,7 +35,7 @@ pub fn json(json: &str) -> String {
 }
 
 fn replace(text: &str, replacement: impl Fn(char) -> String) -> String {
-    // Without an early exit, the compiler checks many bytes at once.
+    // Without an early exit, the compiler can vectorize this loop.
     if text
         .bytes()
         .fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'))

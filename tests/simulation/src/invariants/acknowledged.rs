@@ -202,8 +202,8 @@ impl Acknowledged {
         }
     }
 
-    /// Records the height with which a node starts. A node that fetches its lost blocks again cannot distinguish their
-    /// entries from those of other nodes (ADR 016).
+    /// Records the height with which a node starts. A node that fetches its lost blocks again cannot distinguish its
+    /// own entries in them from other nodes' entries (ADR 016).
     pub fn started(&mut self, node: usize, height: Height) {
         for (_, promise) in self.promises.iter_mut().filter(|((run, _), _)| run.node == node) {
             promise.is_block_lost |= matches!(promise.state, State::InBlock(number) if number.0 >= height.0);

@@ -26,7 +26,7 @@ pub(crate) struct ConfigChange {
     time: Option<String>,
     /// Valid signers of the update.
     signers: Vec<Signer>,
-    /// The same signers as text.
+    /// The full name of each signer.
     pub(crate) by: Vec<String>,
     pub(crate) changes: Vec<String>,
 }

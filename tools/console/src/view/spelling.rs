@@ -51,7 +51,7 @@ fn push_folded_slowly(folded: &mut String, char: char) {
 
 /// Discards the parts of a payload that cannot belong to a match, which are almost all of a binary payload.
 pub(super) struct Sieve {
-    /// The bytes that a match can contain: those of the needle in either case, of escapes, of spaces and of other UTF-8.
+    /// Whether a match can contain each byte: the needle's bytes in either case, escapes, spaces and other UTF-8.
     is_usable: [bool; 256],
     /// The length of the shortest match.
     bytes_min: usize,
