@@ -46,8 +46,8 @@ struct Promise {
     needs_save: bool,
     /// The node may have responded with SUCCESS at level `accepted`.
     is_saved: bool,
-    /// The node has since lost the block of this submission.
-    is_block_lost: bool,
+    /// The node has lacked the block of this submission while it had an identical one.
+    may_be_matched_again: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl Acknowledged {
             may_expire: false,
             needs_save,
             is_saved: false,
-            is_block_lost: false,
+            may_be_matched_again: false,
         });
     }
 
@@ -202,11 +202,17 @@ impl Acknowledged {
         }
     }
 
-    /// Records the height with which a node starts. A node that fetches its lost blocks again cannot distinguish its
-    /// own entries in them from other nodes' entries (ADR 016).
-    pub fn started(&mut self, node: usize, height: Height) {
-        for (_, promise) in self.promises.iter_mut().filter(|((run, _), _)| run.node == node) {
-            promise.is_block_lost |= matches!(promise.state, State::InBlock(number) if number.0 >= height.0);
+    /// Records a node's height when it starts or accepts a submission. A node that fetches its lost blocks again cannot
+    /// distinguish its own entries in them from those of the submissions that it has at that time (ADR 016).
+    pub fn note_height(&mut self, node: usize, height: Height) {
+        let of_node = self.promises.iter_mut().filter(|((run, _), _)| run.node == node);
+        let (waiting, others): (Vec<_>, Vec<_>) = of_node
+            .map(|(_, promise)| promise)
+            .partition(|promise| matches!(promise.state, State::Pending | State::Saved));
+        for promise in others {
+            let is_lost = matches!(promise.state, State::InBlock(number) if number.0 >= height.0);
+            promise.may_be_matched_again |=
+                is_lost && waiting.iter().any(|one| one.identity == promise.identity);
         }
     }
 
@@ -327,7 +333,7 @@ impl Acknowledged {
         self.check_saved(occurrences)
     }
 
-    /// Saved submissions need entries in addition to those that the same node has acknowledged and still has.
+    /// Saved submissions need entries in addition to those that the same node has acknowledged, unless it has lacked those.
     fn check_saved(
         &self,
         occurrences: &BTreeMap<Bytes, BTreeMap<BlockNumber, u64>>,
@@ -335,7 +341,7 @@ impl Acknowledged {
         let mut needed: BTreeMap<_, (u64, bool)> = BTreeMap::new();
         for ((run, _), promise) in &self.promises {
             let is_saved = matches!(promise.state, State::Saved | State::InSomeBlock);
-            if is_saved || (matches!(promise.state, State::InBlock(_)) && !promise.is_block_lost) {
+            if is_saved || (matches!(promise.state, State::InBlock(_)) && !promise.may_be_matched_again) {
                 let (count, any_saved) = needed.entry((run.node, &promise.identity)).or_default();
                 *count = if self.merges_duplicates { 1 } else { *count + 1 };
                 *any_saved |= is_saved;
@@ -476,6 +482,23 @@ mod tests {
         let mut wiped = crashed();
         wiped.saved_may_be_lost(RUN.node);
         assert_eq!(wiped.check(without.iter()), Ok(()));
+    }
+
+    #[test]
+    fn saved_copy_needs_its_own_entry_unless_the_node_lacks_the_first_one() {
+        let later = Run { number: 2, ..RUN };
+        for (height, needs_entry) in [(1, false), (2, true)] {
+            let mut checker = checker(&["a"], &[Ok(BlockNumber(1))]);
+            checker.run_ended(RUN);
+            checker.note_height(RUN.node, Height(1));
+            checker.sent("a".into());
+            checker.accepted(later, TicketId(1), SubmissionKind::Normal, "a".into(), true);
+            checker.note_height(RUN.node, Height(height));
+            checker.saved(later, TicketId(1));
+            checker.run_ended(later);
+            let verdict = checker.check(chain(&[&["genesis"], &["a"]]).iter());
+            assert_eq!(verdict.is_err(), needs_entry, "{verdict:?}");
+        }
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl World<Raft> {
         let (run, height) = (process.run, process.state.store.height());
         self.nodes[node].process = Some(process);
         self.log(node, || format!("starts, run {}, height {height}", run.number));
-        self.invariants.acknowledged.started(node, height);
+        self.invariants.acknowledged.note_height(node, height);
         if self.nodes[node].state.is_previous_release {
             self.log(node, || "runs the previous release");
         }

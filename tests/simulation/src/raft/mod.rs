@@ -240,6 +240,9 @@ impl Protocol for Raft {
         world.with_member(run, |member| {
             member.state.accepted_at.insert(ticket, now);
         });
+        if let Some(height) = world.process(run).map(|process| process.state.store.height()) {
+            world.invariants.acknowledged.note_height(run.node, height);
+        }
         world.track_submission(run, ticket, envelope, level)
     }
 
