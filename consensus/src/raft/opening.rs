@@ -1,6 +1,5 @@
 //! Reads a chain's initial state from the ledger, the current config and the log.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,17 +68,11 @@ pub fn open(
     };
     let is_removing = log.members.voters.iter().any(|voter| !ids.contains(voter));
     let origin = log.retired.as_ref().map(|_| origin(support)).transpose();
-    let (channel, has_unsearched_block) = (support.channel_id(), Cell::new(false));
-    let read_block = |number| {
-        support
-            .read_block(number)
-            .inspect_err(|_| has_unsearched_block.set(true))
-    };
+    let (channel, read_block) = (support.channel_id(), |number| support.read_block(number));
     let restored = restore(channel, &log.saved, tip.height(), read_block, content).envelopes;
     Ok(Start {
         channel: channel.clone(),
         restored,
-        has_unsearched_block: has_unsearched_block.get(),
         id,
         tick: settings.tick_override.unwrap_or(config.options.tick_interval),
         eviction_suspicion: settings.eviction_suspicion,

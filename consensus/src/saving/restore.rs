@@ -8,12 +8,12 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height};
 
 use crate::request::config_update;
-use crate::wal::SavedEnvelopes;
+use crate::wal::{SavedEnvelope, SavedEnvelopes};
 
 /// Returns the saved envelopes that are in none of the blocks below `height`, which then count as searched. Each block
 /// entry accounts for the oldest envelope with the same `key`. Performs blocking I/O.
 ///
-/// If `read` cannot return a block, its envelopes are kept, because a second copy is better than a loss.
+/// If `read` cannot return a block, its envelopes are kept and marked as in doubt, because a second copy is better than a loss.
 pub fn restore<K: Ord, E: Display>(
     channel: &ChannelId,
     saved: &SavedEnvelopes,
@@ -47,16 +47,20 @@ pub fn restore<K: Ord, E: Display>(
             );
         }
     }
-    if let Some(error) = failure.filter(|_| count > 0) {
+    if let Some(error) = failure.as_ref().filter(|_| count > 0) {
         tracing::warn!(%channel, "{count} saved envelopes may be ordered a second time, because a block cannot be searched for them: {error}");
     }
     let mut indexes: Vec<_> = missing.into_values().flatten().collect();
     indexes.sort_unstable();
+    let restored = |one: &SavedEnvelope| SavedEnvelope {
+        is_in_doubt: one.is_in_doubt || failure.is_some(),
+        ..one.clone()
+    };
     SavedEnvelopes {
         searched: height.tip().unwrap_or(BlockNumber::GENESIS),
         envelopes: indexes
             .into_iter()
-            .map(|index| saved.envelopes[index].clone())
+            .map(|index| restored(&saved.envelopes[index]))
             .collect(),
     }
 }

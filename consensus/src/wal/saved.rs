@@ -25,6 +25,8 @@ pub struct SavedEnvelope<E = Envelope> {
     pub kind: SubmissionKind,
     /// The config sequence at which the envelope was validated.
     pub config_seq: ConfigSeq,
+    /// A Raft leader may have used up `id` without leaving a block that this node will find.
+    pub is_in_doubt: bool,
 }
 
 /// One change of a channel's saved envelopes.
@@ -96,6 +98,7 @@ impl<'a> SavedEnvelope<&'a Envelope> {
             envelope: &submission.envelope,
             kind: submission.kind,
             config_seq: submission.config_seq,
+            is_in_doubt: false,
         }
     }
 
@@ -106,6 +109,7 @@ impl<'a> SavedEnvelope<&'a Envelope> {
             envelope: self.envelope.clone(),
             kind: self.kind,
             config_seq: self.config_seq,
+            is_in_doubt: self.is_in_doubt,
         }
     }
 }

@@ -117,7 +117,6 @@ impl Member {
             config,
             log: LogState::default(),
             restored: Vec::new(),
-            has_unsearched_block: false,
             origin: None,
             tick: Duration::from_millis(500),
             eviction_suspicion: Duration::from_mins(10),

@@ -186,8 +186,6 @@ pub struct Start {
     pub log: LogState,
     /// The saved envelopes in `log` that are in no block of the ledger.
     pub restored: Vec<SavedEnvelope>,
-    /// A block that may contain some of `restored` could not be read.
-    pub has_unsearched_block: bool,
     /// Set if the log belongs to a channel that was removed from this node.
     pub origin: Option<Origin>,
 }

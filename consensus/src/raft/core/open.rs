@@ -156,7 +156,7 @@ impl RaftCore {
         apply.resume(initial.applied, initial.block, initial.item);
         let was_retired = start.log.retired.is_some();
         let is_copied = start.log.identity.as_ref().is_some_and(Identity::is_copied);
-        let (restored, is_in_doubt) = (std::mem::take(&mut start.restored), start.has_unsearched_block);
+        let restored = std::mem::take(&mut start.restored);
         let searched = searched_block(&start.log).max(start.tip.number);
         let voting = VotingState::new(initial.status, initial.identity, &start);
         let seen = if initial.is_foreign {
@@ -216,7 +216,7 @@ impl RaftCore {
             core.pending
                 .drop_all(&vec![None; restored.len()], reason.to_owned(), ctx);
         } else {
-            core.restore(restored, searched, is_in_doubt, ctx);
+            core.restore(restored, searched, ctx);
         }
         core.settle(ctx);
         Ok((core, actions))
@@ -362,19 +362,13 @@ impl RaftCore {
         self.set_peers(ctx);
     }
 
-    /// Restores the envelopes of earlier runs. Only blocks after `searched` can contain them, unless `is_in_doubt`.
-    fn restore(
-        &mut self,
-        restored: Vec<SavedEnvelope>,
-        searched: BlockNumber,
-        is_in_doubt: bool,
-        ctx: &mut StepContext<'_>,
-    ) {
+    /// Restores the envelopes of earlier runs. Only blocks after `searched` can contain them, unless they are in doubt.
+    fn restore(&mut self, restored: Vec<SavedEnvelope>, searched: BlockNumber, ctx: &mut StepContext<'_>) {
         if !restored.is_empty() {
             ctx.notice(Notice::Restored {
                 waiting: restored.len(),
             });
-            self.pending.restore(restored, searched, is_in_doubt);
+            self.pending.restore(restored, searched);
             self.apply.set_seen(searched);
         }
     }

@@ -47,7 +47,8 @@ pub(super) struct PendingEnvelope {
     /// Set if the envelope was forwarded to another member in this term.
     pub(super) sent: Option<Sent>,
     /// A leader may have used up the envelope's number without leaving a block that this node can find: it may have dropped
-    /// the envelope under a config that this node has not checked, or a restore may have missed the block.
+    /// the envelope under a config that this node has not checked, a restore may have missed the block, or an earlier run may
+    /// have skipped the number.
     is_in_doubt: bool,
     key: EnvelopeKey,
     /// Set for an idempotent submission.

@@ -1,6 +1,6 @@
 //! The pending envelopes that outlive a run (ADR 023).
 
-use protos::{BlockNumber, ConfigSeq, Envelope};
+use protos::{BlockNumber, Envelope};
 
 use super::{Arrival, PendingEnvelope, PendingQueue};
 use crate::chain::{Submission, SubmissionKind};
@@ -20,29 +20,21 @@ impl PendingQueue {
                 incarnation: one.incarnation,
                 envelope: &one.envelope,
                 kind: one.kind,
-                // A restore then skips configs too, and has the same doubt.
-                config_seq: if one.is_in_doubt {
-                    ConfigSeq(0)
-                } else {
-                    one.config_seq
-                },
+                config_seq: one.config_seq,
+                // A plain envelope can expire after the save, and its number is then skipped.
+                is_in_doubt: one.is_in_doubt || !one.needs_save,
             })
     }
 
     /// Adds the envelopes of earlier runs to an empty queue. Any of them may have been forwarded under its number, and be
-    /// in a block after `searched`, or in an earlier one if `is_in_doubt`.
-    pub(in crate::raft::core) fn restore(
-        &mut self,
-        restored: Vec<SavedEnvelope>,
-        searched: BlockNumber,
-        is_in_doubt: bool,
-    ) {
+    /// in a block after `searched`, or in an earlier one if it is in doubt.
+    pub(in crate::raft::core) fn restore(&mut self, restored: Vec<SavedEnvelope>, searched: BlockNumber) {
         for saved in restored {
             let (incarnation, number) = (saved.incarnation, saved.id);
             self.last_number = number;
             self.push(PendingEnvelope {
                 forwarded_at: Some(searched),
-                is_in_doubt,
+                is_in_doubt: saved.is_in_doubt,
                 ..PendingEnvelope::new(saved.into_submission(), incarnation, number)
             });
         }

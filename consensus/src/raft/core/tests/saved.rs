@@ -233,10 +233,17 @@ fn saved_envelope_outlasts_a_long_outage() {
     assert_eq!(world.names(leader), [["a"]]);
 }
 
-#[test]
-fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
-    let (mut world, leader, follower) = left("a");
-    let saved = world.nodes[&follower].log.saved.envelopes[0].clone();
+/// Restarts a follower whose saved envelope may be in a block that it cannot read. The leader has used up the number.
+fn restored_in_doubt(name: &str) -> (World, u64, u64) {
+    let (mut world, leader, follower) = three();
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "unreadable");
+    world.tick(2);
+    world.cut_off(follower);
+    world.submit(follower, name);
+    assert_eq!(world.leave(follower), 1);
+    let log = &mut world.nodes.get_mut(&follower).unwrap().log;
+    log.saved.searched = protos::BlockNumber::GENESIS;
+    let saved = log.saved.envelopes[0].clone();
     let mark = ForwardMark {
         term: world.core(leader).status().term,
         incarnation: saved.incarnation,
@@ -251,8 +258,15 @@ fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
     let from = protos::ConsenterId(follower);
     world.step(leader, Event::Received { from, message });
     world.cut.clear();
-    world.has_unsearched_block = true;
+    world.has_unreadable_blocks = true;
     world.start(follower).unwrap();
+    world.has_unreadable_blocks = false;
+    (world, leader, follower)
+}
+
+#[test]
+fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
+    let (mut world, leader, follower) = restored_in_doubt("a");
     world.tick(700);
     assert_eq!(
         world.save(follower),
@@ -261,8 +275,52 @@ fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
     );
     world.submit(follower, "b");
     world.tick(700);
-    assert_eq!(world.names(leader), [["b"], ["a"]]);
+    assert_eq!(world.names(leader), [["config"], ["b"], ["a"]]);
     assert_eq!(world.save(follower), 0);
+}
+
+#[test]
+fn doubt_about_a_number_outlasts_a_restart() {
+    let (mut world, leader, follower) = restored_in_doubt("a");
+    assert_eq!(end_and_start(&mut world, follower), 1);
+    world.tick(3);
+    world.submit(follower, "b");
+    world.tick(1_500);
+    assert_eq!(world.names(leader), [["config"], ["b"], ["a"]]);
+}
+
+#[test]
+fn envelope_in_doubt_is_not_checked_again_under_the_same_config() {
+    let (mut world, leader, follower) = restored_in_doubt("expiring");
+    world.nodes.get_mut(&follower).unwrap().is_past_expiry = true;
+    assert_eq!(end_and_start(&mut world, follower), 1);
+    world.tick(3);
+    world.submit(follower, "b");
+    world.tick(1_500);
+    assert_eq!(world.names(leader), [["config"], ["b"], ["expiring"]]);
+}
+
+#[test]
+fn restored_envelope_whose_number_was_skipped_blocks_no_later_one() {
+    let (mut world, leader, follower) = three();
+    world.cut_off(follower);
+    world.needs_save = false;
+    world.submit(follower, "expires");
+    world.needs_save = true;
+    world.submit(follower, "a");
+    assert_eq!(world.save(follower), 2);
+    world.tick(610);
+    world.cut.clear();
+    world.tick(700);
+    assert_eq!(world.names(leader), [["a"]]);
+    world.crash(follower);
+    world.start(follower).unwrap();
+    world.submit(follower, "b");
+    world.tick(1_500);
+    world.submit(follower, "expires");
+    world.submit(follower, "c");
+    world.tick(3 * ELECTION);
+    assert_eq!(times_ordered(&world, leader, "c"), 1);
 }
 
 /// Forwards envelopes that wait in the leader's queue until a config update is applied.

@@ -87,8 +87,8 @@ pub(super) struct World {
     pub(super) limits: Limits,
     /// Whether clients submit at level `accepted`.
     pub(super) needs_save: bool,
-    /// Whether a starting member cannot read one of its blocks.
-    pub(super) has_unsearched_block: bool,
+    /// Whether a starting member cannot search its blocks for saved envelopes.
+    pub(super) has_unreadable_blocks: bool,
     /// The other options of new configs.
     pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
@@ -149,7 +149,7 @@ impl World {
             snapshot_interval: 0,
             limits: Limits::default(),
             needs_save: false,
-            has_unsearched_block: false,
+            has_unreadable_blocks: false,
             options: RaftOptions {
                 tick_interval: Duration::from_millis(100),
                 election_ticks: 10,
@@ -263,8 +263,10 @@ impl World {
         node.runs += 1;
         node.config = config;
         node.saver = Saver::new(&node.log.saved);
-        let read =
-            |number: BlockNumber| Ok::<_, String>(node.ledger[usize::try_from(number.0).unwrap()].0.clone());
+        let read = |number: BlockNumber| {
+            let block = node.ledger[usize::try_from(number.0).unwrap()].0.clone();
+            (!self.has_unreadable_blocks).then_some(block).ok_or("corrupt")
+        };
         let restored = restore(
             &channel,
             &node.log.saved,
@@ -275,7 +277,6 @@ impl World {
         let (core, actions) = RaftCore::open(Start {
             channel,
             restored: restored.envelopes,
-            has_unsearched_block: self.has_unsearched_block,
             id: ConsenterId(id),
             tick: Duration::from_millis(100),
             eviction_suspicion: SUSPICION,

@@ -103,13 +103,14 @@ fn retired_record_identifies_its_chain() {
     assert!(read_retired(&Bytes::from_static(&[1; 40])).is_err());
 }
 
-fn saved(name: &str, id: u64, kind: SubmissionKind) -> SavedEnvelope {
+fn saved(name: &str, id: u64, kind: SubmissionKind, is_in_doubt: bool) -> SavedEnvelope {
     SavedEnvelope {
         id,
         incarnation: 77,
         envelope: crate::testing::envelope(name, 0),
         kind,
         config_seq: ConfigSeq(3),
+        is_in_doubt,
     }
 }
 
@@ -119,12 +120,17 @@ fn the_bytes_of_a_save_are_pinned() {
         extends: 2,
         searched: BlockNumber(12),
         pending: vec![4..6, 9..10],
-        added: vec![saved("a", 9, SubmissionKind::Config)],
+        added: vec![
+            saved("a", 5, SubmissionKind::Config, false),
+            saved("b", 9, SubmissionKind::Normal, true),
+        ],
     };
     let bytes = save_bytes(&save);
     let expected = [
-        record([2, 12, 2, 4, 6, 9, 10, 9, 77, 3, 3]),
+        record([2, 12, 2, 4, 6, 9, 10, 5, 77, 3, 3]),
         b"\x01\x12\x01a".to_vec(),
+        record([9, 77, 3, 3])[1..].to_vec(),
+        b"\x02\x12\x01b".to_vec(),
     ];
     assert_eq!(bytes, expected.concat());
     assert_eq!(read_save(&bytes), Ok(save));
@@ -151,9 +157,9 @@ fn record_of_a_shutdown_keeps_its_numbers_and_continues_them() {
     assert_eq!(state, LogState::default());
     read_record(UNORDERED, &bytes, &mut state).unwrap();
     let expected = [
-        saved("b", 8, SubmissionKind::Normal),
-        saved("d", 10, SubmissionKind::Config),
-        saved("e", 11, SubmissionKind::Normal),
+        saved("b", 8, SubmissionKind::Normal, true),
+        saved("d", 10, SubmissionKind::Config, true),
+        saved("e", 11, SubmissionKind::Normal, false),
     ];
     assert_eq!(
         (state.saved.searched, &state.saved.envelopes[..]),
