@@ -94,7 +94,7 @@ General:
     # When SUCCESS is returned: "accepted" once the envelope is on this node's disk, or "committed" once its block is
     # durable and committed by a quorum. Each stream can override this setting.
     Acknowledge: accepted
-    # How long an envelope waits while there is no leader. Default: 1.5 election timeouts, at most 5 s.
+    # How long an envelope waits while there is no leader. Default: 5 s, or 1.5 election timeouts if that is less.
     LeaderWait:
     # Whether to cut a block as soon as the leader is idle, instead of waiting for BatchTimeout. Use it only if no
     # channel has Fabric peers, because more blocks make their private data expire sooner.

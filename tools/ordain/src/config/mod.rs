@@ -127,6 +127,8 @@ enum Action {
     #[command(
         // Here --timeout is the batch timeout.
         mut_arg("wait_max", |wait_max| wait_max.visible_alias(None)),
+        // The generated line lists every flag, and does not wrap.
+        override_usage = "ordain config set-batch [OPTIONS]",
         after_long_help = "Example:
   ordain config set-batch -c connection.json --max-messages 200 --timeout 500ms"
     )]
