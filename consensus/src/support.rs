@@ -22,7 +22,7 @@ pub trait Revalidate: Send + Sync {
     /// Returns the sequence of the current config.
     fn config_seq(&self) -> ConfigSeq;
 
-    /// Runs the filters on a normal envelope again.
+    /// Runs the filters on a normal envelope again. The result depends only on the config, and not on the time.
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError>;
 
     /// Recomputes a config envelope from the update that it contains. `members` are the calling chain's members.

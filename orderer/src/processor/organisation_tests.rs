@@ -50,7 +50,7 @@ fn open_policy_admits_an_invalid_creator_only_to_votes_and_public_channels() {
         "the vote has cached the signer"
     );
     let pending = open(forged.clone()).unwrap();
-    private.revalidate(pending, SystemTime::now()).unwrap_err();
+    private.revalidate(pending).unwrap_err();
 
     let public = rules(testing::open_channel()).with_public_access(true);
     assert_eq!(status(&Arc::new(public)), Status::Success);
@@ -61,6 +61,17 @@ fn open_policy_admits_an_invalid_creator_only_to_votes_and_public_channels() {
     );
 }
 
+#[test]
+fn pending_envelope_is_kept_when_its_certificate_expires() {
+    let read = |path| Bytes::from(std::fs::read(testing::vectors().join(path)).unwrap());
+    let genesis = protos::wire::common::Block::decode(read("blocks/raft-three.block")).unwrap();
+    let rules = Arc::new(rules(Bundle::from_block(&genesis).unwrap()));
+    let expired = || open(read("envelopes/expired.pb")).unwrap();
+    let refusal = rules.prepare(expired(), SystemTime::now()).unwrap_err();
+    assert!(matches!(refusal, ProcessError::Expired));
+    rules.revalidate(expired()).unwrap();
+}
+
 /// A leader that proposed such an envelope would be replaced, and so would each following leader.
 #[test]
 fn pending_envelope_is_dropped_when_its_hash_family_changes() {
@@ -68,7 +79,7 @@ fn pending_envelope_is_dropped_when_its_hash_family_changes() {
     let sha3 = with_organisation(&sha2, "Orderer/OrdererOrg", use_sha3);
     let is_kept = |rules: &Arc<Rules>, envelope: &Bytes| {
         let opened = open(envelope.clone()).unwrap();
-        rules.revalidate(opened, SystemTime::now()).is_ok()
+        rules.revalidate(opened).is_ok()
     };
     let [own, other] =
         [testing::bft_consenter(1), testing::bft_client()].map(|one| testing::message(&one, "bft-four", "x"));

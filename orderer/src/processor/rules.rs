@@ -188,8 +188,9 @@ impl Rules {
 
     /// Checks an envelope that was accepted under an earlier config. Verifies its signature again only if the result may
     /// differ, so that a full mailbox takes a few milliseconds instead of a second.
-    pub(crate) fn revalidate(self: &Arc<Self>, opened: Opened, now: SystemTime) -> Result<(), ProcessError> {
-        let prepared = self.prepare(opened, now)?;
+    pub(crate) fn revalidate(self: &Arc<Self>, opened: Opened) -> Result<(), ProcessError> {
+        // The envelope may have been acknowledged, so only the config can invalidate it, and not the clock.
+        let prepared = self.prepare(opened, SystemTime::UNIX_EPOCH)?;
         if self.rehashed_msps.contains(prepared.signer.msp_id()) && !prepared.signature().verify() {
             return Err(self.current_writers().bad_signature());
         }

@@ -247,7 +247,7 @@ impl Forwarder {
                 .clock
                 .checked_sub(view.pending_ticks_max().saturating_add(view.batch_ticks()))
         {
-            pending.renumber_overtaken(view, deadline, ctx);
+            pending.renumber_overtaken(view, deadline);
         }
         if is_due {
             self.retransmit(view, pending, leader, ctx);

@@ -88,8 +88,8 @@ impl Revalidate for ChannelLedger {
     }
 
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
-        let checked = processor::open(envelope.entry().clone())
-            .and_then(|opened| self.rules().revalidate(opened, SystemTime::now()));
+        let checked =
+            processor::open(envelope.entry().clone()).and_then(|opened| self.rules().revalidate(opened));
         checked.map_err(|error| revalidate_error(&error))
     }
 

@@ -4,7 +4,7 @@ use protos::{BlockNumber, Envelope};
 
 use super::{Arrival, PendingEnvelope, PendingQueue};
 use crate::chain::{Submission, SubmissionKind};
-use crate::raft::core::context::{StepContext, View};
+use crate::raft::core::context::View;
 use crate::wal::SavedEnvelope;
 
 impl PendingQueue {
@@ -71,24 +71,11 @@ impl PendingQueue {
     ///
     /// Overtaking alone proves nothing: the block may hold another node's copy of the later envelope, while the leader
     /// still has both queued.
-    pub(in crate::raft::core) fn renumber_overtaken(
-        &mut self,
-        view: View<'_>,
-        deadline: u64,
-        ctx: &StepContext<'_>,
-    ) {
-        // A certificate can expire between this node's check of a config and the leader's.
-        let mut checks = std::iter::repeat_n(ctx.rules, view.limits.checks).flatten();
-        let mut has_expired = |one: &PendingEnvelope| {
-            one.kind == SubmissionKind::Normal
-                && checks
-                    .next()
-                    .is_some_and(|rules| rules.revalidate_normal(&one.envelope).is_err())
-        };
+    pub(in crate::raft::core) fn renumber_overtaken(&mut self, view: View<'_>, deadline: u64) {
         let overtaken = self.iter().take_while(|(position, _)| *position < self.found_end);
         let stuck = overtaken.filter(|(_, one)| {
             let is_late = one.needs_save && one.sent.is_some_and(|sent| sent.at <= deadline);
-            is_late && (one.is_in_doubt || has_expired(one))
+            is_late && one.is_in_doubt
         });
         let positions: Vec<_> = stuck.map(|(position, _)| position).collect();
         for position in positions {

@@ -233,13 +233,13 @@ fn saved_envelope_outlasts_a_long_outage() {
     assert_eq!(world.names(leader), [["a"]]);
 }
 
-/// Restarts a follower whose saved envelope may be in a block that it cannot read. The leader has used up the number.
-fn restored_in_doubt(name: &str) -> (World, u64, u64) {
+/// Restarts a follower whose saved envelope "a" may be in a block that it cannot read. The leader has used up the number.
+fn restored_in_doubt() -> (World, u64, u64) {
     let (mut world, leader, follower) = three();
     world.reconfigure(leader, consenters(&[1, 2, 3]), "unreadable");
     world.tick(2);
     world.cut_off(follower);
-    world.submit(follower, name);
+    world.submit(follower, "a");
     assert_eq!(world.leave(follower), 1);
     let log = &mut world.nodes.get_mut(&follower).unwrap().log;
     log.saved.searched = protos::BlockNumber::GENESIS;
@@ -266,7 +266,7 @@ fn restored_in_doubt(name: &str) -> (World, u64, u64) {
 
 #[test]
 fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
-    let (mut world, leader, follower) = restored_in_doubt("a");
+    let (mut world, leader, follower) = restored_in_doubt();
     world.tick(700);
     assert_eq!(
         world.save(follower),
@@ -281,23 +281,12 @@ fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
 
 #[test]
 fn doubt_about_a_number_outlasts_a_restart() {
-    let (mut world, leader, follower) = restored_in_doubt("a");
+    let (mut world, leader, follower) = restored_in_doubt();
     assert_eq!(end_and_start(&mut world, follower), 1);
     world.tick(3);
     world.submit(follower, "b");
     world.tick(1_500);
     assert_eq!(world.names(leader), [["config"], ["b"], ["a"]]);
-}
-
-#[test]
-fn envelope_in_doubt_is_not_checked_again_under_the_same_config() {
-    let (mut world, leader, follower) = restored_in_doubt("expiring");
-    world.nodes.get_mut(&follower).unwrap().is_past_expiry = true;
-    assert_eq!(end_and_start(&mut world, follower), 1);
-    world.tick(3);
-    world.submit(follower, "b");
-    world.tick(1_500);
-    assert_eq!(world.names(leader), [["config"], ["b"], ["expiring"]]);
 }
 
 #[test]
@@ -376,18 +365,6 @@ fn envelope_dropped_under_an_unchecked_config_gets_a_new_number() {
     assert_eq!(times_ordered(&world, leader, name), 0);
     world.tick(1_500);
     assert_eq!(times_ordered(&world, leader, name), 1);
-}
-
-#[test]
-fn envelope_that_expired_between_two_checks_gets_a_new_number() {
-    let (mut world, leader, follower) = three();
-    world.nodes.get_mut(&leader).unwrap().is_past_expiry = true;
-    forward_behind_config(&mut world, (leader, follower), &["expiring", "b"]);
-    world.tick(ELECTION);
-    assert_eq!(times_ordered(&world, leader, "expiring"), 0);
-    world.nodes.get_mut(&follower).unwrap().is_past_expiry = true;
-    world.tick(1_500);
-    assert_eq!(times_ordered(&world, leader, "expiring"), 1);
 }
 
 #[test]

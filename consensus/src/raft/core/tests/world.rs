@@ -57,8 +57,6 @@ pub(super) struct TestNode {
     pub(super) is_ledger_slow: bool,
     pub(super) catch_up: Option<BlockNumber>,
     pub(super) cannot_fetch: bool,
-    /// By this node's clock, the certificate of the envelope `expiring` has expired.
-    pub(super) is_past_expiry: bool,
     pub(super) new_channel_query: bool,
     /// A pending check of whether the channel whose block 1 has this hash still exists.
     pub(super) removal_query: Option<Hash>,
@@ -98,7 +96,6 @@ pub(super) struct World {
 /// Validation rules that reject names beginning with `bad`, and any config while a member is down.
 struct Rules {
     sequence: ConfigSeq,
-    is_past_expiry: bool,
 }
 
 impl Revalidate for Rules {
@@ -108,11 +105,7 @@ impl Revalidate for Rules {
 
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let name = testing::name(envelope.entry());
-        let has_expired = self.is_past_expiry && name == "expiring";
-        if has_expired
-            || name.starts_with("bad")
-            || name == format!("invalid under config {}", self.sequence.0)
-        {
+        if name.starts_with("bad") || name == format!("invalid under config {}", self.sequence.0) {
             let reason = format!("{name} is refused");
             return Err(RevalidateError { reason });
         }
@@ -200,7 +193,6 @@ impl World {
             is_ledger_slow: false,
             catch_up: None,
             cannot_fetch: false,
-            is_past_expiry: false,
             new_channel_query: false,
             removal_query: None,
             config_query: false,
@@ -374,7 +366,6 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         let rules = Rules {
             sequence: node.config.sequence,
-            is_past_expiry: node.is_past_expiry,
         };
         let Some(core) = &mut node.core else { return };
         let mut actions = Vec::new();
