@@ -147,7 +147,8 @@ pub trait ConsenterSupport: Keys {
     /// Validates envelopes that member `from` has forwarded, and returns one result for each. They must be valid in a
     /// proposal, and also pass the admission checks for clients, such as expiry and maintenance mode.
     ///
-    /// The orderer runs these checks within the sender's CPU budget, and apart from proposals. The default has no budget.
+    /// The orderer runs these checks within the sender's CPU budget, and apart from proposals. The default has no budget, and
+    /// only [revalidates](Revalidate) the envelopes, which ignores the expiry of a normal envelope's certificate.
     fn check_forwarded(
         &self,
         _from: ConsenterId,
