@@ -58,7 +58,7 @@ APPLICATION = [
     Row("bft-defaults", "BFT, default timeouts", BFT_DEFAULTS),
     Row("raft-short", "Raft, short timeouts", RAFT_SHORT),
     Row("bft-short", "BFT, short timeouts", BFT_SHORT),
-    Row("raft-busy", "Raft, short timeouts, 100 per second, no crash", replace(RAFT_SHORT, rate=100, fault="")),
+    Row("raft-busy", "Raft, short timeouts, 40 per second, no crash", replace(RAFT_SHORT, rate=40, fault="")),
 ]
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
