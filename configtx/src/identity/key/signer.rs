@@ -140,7 +140,7 @@ impl Signer {
 
     fn from_p224(scalar: &[u8]) -> Result<Self, KeyError> {
         let key = p224::ecdsa::SigningKey::from_slice(scalar).map_err(|_| KeyError::Rejected)?;
-        let point = key.verifying_key().to_encoded_point(false);
+        let point = key.verifying_key().to_sec1_point(false);
         let public = PublicKey::ecdsa(Curve::P224, point.as_bytes()).ok_or(KeyError::Rejected)?;
         Ok(Self {
             secret: Secret::P224(Box::new(key)),

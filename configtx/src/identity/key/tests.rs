@@ -104,6 +104,19 @@ fn numbers_outside_the_group_are_refused() {
     }
 }
 
+/// The digest is longer than the curve's order, and both implementations must shorten it in the same way.
+#[test]
+fn p224_signature_from_openssl_verifies() {
+    let point = "04d061efe8b8b9dce0c99c9839b84663011451b9d1aa15c1e29443157e\
+                 84cd3587a50a57fbc8711abea2463ff7952f4d7f5f03e7679303b4c9";
+    let signature = "303c021c6a4b3103045e14aee19a6693d3ef02b1c62d28a5c4bbb8f35205ae8d\
+                     021c6e8f1e7332d827255987c40b5dba971f548581511b9d96b75561c863";
+    let [point, signature] = [point, signature].map(|text| hex::decode(text).unwrap());
+    let key = PublicKey::ecdsa(Curve::P224, &point).unwrap();
+    assert!(key.verify(HashFamily::Sha2, b"message", &signature));
+    assert!(!key.verify(HashFamily::Sha2, b"massage", &signature));
+}
+
 #[test]
 fn the_sha3_family_is_sha3_256_of_the_message_on_every_curve() {
     for curve in CURVES {
