@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use configtx::identity::key::Signer;
 use prost::Message as _;
-use protos::wire::common::{HeaderType, Orderers};
+use protos::wire::common::{self, ConfigEnvelope, Orderers, Payload};
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{ConfigSeq, Envelope};
 
@@ -9,13 +9,13 @@ use super::*;
 use crate::bft::proposal::{build, into_block};
 use crate::bft::records::Record;
 use crate::bft::signature::sign_block;
-use crate::bft::testing::{changed, entry, next};
+use crate::bft::testing::{changed, next};
 use crate::consenter::Members;
 use crate::support::{Revalidate, RevalidateError};
 use crate::testing::vector;
 use crate::wal::{EntryKind, LogEntry};
 
-/// The first member of a channel whose block 1 has replaced that member's certificate.
+/// The first member of a channel whose current config has another certificate for that member than its genesis block.
 struct Renewed {
     config: Arc<Bundle>,
     blocks: Vec<Block>,
@@ -28,25 +28,47 @@ fn orderer_file(name: &str, file: &str) -> Bytes {
     ))
 }
 
+fn with_consenters(change: impl FnOnce(&mut Vec<common::Consenter>)) -> Bundle {
+    changed(|orderer| {
+        let value = orderer.values.get_mut("Orderers").unwrap();
+        let mut orderers = Orderers::decode(value.value.clone()).unwrap();
+        change(&mut orderers.consenter_mapping);
+        value.value = orderers.encode_to_vec().into();
+    })
+}
+
+fn renewed_config() -> Bundle {
+    with_consenters(|all| all[0].identity = orderer_file("o5", "signcerts/o5.ord.vec.test-cert.pem"))
+}
+
+/// Returns the entry of `genesis`, with `config` instead of its own.
+fn config_entry(genesis: &Block, config: &Bundle) -> Bytes {
+    let mut envelope = common::Envelope::decode(genesis.data.as_ref().unwrap().data[0].clone()).unwrap();
+    let content = ConfigEnvelope {
+        config: Some(config.config().clone()),
+        last_update: None,
+    };
+    let payload = Payload {
+        data: content.encode_to_vec().into(),
+        ..Payload::decode(envelope.payload).unwrap()
+    };
+    envelope.payload = payload.encode_to_vec().into();
+    envelope.encode_to_vec().into()
+}
+
 impl Renewed {
-    /// Block 1 has a signature in the member's name, made with the key of orderer `signer`.
-    fn new(signer: &str) -> Self {
-        let config = changed(|orderer| {
-            let value = orderer.values.get_mut("Orderers").unwrap();
-            let mut orderers = Orderers::decode(value.value.clone()).unwrap();
-            orderers.consenter_mapping[0].identity = orderer_file("o5", "signcerts/o5.ord.vec.test-cert.pem");
-            value.value = orderers.encode_to_vec().into();
-        });
+    /// Block 1 contains `config`, and a signature in the member's name, made with the key of orderer `signer`.
+    fn new(signer: &str, config: &Bundle) -> Self {
         let key = orderer_file(signer, "keystore/priv_sk");
         let mut member = Self {
-            config: Arc::new(config),
+            config: Arc::new(renewed_config()),
             blocks: vec![Block::decode(vector("blocks/bft-four.block")).unwrap()],
             key: Signer::from_pem(std::str::from_utf8(&key).unwrap()).unwrap(),
         };
         let genesis = Decision::from_block(&member.blocks[0], ConfigSeq(0)).unwrap();
         let proposal = build(
             &next(&genesis.proposal),
-            vec![entry(HeaderType::Config, "renewal")],
+            vec![config_entry(&member.blocks[0], config)],
         );
         let signature = sign_block(&proposal, member.id(), [7; 24], &member).unwrap();
         member.blocks.push(into_block(&proposal, &[signature]).unwrap());
@@ -109,23 +131,33 @@ impl Revalidate for Renewed {
     }
 }
 
-/// The member has fetched block 1 with a new log, and crashed before it marked that log (`docs/spec/bft.md` §3.11).
+/// Starts a member that has fetched block 1 with a new log, and crashed before it marked that log
+/// (`docs/spec/bft.md` §3.11).
+fn finds_lost_vote(member: &Renewed) -> bool {
+    let mut log = LogState::default();
+    log.apply(&LogWrite {
+        entries: vec![LogEntry {
+            index: 1,
+            term: 0,
+            kind: EntryKind::Normal,
+            data: Record::NewView(ViewMetadata::default()).encode(),
+        }],
+        ..ledger_only::new_log(member.id())
+    });
+    let mut is_marked = false;
+    let state = initial_state(member, || Ok(log), |_| is_marked = true, 0).unwrap();
+    assert_eq!(state.start.may_have_forgotten, is_marked);
+    is_marked
+}
+
 #[test]
 fn start_detects_a_lost_vote_signed_with_a_replaced_key() {
-    for (signer, is_lost) in [("o1", true), ("o2", false)] {
-        let member = Renewed::new(signer);
-        let mut log = LogState::default();
-        log.apply(&LogWrite {
-            entries: vec![LogEntry {
-                index: 1,
-                term: 0,
-                kind: EntryKind::Normal,
-                data: Record::NewView(ViewMetadata::default()).encode(),
-            }],
-            ..ledger_only::new_log(member.id())
-        });
-        let mut is_marked = false;
-        let state = initial_state(&member, || Ok(log), |_| is_marked = true, 0).unwrap();
-        assert_eq!((state.start.may_have_forgotten, is_marked), (is_lost, is_lost));
-    }
+    assert!(finds_lost_vote(&Renewed::new("o1", &renewed_config())));
+    assert!(!finds_lost_vote(&Renewed::new("o2", &renewed_config())));
+}
+
+#[test]
+fn vote_of_a_former_holder_of_the_id_is_not_a_lost_vote() {
+    let without_member = with_consenters(|all| drop(all.remove(0)));
+    assert!(!finds_lost_vote(&Renewed::new("o1", &without_member)));
 }
