@@ -17,6 +17,7 @@ mod idempotent;
 mod invariants;
 mod lag;
 mod logs;
+mod lost_logs;
 mod membership;
 mod options;
 mod ordering;
