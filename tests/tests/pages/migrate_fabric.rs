@@ -39,6 +39,8 @@ fn fabric_pages_work_with_fabric_ca() {
     book.follow(ADD_OR_REPLACE, 1);
     book.run("cp $OWN/orderers/orderer1.example.com/msp/config.yaml $NODE_DIR/msp");
     replace_and_revoke(&mut book, "Revoke with Fabric CA");
+    book.run("LEAVER=operator");
+    follow_revocation(&mut book, "A successor with Fabric CA", "admin/msp");
 
     admit_and_go_back(&mut book);
     book.finish_unless(|heading, _| heading.ends_with("with cryptogen") || needs_no_fabric(heading));
@@ -63,6 +65,7 @@ fn fabric_pages_work_with_cryptogen() {
     book.run("on_node 5; sed -i 's/Count: 4/Count: 5/' crypto-config.yaml");
     book.run("cryptogen extend --config crypto-config.yaml --input $CRYPTO");
     replace_and_revoke(&mut book, "Revoke with cryptogen");
+    follow_revocation(&mut book, "A successor with cryptogen", "admin/msp");
 
     admit_and_go_back(&mut book);
     book.finish_unless(|heading, number| {
@@ -176,9 +179,15 @@ fn replace_and_revoke(book: &mut Runbook, revocation: &str) {
     }
     book.run("systemctl stop orderer; if grep $NODE connection.json; then false; fi");
     check_applications(book);
-    let write = "echo hello | ordain broadcast --msp-id $MSP_ID --msp $NODE_DIR/msp --channel $channel";
+    follow_revocation(book, revocation, "$NODE_DIR/msp");
+}
+
+/// Checks that the identity in `msp` can write to both channels before the section, and to neither after it.
+fn follow_revocation(book: &mut Runbook, heading: &str, msp: &str) {
+    book.run(&format!("rm -rf revoked; cp -r {msp} revoked"));
+    let write = "echo hello | ordain broadcast --msp-id $MSP_ID --msp revoked --channel $channel";
     book.run(&format!("for channel in mychannel another; do {write}; done"));
-    book.follow(revocation, 0);
+    book.follow(heading, 0);
     check_applications(book);
     for channel in ["mychannel", "another"] {
         let refusal = book.run(&format!("channel={channel}; if {write}; then false; fi"));
