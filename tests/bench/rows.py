@@ -44,6 +44,10 @@ class Table(NamedTuple):
     is_transposed: bool = False
 
 
+def with_short_timeouts(load: Load) -> Load:
+    return replace(load, batch_timeout="20ms" if load.consensus == "BFT" else "50ms", short_timeouts=True)
+
+
 def on_bft(load: Load) -> Load:
     return replace(load, consensus="BFT", nodes=4)
 
@@ -51,8 +55,8 @@ def on_bft(load: Load) -> Load:
 # The batch timeouts are those of Fabric's sample files.
 RAFT_DEFAULTS = Load(kind="application", others=(FABRIC,), nodes=3, rate=10, batch_timeout="2s", fault="kill leader")
 BFT_DEFAULTS = replace(on_bft(RAFT_DEFAULTS), batch_timeout="200ms")
-RAFT_SHORT = replace(RAFT_DEFAULTS, batch_timeout="50ms", short_timeouts=True)
-BFT_SHORT = replace(on_bft(RAFT_SHORT), batch_timeout="20ms")
+RAFT_SHORT = with_short_timeouts(RAFT_DEFAULTS)
+BFT_SHORT = with_short_timeouts(BFT_DEFAULTS)
 APPLICATION = [
     Row("raft-defaults", "Raft, default timeouts", RAFT_DEFAULTS),
     Row("bft-defaults", "BFT, default timeouts", BFT_DEFAULTS),
@@ -62,11 +66,14 @@ APPLICATION = [
 ]
 
 RAFT = Load(nodes=3, payload=3500, connections=4, in_flight=1000)
+BFT = replace(on_bft(RAFT), in_flight=250)
 THROUGHPUT = [
     Row("one-node", "One node, 1 KiB", Load()),
     Row("gateway", "One node, 1 KiB, a stream per envelope", Load(one_by_one=True, connections=4, in_flight=32)),
     Row("raft", "Three Raft nodes, 3.5 KB", RAFT),
-    Row("bft", "Four BFT nodes, 3.5 KB", replace(on_bft(RAFT), in_flight=250)),
+    Row("bft", "Four BFT nodes, 3.5 KB", BFT),
+    Row("raft-tuned", "Three Raft nodes, 3.5 KB, short timeouts", with_short_timeouts(RAFT)),
+    Row("bft-tuned", "Four BFT nodes, 3.5 KB, short timeouts", with_short_timeouts(BFT)),
 ]
 
 SMALL_BLOCKS = Load(kind="read", block_envelopes=1, connections=1, in_flight=500, envelopes=5000)
