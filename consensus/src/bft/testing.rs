@@ -6,7 +6,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use prost::Message;
 use protos::wire::common::{
-    self, Block, ChannelHeader, ConfigGroup, Header, HeaderType, Payload, SignatureHeader,
+    self, Block, ChannelHeader, ConfigGroup, Header, HeaderType, Orderers, Payload, SignatureHeader,
 };
 use protos::wire::orderer::ConsensusType;
 use protos::wire::orderer::smartbft::Options;
@@ -128,6 +128,15 @@ pub(super) fn changed(change: impl FnOnce(&mut ConfigGroup)) -> Bundle {
     let root = config.channel_group.as_mut().unwrap();
     change(root.groups.get_mut("Orderer").unwrap());
     Bundle::new(current.channel_id().clone(), config).unwrap()
+}
+
+pub(super) fn with_consenters(change: impl FnOnce(&mut Orderers)) -> Bundle {
+    changed(|orderer| {
+        let value = orderer.values.get_mut("Orderers").unwrap();
+        let mut consenters = Orderers::decode(value.value.clone()).unwrap();
+        change(&mut consenters);
+        value.value = consenters.encode_to_vec().into();
+    })
 }
 
 pub(super) fn with_options(change: impl FnOnce(&mut Options)) -> Bundle {

@@ -1,7 +1,9 @@
+use std::time::UNIX_EPOCH;
+
 use bytes::Bytes;
+use configtx::genesis::genesis_block_like;
 use configtx::identity::key::Signer;
 use prost::Message as _;
-use protos::wire::common::{self, ConfigEnvelope, Orderers, Payload};
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{ConfigSeq, Envelope};
 
@@ -9,7 +11,7 @@ use super::*;
 use crate::bft::proposal::{build, into_block};
 use crate::bft::records::Record;
 use crate::bft::signature::sign_block;
-use crate::bft::testing::{changed, next};
+use crate::bft::testing::{next, with_consenters};
 use crate::consenter::Members;
 use crate::support::{Revalidate, RevalidateError};
 use crate::testing::vector;
@@ -28,32 +30,9 @@ fn orderer_file(name: &str, file: &str) -> Bytes {
     ))
 }
 
-fn with_consenters(change: impl FnOnce(&mut Vec<common::Consenter>)) -> Bundle {
-    changed(|orderer| {
-        let value = orderer.values.get_mut("Orderers").unwrap();
-        let mut orderers = Orderers::decode(value.value.clone()).unwrap();
-        change(&mut orderers.consenter_mapping);
-        value.value = orderers.encode_to_vec().into();
-    })
-}
-
 fn renewed_config() -> Bundle {
-    with_consenters(|all| all[0].identity = orderer_file("o5", "signcerts/o5.ord.vec.test-cert.pem"))
-}
-
-/// Returns the entry of `genesis`, with `config` instead of its own.
-fn config_entry(genesis: &Block, config: &Bundle) -> Bytes {
-    let mut envelope = common::Envelope::decode(genesis.data.as_ref().unwrap().data[0].clone()).unwrap();
-    let content = ConfigEnvelope {
-        config: Some(config.config().clone()),
-        last_update: None,
-    };
-    let payload = Payload {
-        data: content.encode_to_vec().into(),
-        ..Payload::decode(envelope.payload).unwrap()
-    };
-    envelope.payload = payload.encode_to_vec().into();
-    envelope.encode_to_vec().into()
+    let identity = orderer_file("o5", "signcerts/o5.ord.vec.test-cert.pem");
+    with_consenters(|set| set.consenter_mapping[0].identity = identity)
 }
 
 impl Renewed {
@@ -66,10 +45,8 @@ impl Renewed {
             key: Signer::from_pem(std::str::from_utf8(&key).unwrap()).unwrap(),
         };
         let genesis = Decision::from_block(&member.blocks[0], ConfigSeq(0)).unwrap();
-        let proposal = build(
-            &next(&genesis.proposal),
-            vec![config_entry(&member.blocks[0], config)],
-        );
+        let config_block = genesis_block_like(config.config(), "bft-four", [0; _], UNIX_EPOCH);
+        let proposal = build(&next(&genesis.proposal), config_block.data.unwrap().data);
         let signature = sign_block(&proposal, member.id(), [7; 24], &member).unwrap();
         member.blocks.push(into_block(&proposal, &[signature]).unwrap());
         member
@@ -158,6 +135,6 @@ fn start_detects_a_lost_vote_signed_with_a_replaced_key() {
 
 #[test]
 fn vote_of_a_former_holder_of_the_id_is_not_a_lost_vote() {
-    let without_member = with_consenters(|all| drop(all.remove(0)));
+    let without_member = with_consenters(|set| drop(set.consenter_mapping.remove(0)));
     assert!(!finds_lost_vote(&Renewed::new("o1", &without_member)));
 }
