@@ -66,7 +66,17 @@ impl Faults {
     }
 }
 
+/// How a verifier counts the signatures of one proposal.
+#[derive(Clone, Copy)]
+enum Counting {
+    /// Ordain's nodes and libraries count each view separately.
+    PerView,
+    /// Fabric's peers and orderers ignore the view in the nonce.
+    AcrossViews,
+}
+
 struct Run {
+    counting: Counting,
     world: World,
     random: Nonces,
     quorum: usize,
@@ -81,7 +91,7 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, counting: Counting) -> Self {
         let mut random = Nonces::new(seed);
         let members = [4, 4, 5, 7][usize::try_from(random.number() % 4).unwrap()];
         let config = BftConfig {
@@ -99,6 +109,7 @@ impl Run {
             world.crash(*id);
         }
         Self {
+            counting,
             world,
             random,
             quorum: config.quorum(),
@@ -307,7 +318,10 @@ impl Run {
     }
 
     fn signed(&mut self, id: u64, commit: &Commit) -> Result<(), String> {
-        let view = commit.signature.as_ref().and_then(signed_view).unwrap();
+        let view = match self.counting {
+            Counting::PerView => commit.signature.as_ref().and_then(signed_view).unwrap(),
+            Counting::AcrossViews => 0,
+        };
         let signers = self
             .signers
             .entry((commit.seq, commit.digest.clone(), view))
@@ -335,7 +349,7 @@ fn dissent(core: &BftCore) -> [Content; 2] {
 
 fn run_seeds(seeds: std::ops::Range<u64>) {
     let failures = seeds.filter_map(|seed| {
-        let mut run = Run::new(seed);
+        let mut run = Run::new(seed, Counting::PerView);
         let failure = run.chaos().and_then(|()| run.recovery()).err()?;
         Some(format!("seed {seed}: {failure}"))
     });
@@ -352,4 +366,12 @@ fn random_byzantine_members_neither_fork_nor_halt() {
 #[ignore = "takes minutes: cargo unit -- --ignored random_byzantine"]
 fn random_byzantine_members_with_many_seeds() {
     run_seeds(300..20_000);
+}
+
+/// Confirms the limit in `docs/operating/security.md`. The tests above run the same seeds for Ordain's verifiers.
+#[test]
+#[ignore = "can take minutes: cargo unit -- --ignored random_byzantine"]
+fn random_byzantine_members_can_mislead_fabrics_verifiers() {
+    let is_forked = |seed| Run::new(seed, Counting::AcrossViews).chaos().is_err();
+    assert!((0..20_000).any(is_forked));
 }
