@@ -240,6 +240,8 @@ pub struct ClusterStatus {
     pub leader: Option<ConsenterId>,
     /// Whether the leader is known to run Fabric. Only Raft members detect that.
     pub is_led_by_fabric: bool,
+    /// The members whose last message had an unsupported version of the protocol, with that version.
+    pub incompatible: Vec<(ConsenterId, u64)>,
     /// The members that participate: the leader hears them, and they can acknowledge the next entry. Includes the leader,
     /// and is empty while unknown.
     pub active: Vec<ConsenterId>,

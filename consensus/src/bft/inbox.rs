@@ -5,7 +5,6 @@
 //! while the sender's previous batch is validated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Mutex;
 
@@ -13,8 +12,8 @@ use bytes::Bytes;
 use protos::ConsenterId;
 use tokio::sync::Notify;
 
-use super::fields::first_field;
 use super::identified::IdentifiedSubmission;
+use super::outline::Outline;
 use crate::chain::{ReceiveError, Submission};
 use crate::driver::shell::lock;
 use crate::transport::ClusterMessage;
@@ -25,9 +24,6 @@ const MESSAGES_BYTES_MAX: usize = 32 << 20;
 const ENVELOPES_BYTES_MAX: usize = 8 << 20;
 /// Overhead in bytes that is added to the size of each queued message.
 const MESSAGE_OVERHEAD_BYTES: usize = 256;
-
-/// The field numbers of `smartbftprotos.Message`. Each message has exactly one of these fields.
-const KINDS: RangeInclusive<u32> = 1..=10;
 
 /// Maximum number of consensus messages dequeued per member in one batch.
 const MESSAGES_TAKEN_MAX: usize = 32;
@@ -153,12 +149,8 @@ impl Inbox {
 
 /// Checks that the payload could be a `smartbftprotos.Message`. The core decodes it, subject to its limits.
 fn check(payload: &Bytes) -> Result<(), ReceiveError> {
-    let reason = match first_field(payload) {
-        Ok(kind) if KINDS.contains(&kind) => return Ok(()),
-        Ok(kind) => format!("unknown message type {kind}"),
-        Err(error) => error.to_string(),
-    };
-    Err(ReceiveError::Bad { reason })
+    let refusal = Outline::read(payload).err().map(|error| error.to_string());
+    refusal.map_or(Ok(()), |reason| Err(ReceiveError::Bad { reason }))
 }
 
 impl PeerQueues {
@@ -357,10 +349,19 @@ mod tests {
         );
     }
 
+    /// A rejection would close the stream, and lose the messages behind this one.
+    #[test]
+    fn messages_of_unknown_types_and_versions_reach_the_core() {
+        for payload in [&b""[..], b"\x62\x00", b"\x58\x01\x3a\x00", b"\x3a\x00\x58\x02"] {
+            let message = consensus(Bytes::from_static(payload));
+            assert_eq!(Inbox::default().put(ONE, message), Ok(()), "{payload:?}");
+        }
+    }
+
     #[test]
     fn malformed_message_is_rejected() {
         let inbox = Inbox::default();
-        for payload in [&b""[..], b"\xff", b"\x0a\x05"] {
+        for payload in [&b"\xff"[..], b"\x0a\x05", b"\x3a\x00\x3a\x00"] {
             let refused = inbox.put(ONE, consensus(Bytes::from_static(payload)));
             assert!(matches!(refused, Err(ReceiveError::Bad { .. })), "{refused:?}");
         }

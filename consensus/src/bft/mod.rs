@@ -25,7 +25,7 @@
 //! | `reach` | detects lost votes from the member's own block signatures |
 //! | `chain`, `inbox`, `ordered` | the [`Chain`](crate::Chain) handle of a driver, and their shared state |
 //! | `driver` | the task of a channel |
-//! | `fields` | inspects messages before they are decoded |
+//! | `fields`, `outline` | inspect messages before they are decoded |
 //! | `notices` | the chain's log messages |
 
 mod chain;
@@ -42,6 +42,7 @@ mod notices;
 pub mod opening;
 pub mod options;
 mod ordered;
+mod outline;
 pub mod proposal;
 mod reach;
 pub mod records;

@@ -173,6 +173,9 @@ impl Notices {
             Notice::Refused { from, reason } => {
                 log!(self debug CONSENSUS: "Rejected a message from consenter {from}: {reason}");
             }
+            Notice::Incompatible { from, version } => log!(self warn CHAIN:
+                "Ignoring consenter {from}, because it speaks version {version} of the BFT protocol; this node \
+                 supports versions 0 and 1"),
             Notice::Silent { until } => log!(self warn CHAIN:
                 "This member has no usable log and may have lost earlier votes: it will resume voting once \
                  the other members have decided sequence {until} or changed the view. If the channel is \

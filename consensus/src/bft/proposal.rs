@@ -6,8 +6,8 @@
 //!                         └── into_block (with signatures) ──> Block ── Decision::from_block ──> the same proposal
 //! ```
 //!
-//! Members compare proposals and last decisions byte for byte, so each has one canonical encoding, and other encodings
-//! are rejected.
+//! Members compare proposals and last decisions byte for byte, so a proposal is rejected unless its block yields the
+//! same bytes again.
 
 use std::collections::BTreeSet;
 
@@ -168,9 +168,15 @@ pub fn build(expected: &ExpectedBlock, entries: Vec<Bytes>) -> Proposal {
 /// Runs all proposal checks that need no identities. The caller must still validate each entry against the channel.
 pub fn check(proposal: &Proposal, expected: &ExpectedBlock) -> Result<CheckedProposal, BadProposal> {
     let data = check_block(proposal, expected)?;
+    // Ordain 0.8.0 cannot finish a proposal with another encoding, so a faulty leader must not get one prepared.
+    if proposal.metadata[..] != expected.metadata.encode_to_vec() {
+        return Err(BadProposal::Unreadable {
+            part: "view metadata",
+        });
+    }
     let is_config = block::is_config_data(&data);
     if is_config {
-        // Committed config blocks are exempt from this rule, because a genesis block is unsigned.
+        // A committed config entry needs no signature, because a genesis block is unsigned.
         check_entry(&data.data[0]).map_err(|reason| IllFormed::Entry { index: 0, reason })?;
     }
     Ok(CheckedProposal {
@@ -200,7 +206,8 @@ pub(super) fn check_block(proposal: &Proposal, expected: &ExpectedBlock) -> Resu
             expected: expected.config_seq,
         });
     }
-    if proposal.metadata[..] != expected.metadata.encode_to_vec() {
+    // Blocks store these bytes as they were proposed, so a proposal that others have prepared may have unknown fields.
+    if read_view_metadata(proposal).as_ref() != Some(&expected.metadata) {
         return Err(BadProposal::ViewMetadata {
             found: Box::new(view_metadata(proposal)),
             expected: Box::new(expected.metadata.clone()),
@@ -303,10 +310,14 @@ pub fn into_block(proposal: &Proposal, signatures: &[Signature]) -> Result<Block
 
 /// Returns the view and sequence of a proposal. Both are 0 for blocks that were not ordered by BFT.
 pub fn view_metadata(proposal: &Proposal) -> ViewMetadata {
+    read_view_metadata(proposal).unwrap_or_default()
+}
+
+fn read_view_metadata(proposal: &Proposal) -> Option<ViewMetadata> {
     if proposal.metadata.len() > METADATA_BYTES_MAX {
-        return ViewMetadata::default();
+        return None;
     }
-    ViewMetadata::decode(proposal.metadata.clone()).unwrap_or_default()
+    ViewMetadata::decode(proposal.metadata.clone()).ok()
 }
 
 /// The serialized `OrdererBlockMetadata` of a proposal, which its signatures cover.

@@ -89,6 +89,23 @@ pub(super) fn signed_view(signature: &Signature) -> Option<u64> {
     bft::signed_view(&IdentifierHeader::decode(header).ok()?.nonce)
 }
 
+/// The field that version 2 of the protocol adds to the signed `OrdererBlockMetadata`.
+#[derive(Message)]
+struct CommitView {
+    #[prost(uint64, optional, tag = "3")]
+    view: Option<u64>,
+}
+
+/// Whether a serialized `OrdererBlockMetadata` was signed under version 2 of the protocol.
+pub(crate) fn has_commit_view(orderer_metadata: &[u8]) -> bool {
+    CommitView::decode(orderer_metadata).is_ok_and(|signed| signed.view.is_some())
+}
+
+/// Returns the serialized `OrdererBlockMetadata` that a block signature covers.
+pub(crate) fn signed_metadata(signature: &Signature) -> Option<Bytes> {
+    Some(SignedMessage::read(&signature.msg)?.orderer_metadata)
+}
+
 /// Whether two block signatures cover the same header and metadata.
 pub(super) fn signs_same_block(one: &Signature, other: &Signature) -> bool {
     let block = |signature: &Signature| {

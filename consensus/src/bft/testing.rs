@@ -238,3 +238,13 @@ pub(crate) fn decide(last: &Decision, request: &'static str, signers: &[u64]) ->
 pub(super) fn sign(proposal: &Proposal, id: u64) -> Signature {
     sign_block(proposal, ConsenterId(id), [7; 24], &TestKeys(id)).unwrap()
 }
+
+/// Returns `proposal` with other bytes for its view metadata, in both places.
+pub(super) fn with_metadata(proposal: &Proposal, metadata: Bytes) -> Proposal {
+    let mut decided = proposal::into_block(proposal, &[]).unwrap();
+    let last_config = block::last_config(&decided).unwrap();
+    let value = block::orderer_metadata_value(last_config, metadata);
+    block::set_signatures(&mut decided, last_config, value, Vec::new());
+    let config_seq = ConfigSeq(proposal.verification_sequence);
+    Decision::from_block(&decided, config_seq).unwrap().proposal
+}

@@ -1,6 +1,7 @@
 //! Converts the BFT log of a channel. Both programs use the same records, but Ordain replays all of them, whereas
 //! Fabric restores its state from the last one, or from the last two if they end with a Commit.
 
+use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{BlockNumber, ConsenterId};
 
@@ -8,6 +9,7 @@ use super::{Files, LogFiles, Refusal, bft_files};
 use crate::bft::Record;
 use crate::bft::core::Replay;
 use crate::bft::ledger_only::{VoteHistory, is_missing_votes, kept, last_decision, new_log};
+use crate::bft::signature::{has_commit_view, signed_metadata};
 use crate::stopped::LedgerEnd;
 use crate::wal::{EntryKind, LogEntry, LogState, LogWrite};
 
@@ -15,10 +17,18 @@ use crate::wal::{EntryKind, LogEntry, LogState, LogWrite};
 const NO_MEMBER: ConsenterId = ConsenterId(u64::MAX);
 
 pub(super) fn import(files: &dyn LogFiles, end: &LedgerEnd<'_>) -> Result<Option<LogWrite>, Refusal> {
+    // The blocks come first, because another version's log may be unreadable.
+    let newest = block::metadata(end.newest, SLOT_SIGNATURES);
+    if end.own.is_some() && newest.is_ok_and(|slot| has_commit_view(&slot.value)) {
+        return Err(Refusal::OtherProtocol);
+    }
     let Some(records) = bft_files::read(files)? else {
         let needs_log = end.own.is_some() && end.number() > BlockNumber::GENESIS;
         return if needs_log { Err(Refusal::NoLog) } else { Ok(None) };
     };
+    if end.own.is_some() && records.iter().any(is_vote_of_version_2) {
+        return Err(Refusal::OtherProtocol);
+    }
     let last = last_decision(end);
     let entries = (1..).zip(&records).map(|(index, record)| LogEntry {
         index,
@@ -39,6 +49,15 @@ pub(super) fn import(files: &dyn LogFiles, end: &LedgerEnd<'_>) -> Result<Option
         check_restorable(&Replay::new(records, &last), &last)?;
     }
     Ok(Some(write))
+}
+
+/// The first block after an upgrade may be signed, but not yet stored.
+fn is_vote_of_version_2(record: &Record) -> bool {
+    let Record::Commit(commit) = record else {
+        return false;
+    };
+    let signed = commit.signature.as_ref().and_then(signed_metadata);
+    signed.is_some_and(|signed| has_commit_view(&signed))
 }
 
 pub(super) fn export(log: &LogState, end: &LedgerEnd<'_>) -> Result<Files, Refusal> {

@@ -29,6 +29,8 @@ pub enum Refusal {
     UnknownKey,
     #[error("a proposal is undecided during a view change")]
     ViewChange,
+    #[error("the channel uses version 2 of the BFT protocol, and Ordain supports only versions 0 and 1")]
+    OtherProtocol,
     #[error("this node is a consenter that does not vote yet")]
     NotVoting,
     #[error("{0}")]
@@ -53,6 +55,9 @@ impl Refusal {
             Self::UnknownKey => format!(
                 "check the TLS settings, or finish the certificate rotation under {program}; if this node was removed \
                  from the consenters, delete the channel's directories in Consensus.WALDir and SnapDir"
+            ),
+            Self::OtherProtocol => format!(
+                "keep running {program} on this node; docs/operating/compatibility.md lists the supported releases"
             ),
             Self::NotVoting | Self::Lost(_) => {
                 format!(

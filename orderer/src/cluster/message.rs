@@ -334,6 +334,28 @@ mod tests {
         }
     }
 
+    proptest::proptest! {
+        #[test]
+        fn unknown_fields_are_skipped_in_both_cluster_services(fields in unknown_fields::unknown_fields()) {
+            let extend = |name, mut sent: Outgoing| fields.insert(name, &sent.take().concat()[codec::PREFIX_BYTES..], &[]);
+            let (mut raft, mut bft) = (Outgoing::default(), Outgoing::default());
+            raft.push("ch", consensus(9, 2));
+            bft.push_node(consensus(9, 2));
+            assert_eq!(decode(extend("orderer.StepRequest", raft)), Ok(("ch".to_owned(), consensus(9, 2))));
+            assert_eq!(decode_node(extend("orderer.ClusterNodeServiceStepRequest", bft)), Ok(consensus(9, 2)));
+
+            let (mut raft, mut bft) = (Outgoing::default(), Outgoing::default());
+            raft.push("ch", submit(9, None));
+            bft.push_node(submit(9, None));
+            assert_eq!(decode(extend("orderer.StepRequest", raft)), Ok(("ch".to_owned(), submit(9, None))));
+            // The envelope keeps its own unknown fields.
+            let Ok(ClusterMessage::Submit { envelope, .. }) = decode_node(extend("orderer.ClusterNodeServiceStepRequest", bft)) else {
+                panic!("the envelope was not read");
+            };
+            assert_eq!(protos::limits::contents(envelope.entry(), 1).next(), Some(&[9; 9][..]));
+        }
+    }
+
     #[test]
     fn messages_of_any_length_round_trip() {
         let mark = ForwardMark {

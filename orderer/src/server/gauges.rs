@@ -333,6 +333,7 @@ mod tests {
             leader: Some(ConsenterId(2)),
             active: Vec::new(),
             is_led_by_fabric: false,
+            incompatible: Vec::new(),
             answering: None,
             trouble: None,
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protos::block::Hash;
 use serde::{Deserialize, Serialize};
 
-use crate::participation::ChannelInfo;
+use crate::participation::{ChannelInfo, Consensus};
 use crate::string_enum::string_enum;
 
 /// A node's response to `/readyz`. Fabric's orderers lack this endpoint.
@@ -118,6 +118,29 @@ impl Reason {
             ..Self::blocking(code, message)
         }
     }
+
+    /// Names the members that speak another protocol. A blocking reason also accounts for the silent members, because an
+    /// idle member of that protocol sends nothing.
+    pub fn for_incompatible_members(consensus: &Consensus) -> Option<Self> {
+        let members = consensus.incompatible.iter();
+        let names: Vec<_> = members
+            .map(|member| format!("{} speaks version {}", consensus.name(member.id), member.version))
+            .collect();
+        let blocking = consensus.active.len() < consensus.quorum();
+        let has_silent = consensus.active.len() + names.len() < consensus.members.len();
+        let consequence = match (blocking, has_silent) {
+            (false, _) => "the channel tolerates fewer failures",
+            (true, false) => "the other members are not a quorum",
+            (true, true) => {
+                "there is no quorum, and the silent members either speak that version too or are down"
+            }
+        };
+        (!names.is_empty()).then(|| Self {
+            code: ReasonCode::IncompatibleProtocol,
+            message: format!("unsupported BFT protocol: {}; {consequence}", names.join(", ")),
+            blocking,
+        })
+    }
 }
 
 string_enum! {
@@ -167,6 +190,8 @@ string_enum! {
         NotTakingPart = "not_taking_part",
         /// The channel publishes the endpoint of a node that is not a consenter.
         PublishedWithoutVote = "published_without_vote",
+        /// Some members speak an unsupported version of the consensus protocol.
+        IncompatibleProtocol = "incompatible_protocol",
         /// There is no leader, though a majority may be up.
         NoLeader = "no_leader",
         /// Too few members are up to elect a leader.

@@ -151,6 +151,8 @@ pub enum Notice {
     TypeChanged { number: BlockNumber, kind: String },
     /// A member's message was rejected.
     Refused { from: ConsenterId, reason: String },
+    /// A member's message was ignored, because it has an unsupported version of the protocol.
+    Incompatible { from: ConsenterId, version: u64 },
     /// Requests that are not valid under the new config were dropped.
     Dropped {
         count: usize,

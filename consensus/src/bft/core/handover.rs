@@ -4,7 +4,7 @@
 //! resignation ──> no more proposals ~~ every member confirms ~~> ViewChange ──> the next view
 //! ```
 //!
-//! A Fabric member deadlocks if its view ends while it delivers a decision. Two of its messages prove that it has
+//! Before v3.1.6, a Fabric member deadlocks if its view ends while it delivers a decision. Two of its messages prove that it has
 //! finished a sequence: a vote with `assist`, and a state that reports a later sequence. Members that run Ordain need
 //! not confirm, and are recognised by the nonce in their Commits. Safety does not depend on any of these claims.
 //!
@@ -100,14 +100,14 @@ impl Handover {
         }
     }
 
-    /// The sequence for a heartbeat to `id`. Heartbeats overtake votes, and a gap of two makes a Fabric member sync
+    /// Limits the `sequence` of a heartbeat to `id`. Heartbeats overtake votes, and a gap of two makes a Fabric member sync
     /// immediately, while it may still be deciding. At a gap of one, it syncs only after ten seconds without progress.
-    pub(super) fn heartbeat_sequence(&self, id: ConsenterId, decided: u64) -> u64 {
+    pub(super) fn heartbeat_sequence(&self, id: ConsenterId, sequence: u64) -> u64 {
         let peer = self.peer(id);
         if peer.runs_ordain == Some(true) {
-            decided
+            sequence
         } else {
-            decided.min(peer.next)
+            sequence.min(peer.next)
         }
     }
 

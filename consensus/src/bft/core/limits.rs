@@ -9,8 +9,9 @@ use protos::limits::fields;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Message, Signature};
 
-use crate::bft::fields::{first_field, has_fields_up_to, inner};
+use crate::bft::fields::has_fields_up_to;
 use crate::bft::options::BftConfig;
+use crate::bft::outline::Outline;
 use crate::bft::proposal::{METADATA_BYTES_MAX, encoded_bytes_max};
 
 /// Maximum size of a vote, including its signature and the signed data.
@@ -30,12 +31,15 @@ const COMMIT: u32 = 3;
 const VIEW_DATA: u32 = 5;
 const NEW_VIEW: u32 = 6;
 
+// The numbers of the fields that contain messages. An unknown field may contain any bytes, and is never decoded.
+const PRE_PREPARE_PARTS: &[u32] = &[3, 4];
+const VIEW_DATA_PARTS: &[u32] = &[2, 3, 4];
+const NEW_VIEW_PARTS: &[u32] = &[2];
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MessageError {
     #[error(transparent)]
     Decode(#[from] prost::DecodeError),
-    #[error(transparent)]
-    FirstField(#[from] protos::limits::BoundedDecodeError),
     #[error("message size of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error("message has too many fields")]
@@ -63,18 +67,19 @@ impl MessageLimits {
         }
     }
 
-    /// Reads a serialized `smartbftprotos.Message`.
-    pub(super) fn read(&self, payload: &Bytes) -> Result<Content, MessageError> {
-        let tag = first_field(payload)?;
+    /// Reads a serialized `smartbftprotos.Message` that has this `outline`.
+    pub(super) fn read(&self, payload: &Bytes, outline: Outline) -> Result<Content, MessageError> {
+        let (tag, content) = outline.content.ok_or(MessageError::UnknownKind)?;
         let (bytes, max) = (payload.len(), self.bytes_max(tag));
         if bytes > max {
             return Err(MessageError::TooLarge { bytes, max });
         }
         let may_decode = match tag {
-            PRE_PREPARE | NEW_VIEW => self.may_decode(&inner(payload)),
-            _ => has_fields_up_to(FIELDS_MAX, inner(payload)),
+            PRE_PREPARE => self.may_decode(&content, PRE_PREPARE_PARTS),
+            NEW_VIEW => self.may_decode(&content, NEW_VIEW_PARTS),
+            _ => has_fields_up_to(FIELDS_MAX, &content),
         };
-        if !has_fields_up_to(1, payload.clone()) || !may_decode {
+        if !may_decode {
             return Err(MessageError::TooManyFields);
         }
         let message = Message::decode(payload.clone())?;
@@ -115,21 +120,24 @@ impl MessageLimits {
                 .is_some_and(|proposal| proposal.metadata.len() <= METADATA_BYTES_MAX),
             Content::Prepare(vote) => vote.digest.len() == DIGEST_BYTES,
             Content::Commit(vote) => vote.digest.len() == DIGEST_BYTES && vote.signature.is_some(),
-            Content::ViewData(signed) => self.may_decode(&signed.raw_view_data),
+            Content::ViewData(signed) => self.may_decode(&signed.raw_view_data, VIEW_DATA_PARTS),
             Content::NewView(message) => {
                 let mut signed = message.signed_view_data.iter();
-                signed.all(|signed| self.may_decode(&signed.raw_view_data))
+                signed.all(|signed| self.may_decode(&signed.raw_view_data, VIEW_DATA_PARTS))
             }
             _ => true,
         };
         is_good.then_some(()).ok_or(MessageError::Malformed)
     }
 
-    /// Whether the field counts of the message and of the messages in it are within the limits. The driver's time to
-    /// decode it then does not depend on its size.
-    fn may_decode(&self, message: &Bytes) -> bool {
-        let mut parts = fields(message).flatten().filter_map(|field| field.content);
-        has_fields_up_to(self.members.saturating_add(FIELDS_MAX), message.clone())
-            && parts.all(|part| has_fields_up_to(PART_FIELDS_MAX, message.slice_ref(part)))
+    /// Whether the field counts of the message and of its `parts` are within the limits. The driver's time to decode it
+    /// then does not depend on its size.
+    fn may_decode(&self, message: &[u8], parts: &[u32]) -> bool {
+        let parts = fields(message)
+            .flatten()
+            .filter(|field| parts.contains(&field.number));
+        let mut parts = parts.filter_map(|field| field.content);
+        has_fields_up_to(self.members.saturating_add(FIELDS_MAX), message)
+            && parts.all(|part| has_fields_up_to(PART_FIELDS_MAX, part))
     }
 }

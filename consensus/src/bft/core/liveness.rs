@@ -30,7 +30,7 @@ struct Record {
     responded_at: Option<u64>,
     /// The tick of the first state request since the last response.
     asked_at: Option<u64>,
-    /// The sequence in the last response.
+    /// The highest sequence that the member can have decided at its last response.
     reported: u64,
     unanswered_probes: u32,
     /// The member's sequence at the last probe.

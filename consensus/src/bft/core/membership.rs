@@ -9,6 +9,7 @@ use super::step::{Step, ticks};
 use super::votes::Position;
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
+use crate::bft::outline::Version;
 use crate::consenter::Members;
 use crate::member::Member;
 
@@ -25,6 +26,8 @@ pub(super) struct Membership {
 #[derive(Clone, Debug, Default)]
 struct Activity {
     last_seen_at: Option<u64>,
+    /// The version of the last message. It changes when the member is upgraded, taken over or handed back.
+    version: Version,
     refused_at: Option<u64>,
     /// The tick and position of each recent assist (a retransmission of votes to this member).
     assists: BTreeSet<(u64, Position)>,
@@ -80,8 +83,22 @@ impl Membership {
         id == self.own || self.peers.get(&id).and_then(|peer| peer.last_seen_at) >= Some(tick)
     }
 
-    pub(super) fn note_message(&mut self, from: ConsenterId, now: u64) {
-        self.peers.entry(from).or_default().last_seen_at = Some(now);
+    pub(super) fn note_message(&mut self, from: ConsenterId, version: Version, now: u64) {
+        let peer = self.peers.entry(from).or_default();
+        (peer.last_seen_at, peer.version) = (Some(now), version);
+    }
+
+    pub(super) fn version(&self, id: ConsenterId) -> Version {
+        self.peers.get(&id).map_or_default(|peer| peer.version)
+    }
+
+    /// The members whose last message had an unsupported version, with that version.
+    pub(super) fn incompatible(&self) -> Vec<(ConsenterId, u64)> {
+        let versions = self.others().filter_map(|id| match self.version(id) {
+            Version::Unsupported(version) => Some((id, version)),
+            Version::Zero | Version::One => None,
+        });
+        versions.collect()
     }
 
     /// Limits assists to one per position and tick, so that two members cannot respond to each other endlessly.
@@ -91,14 +108,31 @@ impl Membership {
         assists.len() < ctx.limits.assists && assists.insert((ctx.now, at))
     }
 
-    /// Reports a rejected message, rate-limited per sender.
+    /// Reports a rejected message.
     pub(super) fn refuse(&mut self, from: ConsenterId, error: &dyn Error, ctx: &mut Step<'_>) {
-        let refused_at = &mut self.peers.entry(from).or_default().refused_at;
-        if refused_at.is_none_or(|at| ctx.now >= at + REFUSAL_NOTICE_TICKS) {
-            *refused_at = Some(ctx.now);
+        if self.take_refusal_notice(from, ctx.now) {
             let reason = error.to_string();
             ctx.notice(Notice::Refused { from, reason });
         }
+    }
+
+    /// Records and reports a message of an unsupported version. Its sender stops being active.
+    pub(super) fn refuse_version(&mut self, from: ConsenterId, version: u64, ctx: &mut Step<'_>) {
+        let peer = self.peers.entry(from).or_default();
+        (peer.last_seen_at, peer.version) = (None, Version::Unsupported(version));
+        if self.take_refusal_notice(from, ctx.now) {
+            ctx.notice(Notice::Incompatible { from, version });
+        }
+    }
+
+    /// Limits the rate of notices about one sender's messages.
+    fn take_refusal_notice(&mut self, from: ConsenterId, now: u64) -> bool {
+        let refused_at = &mut self.peers.entry(from).or_default().refused_at;
+        let is_due = refused_at.is_none_or(|at| now >= at + REFUSAL_NOTICE_TICKS);
+        if is_due {
+            *refused_at = Some(now);
+        }
+        is_due
     }
 
     /// Whether the current config omits this node or assigns it a different id.

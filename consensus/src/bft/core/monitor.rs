@@ -70,7 +70,7 @@ impl Monitor {
         sync: &mut Synchronizer,
         ctx: &mut Step<'_>,
     ) {
-        let view = state.running;
+        let (view, version) = (state.running, members.version(from));
         if heartbeat.view < view {
             ctx.send(from, Content::HeartBeatResponse(HeartBeatResponse { view }));
         } else if from != state.leader {
@@ -80,13 +80,13 @@ impl Monitor {
             }
         } else if heartbeat.view > view {
             sync.request_states(members, ctx);
-        } else if heartbeat.seq > state.reported_sequence.saturating_add(1) {
+        } else if heartbeat.seq > state.sequence_in(version).saturating_add(1) {
             sync.schedule();
         } else {
             self.note_leader_alive(ctx.now);
-            let is_behind = heartbeat.seq > state.reported_sequence;
+            let is_behind = heartbeat.seq > state.sequence_in(version);
             self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(ctx.now));
-            let may_be_behind = !is_behind && heartbeat.seq > state.decided;
+            let may_be_behind = !is_behind && heartbeat.seq.saturating_sub(version.lead()) > state.decided;
             self.maybe_behind_since = may_be_behind.then(|| self.maybe_behind_since.unwrap_or(ctx.now));
         }
     }
@@ -144,14 +144,15 @@ impl Monitor {
     }
 }
 
-/// Sends the leader's heartbeat, unless another broadcast has recently served as one. It never has the next sequence,
-/// at which a Fabric follower that lacks no block would sync.
+/// Sends the leader's heartbeat, unless another broadcast has recently served as one. In version 0, it never has the
+/// next sequence, at which a Fabric follower that lacks no block would sync.
 pub(super) fn send_heartbeat(state: Snapshot, handover: &Handover, members: &Membership, ctx: &mut Step<'_>) {
     if state.leads() && !state.is_silent && ctx.now >= ctx.heartbeat_at + heartbeat_interval(members.config())
     {
         ctx.heartbeat_at = ctx.now;
         for id in members.others() {
-            let (view, seq) = (state.running, handover.heartbeat_sequence(id, state.decided));
+            let sequence = state.decided.saturating_add(members.version(id).lead());
+            let (view, seq) = (state.running, handover.heartbeat_sequence(id, sequence));
             ctx.send(id, Content::HeartBeat(HeartBeat { view, seq }));
         }
     }

@@ -8,6 +8,7 @@ use protos::wire::smartbftprotos::{SignedViewData, StateTransferResponse};
 use super::step::Step;
 use super::votes::Position;
 use super::{BftCore, Notice};
+use crate::bft::outline::{Outline, Version};
 use crate::bft::proposal::view_metadata;
 use crate::bft::request::Request;
 
@@ -25,8 +26,15 @@ impl BftCore {
         if from == self.members.own() || !self.members.contains(from) {
             return;
         }
-        self.members.note_message(from, ctx.now);
-        match self.ledger.limits(self.members.config()).read(payload) {
+        let outline = match Outline::read(payload) {
+            Ok(outline) => outline,
+            Err(error) => return self.members.refuse(from, &error, ctx),
+        };
+        if let Version::Unsupported(version) = outline.version {
+            return self.members.refuse_version(from, version, ctx);
+        }
+        self.members.note_message(from, outline.version, ctx.now);
+        match self.ledger.limits(self.members.config()).read(payload, outline) {
             Ok(content) => self.dispatch(from, content, payload.len(), ctx),
             Err(error) => self.members.refuse(from, &error, ctx),
         }
@@ -131,7 +139,7 @@ impl BftCore {
         if state.is_missing_blocks {
             return;
         }
-        let (view_num, sequence) = (state.running, state.reported_sequence);
+        let (view_num, sequence) = (state.running, state.sequence_in(self.members.version(to)));
         let response = StateTransferResponse { view_num, sequence };
         ctx.send(to, Content::StateTransferResponse(response));
         self.round.send_last_commit(state, to, ctx);
@@ -141,7 +149,10 @@ impl BftCore {
         let state = self.snapshot();
         self.note_dissent(from, reported, None);
         self.lag.receive_state(from, reported.sequence);
-        self.liveness.receive_state(from, reported.sequence, ctx.now);
+        let decided_max = reported
+            .sequence
+            .saturating_sub(self.members.version(from).lead());
+        self.liveness.receive_state(from, decided_max, ctx.now);
         if let Some(silence) = &mut self.silence {
             silence.receive_state(state, from, reported, &self.sync);
         }

@@ -79,6 +79,7 @@ impl BftCore {
             term: state.running,
             leader: state.is_in_view().then_some(state.leader),
             is_led_by_fabric: false,
+            incompatible: self.members.incompatible(),
             answering: (!state.is_in_view()).then_some(active.len()),
             trouble: self.diagnose(active.len()),
             members: ids,
@@ -90,6 +91,13 @@ impl BftCore {
     fn diagnose(&self, active: usize) -> Option<String> {
         let (state, config) = (self.snapshot(), self.members.config());
         let (all, quorum) = (config.members.len(), config.quorum());
+        let incompatible = self.members.incompatible().len();
+        if incompatible > 0 && active < quorum {
+            return Some(format!(
+                "{incompatible} of {all} consenters speak an unsupported version of the BFT protocol, and the others \
+                 that respond are not a quorum"
+            ));
+        }
         if state.is_silent {
             return Some(silence_advice(all, quorum));
         }

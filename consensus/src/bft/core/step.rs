@@ -11,6 +11,7 @@ use protos::wire::smartbftprotos::message::Content;
 use super::votes::Position;
 use super::{Action, Notice, TICK};
 use crate::bft::Limits;
+use crate::bft::outline::Version;
 use crate::meter::BftCounts;
 use crate::support::Keys;
 use crate::ticket::{Outcome, TicketId};
@@ -26,7 +27,7 @@ pub(super) struct Snapshot {
     pub(super) current: u64,
     /// Sequence of the last durable block.
     pub(super) decided: u64,
-    /// The sequence for state responses (`docs/spec/bft.md` §3.7).
+    /// The sequence for state responses in version 0 of the protocol (`docs/spec/bft.md` §3.7).
     pub(super) reported_sequence: u64,
     /// Leader of the running view.
     pub(super) leader: ConsenterId,
@@ -53,6 +54,12 @@ impl Snapshot {
     /// The next sequence to decide.
     pub(super) fn sequence(self) -> u64 {
         self.decided.saturating_add(1)
+    }
+
+    /// The sequence that this member would report if it spoke `version`.
+    pub(super) fn sequence_in(self, version: Version) -> u64 {
+        self.reported_sequence
+            .max(self.decided.saturating_add(version.lead()))
     }
 
     /// Position of the next proposal in the running view.

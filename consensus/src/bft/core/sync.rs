@@ -130,7 +130,9 @@ impl Synchronizer {
         let max_age = ticks(config.collect_timeout).max(RESPONSE_TICKS);
         let fresh = self.states.values().filter(|(_, at)| now - at <= max_age);
         let fresh = fresh.map(|(position, _)| position);
-        self.is_scheduled |= fresh.clone().filter(|at| at.sequence > next).count() >= enough;
+        // Members of different protocol versions report different sequences for one height, so both kinds count together.
+        let is_ahead = |at: &&Position| at.sequence > next || at.sequence == next && at.view > state.running;
+        self.is_scheduled |= fresh.clone().filter(is_ahead).count() >= enough;
         let mut views: Vec<_> = fresh.filter(|at| at.sequence == next).map(|at| at.view).collect();
         views.sort_unstable();
         let mut groups = views.chunk_by(|one, other| one == other);

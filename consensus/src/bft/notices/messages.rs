@@ -5,7 +5,8 @@ use prost::Message as _;
 use protos::wire::smartbftprotos::Message;
 use protos::wire::smartbftprotos::message::Content;
 
-use crate::bft::fields::{has_fields_up_to, inner};
+use crate::bft::fields::has_fields_up_to;
+use crate::bft::outline::{Outline, OutlineError};
 
 /// Messages with more fields than this are not decoded for logging.
 const PARTS_MAX: usize = 1024;
@@ -17,7 +18,13 @@ fn truncated(digest: &str) -> String {
 
 /// Summarizes a message in one line, without proposals and signatures.
 pub(super) fn describe(payload: &Bytes) -> String {
-    if !has_fields_up_to(1, payload.clone()) || !has_fields_up_to(PARTS_MAX, inner(payload)) {
+    let has_too_many = match Outline::read(payload) {
+        Ok(Outline { content, .. }) => {
+            content.is_some_and(|(_, content)| !has_fields_up_to(PARTS_MAX, &content))
+        }
+        Err(error) => matches!(error, OutlineError::TooManyFields),
+    };
+    if has_too_many {
         return "<too many fields>".to_owned();
     }
     let Ok(Some(content)) = Message::decode(payload.clone()).map(|message| message.content) else {

@@ -1,6 +1,11 @@
+use std::assert_matches;
+
 use bytes::Bytes;
 use configtx::consensus_metadata::BFT;
-use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, ViewMetadata};
+use protos::BlockNumber;
+use protos::block::{self, SLOT_SIGNATURES};
+use protos::der::{self, OCTET_STRING, SEQUENCE};
+use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Signature, ViewMetadata};
 
 use super::{Ledger, assert_refused};
 use crate::bft::proposal::{self, into_block};
@@ -133,4 +138,36 @@ fn member_without_its_votes_is_refused_both_ways() {
     let mut copy = log(&[new_view(0, 2)]);
     copy.identity = copy.identity.and_then(Identity::copied);
     assert_refused!(ledger().export(&copy), Refusal::Lost(_));
+}
+
+/// `OrdererBlockMetadata.commit_view` with view 0, which version 2 of the protocol writes too.
+const COMMIT_VIEW: &[u8] = &[0x18, 0];
+
+#[test]
+fn consenter_whose_last_block_has_a_commit_view_is_refused() {
+    let mut ledger = ledger();
+    let slot = block::metadata(&ledger.newest, SLOT_SIGNATURES).unwrap();
+    let value = [&slot.value, COMMIT_VIEW].concat().into();
+    block::set_signatures(&mut ledger.newest, BlockNumber::GENESIS, value, slot.signatures);
+    let files = bft_files::write(&[proposed(2, 0), commit(2)]);
+    assert_matches!(ledger.import(&files), Err(Refusal::OtherProtocol));
+    let follower = Ledger { own: 9, ..ledger };
+    assert_matches!(follower.import(&files), Ok(_));
+}
+
+#[test]
+fn consenter_whose_undecided_vote_has_a_commit_view_is_refused() {
+    let parts = [&b"signer"[..], b"header", COMMIT_VIEW].map(|part| der::encode(OCTET_STRING, &[part]));
+    let signature = Signature {
+        msg: der::encode(SEQUENCE, &[&parts.concat()]).into(),
+        ..Signature::default()
+    };
+    let vote = Record::Commit(Commit {
+        seq: 3,
+        digest: digest(3),
+        signature: Some(signature),
+        ..Commit::default()
+    });
+    let files = bft_files::write(&[proposed(3, 0), vote]);
+    assert_matches!(ledger().import(&files), Err(Refusal::OtherProtocol));
 }

@@ -47,6 +47,7 @@ impl RaftCore {
             term: self.node.term(),
             leader: self.node.leader(),
             is_led_by_fabric: self.is_led_by_fabric(),
+            incompatible: Vec::new(),
             active: self.active.members(view!(self), &self.tracker),
             answering: self
                 .node

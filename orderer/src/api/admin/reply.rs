@@ -11,7 +11,7 @@ use logging::Excerpt;
 use protos::status::INVALID_METHOD;
 use protos::{ChannelId, ConsenterId, SealedBlock};
 use sdk::participation::keys::KeyStatus;
-use sdk::participation::{self, ChannelEntry, ChannelList, Consensus, Retention};
+use sdk::participation::{self, ChannelEntry, ChannelList, Consensus, IncompatibleMember, Retention};
 use serde::Serialize;
 
 use super::registrar::{ChannelInfo, ConsensusInfo, FetchError};
@@ -174,18 +174,22 @@ fn numbers(ids: &[ConsenterId]) -> Vec<u64> {
     ids.iter().map(|id| id.0).collect()
 }
 
-fn consensus_json(consensus: &ConsensusInfo) -> Consensus {
+pub(crate) fn consensus_json(consensus: &ConsensusInfo) -> Consensus {
     let ConsensusInfo {
         kind,
         cluster,
         addresses,
         ..
     } = consensus;
+    let incompatible = cluster.incompatible.iter();
     Consensus {
         kind: kind.clone(),
         id: cluster.id.0,
         leader: cluster.leader.map_or(0, |leader| leader.0),
         is_led_by_fabric: cluster.is_led_by_fabric,
+        incompatible: incompatible
+            .map(|&(id, version)| IncompatibleMember { id: id.0, version })
+            .collect(),
         term: cluster.term,
         members: numbers(&cluster.members),
         active: numbers(&cluster.active),

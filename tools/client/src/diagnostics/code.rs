@@ -99,7 +99,7 @@ codes! {
     /// Nodes run different versions of Ordain, or of Fabric.
     VersionSkew => "finish the upgrade, one node at a time",
     /// Some nodes run Fabric, and others run Ordain.
-    MixedImplementations => "no action is needed; docs/operating/compatibility.md lists the differences",
+    MixedImplementations => "docs/operating/compatibility.md lists the supported releases and the differences",
     /// No node has the channel.
     ChannelMissing,
     /// Several nodes order the same solo channel.

@@ -198,6 +198,10 @@ fn next_step(code: &ReasonCode) -> &'static str {
         ReasonCode::Maintenance => {
             "finish the migration, or run ordain config maintenance off --channel NAME"
         }
+        ReasonCode::IncompatibleProtocol => {
+            "all consenters of a channel must speak one BFT protocol: ask the operators of those members to run a \
+             release that docs/operating/compatibility.md lists, or move this node to their release"
+        }
         ReasonCode::MemberMissing => "investigate the unresponsive member before another member fails",
         _ => "check the node's log",
     }

@@ -264,9 +264,12 @@ fn add_stalled(node: &mut NodeStatus) {
 
 fn node_verdict(node: &NodeStatus) -> Verdict {
     let of_channels = node.channels.iter().flat_map(|channel| &channel.report.reasons);
-    let is_degraded = of_channels
-        .chain(&node.reasons)
-        .any(|reason| matches!(reason.code, ReasonCode::MemberMissing | ReasonCode::Maintenance));
+    let is_degraded = of_channels.chain(&node.reasons).any(|reason| {
+        matches!(
+            reason.code,
+            ReasonCode::MemberMissing | ReasonCode::IncompatibleProtocol | ReasonCode::Maintenance
+        )
+    });
     match (node.answered(), is_working(node)) {
         (false, _) => Verdict::Unreachable,
         (true, true) if node.state != NodeState::Alive && !is_degraded => Verdict::Well,

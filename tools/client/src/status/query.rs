@@ -164,10 +164,13 @@ async fn channels(admin: &AdminClient) -> Result<Vec<ChannelStatus>, AdminError>
 
 /// Derives readiness from the admin API, for nodes without `/readyz`.
 pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
+    let incompatible = info.consensus.as_ref().and_then(Reason::for_incompatible_members);
+    let is_explained = incompatible.as_ref().is_some_and(|reason| reason.blocking);
     let problem = info
         .consensus
         .as_ref()
-        .and_then(|consensus| consensus.trouble.clone());
+        .and_then(|consensus| consensus.trouble.clone())
+        .filter(|_| !is_explained);
     let inactive = (info.status != Status::Active && info.consensus_relation != Relation::ConfigTracker)
         .then(|| format!("the channel is {}", info.status));
     let fault = info
@@ -179,7 +182,10 @@ pub(super) fn derive_readiness(info: ChannelInfo) -> ChannelReadiness {
     let message = reason.or(problem).or(inactive);
     let reason = message.map(|message| Reason::blocking(ReasonCode::NotOrdering, message));
     let missing = info.consensus.as_ref().and_then(missing_members);
-    let reasons: Vec<_> = reason.into_iter().chain(fault).chain(missing).collect();
+    let reasons: Vec<_> = [incompatible, reason, fault, missing]
+        .into_iter()
+        .flatten()
+        .collect();
     ChannelReadiness {
         ready: !reasons.iter().any(|reason| reason.blocking),
         behind: 0,
@@ -203,7 +209,13 @@ fn consenter_fault(message: String) -> Reason {
 
 /// Returns the warning about unresponsive members, as in `/readyz`.
 pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
-    let missing = consensus.missing().into_iter();
+    if Reason::for_incompatible_members(consensus).is_some_and(|reason| reason.blocking) {
+        return None;
+    }
+    let missing = consensus
+        .missing()
+        .into_iter()
+        .filter(|id| !consensus.is_incompatible(*id));
     let names: Vec<_> = missing.map(|id| consensus.name(id)).collect();
     let verb = if names.len() == 1 { "does" } else { "do" };
     // BFT members communicate with each other, not only with the leader.

@@ -107,6 +107,7 @@ fn without_a_member() -> ChannelStatus {
         id: 1,
         leader: 2,
         is_led_by_fabric: false,
+        incompatible: Vec::new(),
         term: 3,
         members: vec![1, 2, 4],
         active: vec![1, 2],

@@ -21,6 +21,7 @@ use configtx::consensus_metadata::ETCDRAFT;
 use configtx::maintenance::stops_clients;
 use protos::ChannelId;
 use sdk::participation::{AdminError, ChannelInfo, Consensus};
+use sdk::readiness::Reason;
 
 use crate::connect::await_response;
 use crate::health::has_current_config;
@@ -259,8 +260,9 @@ fn print_info(info: &ChannelInfo, json: bool) -> Result<(), Failure> {
     let problem = consensus
         .as_ref()
         .and_then(|consensus| consensus.trouble.as_ref());
-    let missing = consensus.as_ref().and_then(missing_members);
-    let missing = missing.as_ref().map(|missing| &missing.message);
+    let missing =
+        [Reason::for_incompatible_members, missing_members].map(|find| consensus.as_ref().and_then(find));
+    let missing = missing.iter().flatten().map(|missing| &missing.message);
     let retention = info.retention.clone().map_or_default(prune::describe);
     let details = cluster.iter().chain(missing).chain(problem).chain(reason);
     details

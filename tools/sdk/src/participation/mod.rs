@@ -22,8 +22,8 @@ use crate::tls::{self, ClientTls, TlsError};
 
 pub use lag::stalled;
 pub use report::{
-    ArchiveAcceptance, BlockRange, ChannelEntry, ChannelInfo, ChannelList, Consensus, PruneReport, Relation,
-    Retention, Status,
+    ArchiveAcceptance, BlockRange, ChannelEntry, ChannelInfo, ChannelList, Consensus, IncompatibleMember,
+    PruneReport, Relation, Retention, Status,
 };
 
 /// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.

@@ -116,6 +116,9 @@ pub struct Consensus {
     /// Whether the leader of a Raft channel runs Fabric; omitted if it does not.
     #[serde(rename = "isLedByFabric", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_led_by_fabric: bool,
+    /// The members that speak an unsupported version of the protocol; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incompatible: Vec<IncompatibleMember>,
     /// The Raft term or BFT view.
     pub term: u64,
     /// IDs of all members.
@@ -130,6 +133,15 @@ pub struct Consensus {
     /// Why the channel cannot order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+}
+
+/// A member whose messages are ignored because of their protocol version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncompatibleMember {
+    /// The member's ID.
+    pub id: u64,
+    /// The version in its last message.
+    pub version: u64,
 }
 
 impl Consensus {
@@ -160,6 +172,11 @@ impl Consensus {
             Some(address) => format!("{address} (member {id})"),
             None => format!("member {id}"),
         }
+    }
+
+    /// Whether member `id` speaks an unsupported version of the protocol.
+    pub fn is_incompatible(&self, id: u64) -> bool {
+        self.incompatible.iter().any(|member| member.id == id)
     }
 
     /// Members that do not respond to the leader. Empty if there is no leader, or if this is unknown.

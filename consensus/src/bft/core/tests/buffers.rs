@@ -1,13 +1,13 @@
 //! The memory that a faulty member can occupy with unverified messages (`docs/spec/bft.md` §3.6).
 
 use bytes::Bytes;
+use prost::Message as _;
 use prost::encoding::bytes::encode as encode_field;
 use protos::wire::smartbftprotos::{NewView, PrePrepare, Proposal, Signature, SignedViewData};
 
 use super::forging::{view_change, view_data};
 use super::replica::encode;
 use super::world::*;
-use crate::bft::fields::inner;
 
 /// Nearly the size limit of a proposal.
 const PADDING_BYTES: usize = 70_000;
@@ -53,7 +53,7 @@ fn proposals_count_at_their_received_size() {
             encode(Content::PrePrepare(message))
         },
         |message| {
-            let mut with_unknown_field = inner(&encode(Content::PrePrepare(message))).to_vec();
+            let mut with_unknown_field = message.encode_to_vec();
             encode_field(15, &vec![0_u8; PADDING_BYTES], &mut with_unknown_field);
             let mut outer = Vec::new();
             encode_field(1, &with_unknown_field, &mut outer);

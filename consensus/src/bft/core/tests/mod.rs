@@ -26,5 +26,7 @@ mod signing;
 mod slow_leader;
 mod slow_links;
 mod twins;
+mod unknown_fields;
+mod versions;
 mod view_changes;
 mod world;

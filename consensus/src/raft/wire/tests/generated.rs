@@ -66,6 +66,30 @@ prop_compose! {
 
 proptest! {
     #[test]
+    fn unknown_fields_do_not_change_a_message_or_its_verdict(
+        message in any_message(),
+        fields in unknown_fields::unknown_fields(),
+        leads in any::<bool>(),
+    ) {
+        let node = if leads { leader() } else { follower() };
+        let read = |payload: Bytes| read(ConsenterId(message.from), &payload, &node).map(Incoming::into_message);
+        let plain = message.encode_to_vec();
+        assert_eq!(read(fields.insert("raftpb.Message", &plain, &[])), read(plain.into()));
+    }
+
+    #[test]
+    fn unknown_fields_in_blocks_and_changes_of_members_are_accepted(fields in unknown_fields::unknown_fields()) {
+        for (message, embedded) in [
+            (append(vec![entry(7, 2, 4)]), ("raftpb.Entry.data", "common.Block")),
+            (append(vec![change_entry(0, 4)]), ("raftpb.Entry.data", "raftpb.ConfChange")),
+            (snap(Some(snapshot(&[1, 2, 3]))), ("raftpb.Snapshot.data", "common.Block")),
+        ] {
+            let payload = fields.insert("raftpb.Message", &message.encode_to_vec(), &[embedded]);
+            assert_eq!(read(PEER, &payload, &follower()).err(), None);
+        }
+    }
+
+    #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let node = follower();
         let _ = read(PEER, &Bytes::from(bytes), &node);

@@ -14,6 +14,7 @@ use sdk::participation::{Relation, Status as ChannelStatus};
 use sdk::readiness::{Disk, Reason, ReasonCode};
 use sdk::tls::expiry::Role;
 
+use crate::api::admin::reply::consensus_json;
 use crate::api::admin::{ChannelInfo, ConsensusInfo};
 use crate::multichannel::health::Health;
 
@@ -389,10 +390,15 @@ fn running(info: &ChannelInfo) -> Vec<Reason> {
     let Some(consensus) = consensus.filter(|_| info.relation == Relation::Consenter) else {
         return Vec::new();
     };
-    leader(&consensus.cluster)
-        .into_iter()
-        .chain(missing_members(consensus))
-        .collect()
+    let incompatible = Reason::for_incompatible_members(&consensus_json(consensus));
+    match incompatible {
+        // The missing leader, quorum and members are then only consequences, whose advice concerns the network.
+        Some(cause) if cause.blocking => vec![cause],
+        warning => [leader(&consensus.cluster), warning, missing_members(consensus)]
+            .into_iter()
+            .flatten()
+            .collect(),
+    }
 }
 
 fn leader(cluster: &ClusterStatus) -> Option<Reason> {
@@ -433,6 +439,7 @@ fn leader(cluster: &ClusterStatus) -> Option<Reason> {
 fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     let cluster = &consensus.cluster;
     let missing = cluster.members.iter().filter(|id| !cluster.active.contains(id));
+    let missing = missing.filter(|id| cluster.incompatible.iter().all(|(other, _)| other != *id));
     // The blocking reason already explains why this node is missing.
     let missing = missing.filter(|id| **id != cluster.id || cluster.trouble.is_none());
     let missing: Vec<_> = missing.map(|id| consensus.name(*id)).collect();

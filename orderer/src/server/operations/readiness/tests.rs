@@ -36,6 +36,7 @@ pub(in crate::server::operations) fn member(
         leader: leader.map(ConsenterId),
         active: ids(active),
         is_led_by_fabric: false,
+        incompatible: Vec::new(),
         answering: leader.is_none().then_some(active.len()),
         trouble: problem.map(str::to_owned),
     };
@@ -397,5 +398,33 @@ fn certificate_warns_before_expiry_and_blocks_after() {
         if let Some(reason) = reasons.first() {
             assert!(reason.message.contains("/tls/server.crt"), "{reason:?}");
         }
+    }
+}
+
+#[test]
+fn members_of_another_protocol_are_not_reported_as_unresponsive() {
+    let with_incompatible = |mut facts: ChannelFacts, members: &[u64]| {
+        let cluster = &mut facts.info.consensus.as_mut().unwrap().cluster;
+        cluster.incompatible = members.iter().map(|id| (ConsenterId(*id), 2)).collect();
+        facts
+    };
+    let one = with_incompatible(member(Some(1), &[1, 2], None), &[3]);
+    assert_eq!(reason_codes(one), [(ReasonCode::IncompatibleProtocol, false)]);
+    let with_silent = with_incompatible(member(Some(1), &[1], Some("no quorum")), &[3]);
+    assert_eq!(
+        reason_codes(with_silent),
+        [(ReasonCode::IncompatibleProtocol, true)]
+    );
+    for leader in [Some(1), None] {
+        let two = evaluate_channel(with_incompatible(
+            member(leader, &[1], Some("no quorum")),
+            &[2, 3],
+        ));
+        let message = "unsupported BFT protocol: o2:7050 (member 2) speaks version 2, o3:7050 (member 3) speaks \
+                       version 2; the other members are not a quorum";
+        assert_eq!(
+            two.reasons,
+            [Reason::blocking(ReasonCode::IncompatibleProtocol, message)]
+        );
     }
 }

@@ -4,6 +4,7 @@ use super::super::forging::view_change;
 use super::*;
 use crate::bft::core::view_change::{Complaints, ViewChanger};
 use crate::bft::core::votes::Position;
+use crate::bft::outline::Version;
 
 const NO_COMPLAINT: Complaints = Complaints {
     is_leader_timed_out: false,
@@ -142,7 +143,7 @@ fn leader_that_responds_only_in_the_first_tick_is_not_silent() {
     let mut members = members(4);
     for from in [3, 4] {
         receive(&mut views, 1, from, 2);
-        members.note_message(ConsenterId(from), 1);
+        members.note_message(ConsenterId(from), Version::Zero, 1);
     }
     views.leave_if_requested(&members, 1).unwrap();
     views.expect_blocks(1 << 20, members.config());
@@ -163,7 +164,7 @@ fn timeouts(block_bytes: usize, responding: &[u64], count: u64) -> Vec<u64> {
         loop {
             now += 1;
             for from in responding {
-                members.note_message(ConsenterId(*from), now);
+                members.note_message(ConsenterId(*from), Version::Zero, now);
             }
             if step(now, |ctx| views.check_timeout(&members, ctx)).result {
                 return now - start;
