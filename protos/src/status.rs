@@ -19,6 +19,10 @@ pub const IDENTITY_EXPIRED: &str = "broadcast client identity expired";
 pub const ENVELOPE_TOO_LARGE: &str = "exceeds maximum allowed";
 /// Part of a gRPC status message.
 pub const MESSAGE_TOO_LARGE: &str = "received message larger than max";
+/// Starts the message of the gRPC status `RESOURCE_EXHAUSTED` with which Fabric ends a stream before its first envelope.
+pub const TOO_MANY_STREAMS: &str = "too many broadcast";
+/// Starts the message of the gRPC status `DEADLINE_EXCEEDED` with which Fabric stops waiting for the next envelope.
+pub const STREAM_IDLE: &str = "no broadcast message received";
 
 pub const LIVENESS_UNKNOWN: &str = "not known yet which consenters are alive";
 /// Follows the number of active consenters. Zero means that the number is not known yet.
@@ -51,6 +55,8 @@ pub enum Condition {
     OutcomeUnknown,
     /// This node cannot accept envelopes now.
     Unavailable,
+    /// This node has closed the stream without reading the envelope, and may soon accept a new stream.
+    StreamClosed,
     Maintenance,
     /// This node lacks the channel.
     NoChannel,
@@ -83,6 +89,8 @@ impl Condition {
             (NODE_STOPPING, Self::Unavailable),
             (INTAKE_PAUSED, Self::Unavailable),
             (IDENTITY_REFUSED, Self::Unavailable),
+            (TOO_MANY_STREAMS, Self::StreamClosed),
+            (STREAM_IDLE, Self::StreamClosed),
             (MAINTENANCE, Self::Maintenance),
             (NOT_IDEMPOTENT, Self::NotIdempotent),
         ];
@@ -107,7 +115,10 @@ impl Condition {
 
     /// Whether the node has not accepted the envelope, and another node or a later attempt may accept it.
     pub fn is_not_taken(self) -> bool {
-        matches!(self, Self::Unavailable | Self::Maintenance | Self::NoChannel)
+        matches!(
+            self,
+            Self::Unavailable | Self::StreamClosed | Self::Maintenance | Self::NoChannel
+        )
     }
 }
 
