@@ -269,7 +269,12 @@ impl Node {
 
 /// Sets the status of the node and of each service, because probes may query a service by name.
 async fn set_health(health: &HealthReporter, status: ServingStatus, with_cluster: bool) {
-    let services = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
+    let services = [
+        "",
+        "orderer.AtomicBroadcast",
+        "grpc.health.v1.Health",
+        sdk::proof::statement::SERVICE,
+    ];
     for service in services
         .into_iter()
         .chain(with_cluster.then_some("orderer.Cluster"))

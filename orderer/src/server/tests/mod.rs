@@ -152,6 +152,7 @@ async fn health_service_reports_serving() {
         "orderer.AtomicBroadcast",
         "orderer.Cluster",
         "grpc.health.v1.Health",
+        "ordain.Proofs",
     ] {
         let service = service.to_owned();
         let response = health.check(HealthCheckRequest { service }).await.unwrap();

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use protos::hash::{Hash, Sha256};
 
+/// Name of the gRPC service. Only Ordain nodes report it in the health service.
+pub const SERVICE: &str = "ordain.Proofs";
 /// Path of the gRPC method.
 pub const PATH: &str = "/ordain.Proofs/SignStatement";
 
