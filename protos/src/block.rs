@@ -88,7 +88,7 @@ pub fn next(number: BlockNumber, previous_hash: &Hash, entries: Vec<Bytes>) -> B
 pub enum IllFormed {
     #[error("block has no data entries")]
     Empty,
-    /// An entry is not a canonical, signed envelope.
+    /// An entry is not a canonical envelope, or is unsigned although it is no config.
     #[error("entry {index}: {reason}")]
     Entry {
         /// The index of the entry, from 0.
@@ -103,13 +103,26 @@ pub fn check_well_formed(data: &BlockData) -> Result<(), IllFormed> {
     if data.data.is_empty() {
         return Err(IllFormed::Empty);
     }
-    if is_config_data(data) {
-        return Ok(());
-    }
+    let check = if is_config_data(data) {
+        check_config_entry
+    } else {
+        envelope::check_entry
+    };
     for (index, entry) in data.data.iter().enumerate() {
-        envelope::check_entry(entry).map_err(|reason| IllFormed::Entry { index, reason })?;
+        check(entry).map_err(|reason| IllFormed::Entry { index, reason })?;
     }
     Ok(())
+}
+
+/// A config needs no signature, because a genesis block has none. It must be canonical like any entry, because the data
+/// hash does not cover the boundaries between entries.
+fn check_config_entry(entry: &Bytes) -> Result<(), envelope::EntryError> {
+    let canonical = envelope::Envelope::from_received(entry.clone())?;
+    if canonical.entry() == entry {
+        Ok(())
+    } else {
+        Err(envelope::EntryError::NotCanonical)
+    }
 }
 
 /// True for a block of exactly one entry with header type CONFIG.

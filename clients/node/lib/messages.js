@@ -320,16 +320,24 @@ class Block {
 
   /** Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries. */
   isWellFormed() {
-    return this.isConfig() || this.entries.every(isEnvelope);
+    // The config of a genesis block has no signature.
+    const isUnsigned = this.isConfig() && !this.envelope(0).signature.length;
+    return this.entries.every((entry) => startsWithFields(entry, isUnsigned ? [1] : [1, 2]));
   }
 }
 
-/** @param {Buffer} content */
-function isEnvelope(content) {
+/**
+ * Whether an envelope has exactly these known fields, in their canonical encoding, before any unknown ones.
+ * @param {Buffer} content @param {number[]} fields
+ */
+function startsWithFields(content, fields) {
   const envelope = new Message(content);
-  const start = encode({ 1: envelope.bytes(1), 2: envelope.bytes(2) });
-  const isSingle = envelope.all(1).length === 1 && envelope.all(2).length === 1;
-  return isSingle && content.subarray(0, start.length).equals(start);
+  /** @type {Record<number, Buffer>} */
+  const values = {};
+  for (const field of fields) values[field] = envelope.bytes(field);
+  const start = encode(values);
+  const isSingle = envelope.all(1).length + envelope.all(2).length === fields.length;
+  return isSingle && fields.every((field) => values[field]?.length) && content.subarray(0, start.length).equals(start);
 }
 
 /**

@@ -5,7 +5,7 @@ const { types } = require('node:util');
 const { Certificate, subject, unpadded } = require('./certificate.js');
 const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
 const { InvalidProofError } = require('./errors.js');
-const { Block, Envelope, Message, encode, sha256 } = require('./messages.js');
+const { Block, Envelope, Message, encode, isMalformed, sha256 } = require('./messages.js');
 const { GROUPS, ORDERER, child, messages } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 const { statedTime } = require('./transaction.js');
@@ -164,6 +164,7 @@ class VerifiedConfig {
   /** @param {Message} record */
   constructor(record) {
     this.block = configBlock(record);
+    check(this.block.isWellFormed(), `config block ${this.block.number} is malformed`);
     this.config = new ChannelConfig(this.block);
     this.isBft = this.config.consenters.size > 0;
     this.statementsNeeded = faultyMax(this.config.consenters.size) + 1;
@@ -318,6 +319,8 @@ function ifSigned(orderer, message, signature) {
  */
 function verify(proof, trustedHash) {
   const file = read(proof);
+  const namesConfig = messages(file, 1).some((record) => record.number(3) === file.number(2));
+  check(!namesConfig, `block ${file.number(2)} is a config block`);
   const { orderedUnder, last } = verifyConfigs(file, trustedHash);
   const disclosesBlock = file.all(6).length > 0;
   const genesisHash = file.all(7)[0] ?? configBlock(firstConfig(file)).hash();
@@ -363,10 +366,22 @@ function wholeBlockWitnesses(file, last) {
   const entries = whole.all(4);
   entries.splice(index, 0, file.bytes(4));
   check(index < entries.length && blockWith({ entries }).isWellFormed(), 'an entry is malformed');
+  // A config block before the trusted one may join a transaction and the config in one entry.
+  check(!entries.some(isConfig), `block ${file.number(2)} contains a config`);
   const header = linkHeaders(file, sha256(Buffer.concat(entries)));
   if (header.number > last.block.number) return last.blockWitnesses(header, last.block.number, whole);
   check(!whole.all(1).length && !whole.all(2).length, MALFORMED);
   return last.witnesses;
+}
+
+/** @param {Buffer} entry */
+function isConfig(entry) {
+  try {
+    return new Envelope(entry).isConfig;
+  } catch (error) {
+    if (isMalformed(error)) return false;
+    throw error;
+  }
 }
 
 /**

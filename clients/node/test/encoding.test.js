@@ -2,7 +2,10 @@
 // Unusual encodings that orderers accept.
 
 const assert = require('node:assert/strict');
+const { readFileSync } = require('node:fs');
+const { join } = require('node:path');
 const { test } = require('node:test');
+const { verifyProof } = require('../lib/index.js');
 const { Message, bftConsenters, encode } = require('../lib/messages.js');
 const { bft, altered, configBlock } = require('./fixtures.js');
 
@@ -30,4 +33,24 @@ test('groups and mistyped fields are skipped', () => {
   }
   assert.equal(new Message(Buffer.concat([encode({ 1: 7 }), encode({ 1: '' })])).number(1), 7);
   for (const unbalanced of ['1b', '1c1b']) assert.throws(() => new Message(Buffer.from(unbalanced, 'hex')), RangeError);
+});
+
+const vector = (path) => readFileSync(join(__dirname, '../../../tests/vectors', path));
+
+test('a config entry is exempt only from the signature', () => {
+  for (const { what, entries, well_formed: expected } of JSON.parse(vector('entries/cases.json'))) {
+    const block = altered(bft[1], { entries: entries.map((entry) => Buffer.from(entry, 'hex')) });
+    assert.equal(block.isWellFormed(), expected, what);
+  }
+});
+
+test('proofs with a joined config are rejected', () => {
+  for (const [name, reason] of [
+    ['joined-config', /config block 2 is malformed/],
+    ['joined-config-split', /block 2 is a config block/],
+    ['joined-config-before-start', /contains a config/],
+  ]) {
+    const { genesis } = JSON.parse(vector('proofs/cases.json')).find((one) => one.name === name);
+    assert.throws(() => verifyProof(vector(`proofs/${name}.proof`), genesis), reason);
+  }
 });

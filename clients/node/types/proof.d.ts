@@ -5,7 +5,7 @@ export { verify };
 export { verifyProof };
 export { write };
 import { BareIdentity, ChannelConfig, faultyMax } from './config.js';
-import { Block, Envelope, Message, encode, sha256 } from './messages.js';
+import { Block, Envelope, Message, encode, isMalformed, sha256 } from './messages.js';
 declare const PROOF_BYTES_MAX: number;
 declare const HASH_BYTES = 32;
 export type ProofSigner = {

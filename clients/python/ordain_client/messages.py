@@ -232,13 +232,17 @@ class Block:
 
     def is_well_formed(self) -> bool:
         """Whether each entry is one whole envelope. The data hash does not cover the boundaries between entries."""
-        return self.is_config() or all(map(_is_envelope, self.entries))
+        # The config of a genesis block has no signature.
+        is_unsigned = self.is_config() and not self.envelope(0).signature
+        return all(_starts_with_fields(entry, (1,) if is_unsigned else (1, 2)) for entry in self.entries)
 
 
-def _is_envelope(entry: bytes) -> bool:
+def _starts_with_fields(entry: bytes, fields: tuple[int, ...]) -> bool:
+    """Whether an envelope has exactly these known fields, in their canonical encoding, before any unknown ones."""
     envelope = Message(entry)
-    is_single = len(envelope.all(1)) == len(envelope.all(2)) == 1
-    return is_single and entry.startswith(encode({1: envelope.bytes(1), 2: envelope.bytes(2)}))
+    values = {field: envelope.bytes(field) for field in fields}
+    is_single = len(envelope.all(1) + envelope.all(2)) == len(fields)
+    return is_single and all(values.values()) and entry.startswith(encode(values))
 
 
 def bft_consenters(config_block: Block) -> dict[int, bytes]:

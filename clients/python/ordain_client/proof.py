@@ -165,6 +165,7 @@ class VerifiedConfig:
 
     def __init__(self, record: Message) -> None:
         self.block = _config_block(record)
+        _require(self.block.is_well_formed(), f"config block {self.block.number} is malformed")
         self.config = ChannelConfig(self.block)
         self.is_bft = bool(self.config.consenters)
         self.statements_needed = faulty_max(len(self.config.consenters)) + 1
@@ -274,6 +275,7 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
     """Like `verify_proof`, but raises one of `INVALID`."""
     file = _read(proof)
     blocks = [_config_block(Message(record)) for record in file.all(1)]
+    _require(all(block.number != file.number(2) for block in blocks), f"block {file.number(2)} is a config block")
     ordered_under, last = _verify_configs(file, [block.hash() for block in blocks], trusted_hash)
     if file.all(6):
         witnesses = _whole_block_witnesses(file, blocks, last)
@@ -323,11 +325,20 @@ def _whole_block_witnesses(file: Message, configs: list[Block], last: VerifiedCo
     others = whole.all(4)
     block = _block(file.number(2), b"", [*others[:index], file.bytes(4), *others[index:]])
     _require(index <= len(others) and block.is_well_formed(), "an entry is malformed")
+    # A config block before the trusted one may join a transaction and the config in one entry.
+    _require(not any(map(_is_config, block.entries)), f"block {block.number} contains a config")
     header = _link_headers(whole, block, configs)
     if header.number > last.block.number:
         return last.block_witnesses(header, last.block.number, whole)
     _require(not (whole.bytes(1) or whole.all(2)), MALFORMED)
     return last.witnesses
+
+
+def _is_config(entry: bytes) -> bool:
+    try:
+        return Envelope(entry).is_config
+    except ValueError:
+        return False
 
 
 def _link_headers(whole: Message, block: Block, configs: list[Block]) -> Block:

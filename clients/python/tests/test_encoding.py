@@ -1,11 +1,13 @@
 """Unusual encodings that orderers accept."""
 
+import json
 import unittest
 from dataclasses import replace
 
+from ordain_client import InvalidProofError, verify_proof
 from ordain_client.messages import Message, bft_consenters, encode
 
-from .fixtures import BFT, config_block
+from .fixtures import BFT, ROOT, config_block
 
 
 class EncodingTest(unittest.TestCase):
@@ -30,3 +32,22 @@ class EncodingTest(unittest.TestCase):
         self.assertEqual(Message(encode({1: 7}) + encode({1: b""})).number(1), 7)
         for unbalanced in ("1b", "1c1b"):
             self.assertRaises(ValueError, Message, bytes.fromhex(unbalanced))
+
+
+class CanonicalEntryTest(unittest.TestCase):
+    VECTORS = ROOT / "tests/vectors"
+
+    def test_config_entry_is_exempt_only_from_the_signature(self) -> None:
+        for case in json.loads((self.VECTORS / "entries/cases.json").read_text()):
+            block = replace(BFT[1], entries=list(map(bytes.fromhex, case["entries"])))
+            self.assertEqual(block.is_well_formed(), case["well_formed"], case["what"])
+
+    def test_proofs_with_a_joined_config_are_rejected(self) -> None:
+        trusted = {one["name"]: one["genesis"] for one in json.loads((self.VECTORS / "proofs/cases.json").read_text())}
+        for name, reason in [
+            ("joined-config", "config block 2 is malformed"),
+            ("joined-config-split", "block 2 is a config block"),
+            ("joined-config-before-start", "contains a config"),
+        ]:
+            proof = (self.VECTORS / f"proofs/{name}.proof").read_bytes()
+            self.assertRaisesRegex(InvalidProofError, reason, verify_proof, proof, trusted[name])

@@ -46,7 +46,7 @@ impl Witnesses {
 
 impl VerifiedConfig {
     pub(super) fn trusted(record: &ConfigRecord) -> Result<Self, ProofError> {
-        let bundle = Bundle::from_block(&record.block()).map_err(invalid)?;
+        let bundle = Bundle::from_block(&config_block(record)?).map_err(invalid)?;
         Ok(Self {
             number: record.number,
             hash: record.hash(),
@@ -66,7 +66,7 @@ impl VerifiedConfig {
             return Err(invalid(format!("config block {number} is out of order")));
         }
         let witnesses = self.block_witnesses(&header, number, &record.value, &record.signatures)?;
-        let bundle = validator::validate(&self.bundle, &record.block())
+        let bundle = validator::validate(&self.bundle, &config_block(record)?)
             .map_err(|error| invalid(format!("config block {number}: {error}")))?;
         // An update that writes only orphans needs no signature. A faulty BFT leader can get one committed.
         let may_end_proof = self.has_signature_quorum() || !versions(&bundle).eq(versions(&self.bundle));
@@ -241,6 +241,16 @@ impl VerifiedConfig {
         }
         Some(identity)
     }
+}
+
+fn config_block(record: &ConfigRecord) -> Result<Block, ProofError> {
+    let block = record.block();
+    block
+        .data
+        .iter()
+        .try_for_each(block::check_well_formed)
+        .map_err(|error| invalid(format!("config block {} is malformed: {error}", record.number)))?;
+    Ok(block)
 }
 
 fn versions(config: &Bundle) -> impl Iterator<Item = (&Key, u64)> {

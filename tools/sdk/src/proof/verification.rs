@@ -1,9 +1,9 @@
 //! Verifies a proof (`docs/spec/proofs.md` §3).
 
 use bytes::Bytes;
-use protos::envelope::{Opened, check_entry};
+use protos::envelope::{Opened, check_entry, header_type};
 use protos::hash::{Hash, Sha256};
-use protos::wire::common::BlockHeader;
+use protos::wire::common::{BlockHeader, HeaderType};
 use protos::{TxId, block};
 
 use super::configs::{VerifiedConfig, Witnesses};
@@ -18,6 +18,9 @@ use crate::verify::envelope_signer;
 /// Uses no network and no clock, so the result never changes.
 pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
     let file = ProofFile::read(proof)?;
+    if file.configs.iter().any(|config| config.number == file.block) {
+        return Err(invalid(format!("block {} is a config block", file.block)));
+    }
     let (ordered_under, last) = verify_configs(&file, trusted_hash)?;
     let index = usize::try_from(file.index).map_err(|_| ProofError::Malformed)?;
     let genesis_hash = match file.start() {
@@ -106,6 +109,10 @@ fn data_hash(entry: &Bytes, index: usize, whole: &WholeBlock) -> Result<Hash, Pr
     entries()
         .try_for_each(check_entry)
         .map_err(|error| invalid(format!("an entry is malformed: {error}")))?;
+    // A config block before the trusted one may join a transaction and the config in one entry.
+    if entries().any(|entry| header_type(entry) == Some(HeaderType::Config as i32)) {
+        return Err(invalid("the block contains a config"));
+    }
     Ok(block::data_hash(entries().map(AsRef::as_ref)))
 }
 

@@ -16,7 +16,7 @@ use super::vectors;
 use crate::envelope::EnvelopeSigner;
 use crate::proof::configs::VerifiedConfig;
 use crate::proof::fetch::blocks::{config_record, entries, valid_signatures};
-use crate::proof::format::{ProofFile, Signature, WholeBlock};
+use crate::proof::format::{ConfigRecord, ProofFile, Signature, WholeBlock};
 use crate::proof::verification::statement;
 
 fn identity(msp_id: &str, folder: &str, certificate: &str, key: &str) -> SigningIdentity {
@@ -127,10 +127,7 @@ fn whole_after_later_config() -> ProofFile {
 fn whole(blocks: &[SealedBlock], index: usize) -> ProofFile {
     let ((mut file, last), tip) = (unsigned(blocks), blocks.last().unwrap());
     let mut whole = WholeBlock {
-        data_hashes: blocks[1..]
-            .iter()
-            .flat_map(|block| block.header().data_hash.clone())
-            .collect(),
+        data_hashes: data_hashes(&blocks[1..]),
         other_entries: entries(&blocks[1]).unwrap(),
         ..WholeBlock::default()
     };
@@ -228,6 +225,21 @@ pub(super) fn forged() -> Vec<(&'static str, ProofFile, &'static str)> {
             "does not match the result",
         ),
         ("value-moved-into-header", with_moved_value(), "block 3"),
+        (
+            "joined-config",
+            with_joined_config(3),
+            "config block 2 is malformed",
+        ),
+        (
+            "joined-config-split",
+            with_joined_config(2),
+            "block 2 is a config block",
+        ),
+        (
+            "joined-config-before-start",
+            before_later_config(),
+            "contains a config",
+        ),
         ("merged-entries", with_merged_entries(), "an entry is malformed"),
         (
             "transaction-altered",
@@ -342,4 +354,73 @@ fn with_merged_entries() -> ProofFile {
     others.remove(0);
     file.index = 1;
     file
+}
+
+/// Returns a chain whose config block 2 has a transaction before the config in its only entry, and that config.
+fn joined_chain() -> (SignedChain, Bytes) {
+    let mut chain = with(raft(1), hello()).with_updates(1);
+    let config = entries(&chain.blocks.pop().unwrap()).unwrap().remove(0);
+    (with(chain, [hello(), config.clone()].concat().into()), config)
+}
+
+/// Returns the record of a config block with one signature, without verifying the block.
+fn unverified_record(block: &SealedBlock) -> ConfigRecord {
+    let value = block::metadata(&block.decode().unwrap(), SLOT_SIGNATURES)
+        .unwrap()
+        .value;
+    ConfigRecord {
+        signatures: vec![block_signature(&consenter(1), &value, block.header())],
+        value,
+        ..config_record(block, None).unwrap()
+    }
+}
+
+fn data_hashes(blocks: &[SealedBlock]) -> Bytes {
+    blocks
+        .iter()
+        .flat_map(|block| block.header().data_hash.clone())
+        .collect()
+}
+
+/// Proves the transaction that is hidden in block 2, or the ordinary one in block 3.
+fn with_joined_config(block: u64) -> ProofFile {
+    let (chain, config) = joined_chain();
+    let blocks = with(chain, hello()).blocks;
+    let ConfigRecord {
+        value, signatures, ..
+    } = unverified_record(&blocks[3]);
+    ProofFile {
+        configs: vec![
+            config_record(&blocks[0], None).unwrap(),
+            unverified_record(&blocks[2]),
+        ],
+        block,
+        entry: hello(),
+        whole_block: Some(WholeBlock {
+            value,
+            signatures,
+            data_hashes: data_hashes(&blocks[1..]),
+            other_entries: (block == 2).then_some(config).into_iter().collect(),
+            ..WholeBlock::default()
+        }),
+        ..ProofFile::default()
+    }
+}
+
+/// Proves the hidden transaction from a later config, so that its block is not among the proof's configs.
+fn before_later_config() -> ProofFile {
+    let (chain, config) = joined_chain();
+    let blocks = chain.with_updates(1).blocks;
+    ProofFile {
+        configs: vec![config_record(&blocks[3], None).unwrap()],
+        block: 2,
+        entry: hello(),
+        whole_block: Some(WholeBlock {
+            data_hashes: data_hashes(&blocks[2..]),
+            other_entries: vec![config],
+            previous_hash: blocks[2].header().previous_hash.clone(),
+            ..WholeBlock::default()
+        }),
+        ..ProofFile::default()
+    }
 }

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use prost::Message as _;
-use protos::block::Hash;
+use protos::block::{Hash, check_well_formed};
 use protos::limits::fields;
+use protos::wire::common::BlockData;
 use serde_json::{Value, json};
 
 use super::format::ProofFile;
@@ -72,6 +73,18 @@ fn stored_vectors_keep_their_verdicts() {
     }
     let stored: Vec<Value> = serde_json::from_slice(&fs::read(listing).unwrap()).unwrap();
     assert_eq!(verdicts, stored);
+}
+
+/// `docs/spec/rules.md` §1.
+#[test]
+fn config_entries_are_exempt_only_from_the_signature() {
+    let cases = fs::read(vectors().join("entries/cases.json")).unwrap();
+    for case in serde_json::from_slice::<Vec<Value>>(&cases).unwrap() {
+        let entries = case["entries"].as_array().unwrap().iter();
+        let data = entries.map(|entry| hex::decode(entry.as_str().unwrap()).unwrap().into());
+        let verdict = check_well_formed(&BlockData { data: data.collect() });
+        assert_eq!(verdict.is_ok(), case["well_formed"], "{}", case["what"]);
+    }
 }
 
 #[test]
