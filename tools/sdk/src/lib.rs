@@ -83,6 +83,10 @@ mod saved_file;
 #[cfg(feature = "admin")]
 mod string_enum;
 mod submit;
+#[cfg(test)]
+mod tests {
+    mod unknown_fields;
+}
 pub mod verify;
 
 pub use ordain_tls as tls;

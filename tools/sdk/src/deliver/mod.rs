@@ -109,7 +109,9 @@ pub(crate) fn explanation(status: i32) -> &'static str {
              maintenance mode"
         }
         Ok(common::Status::NotFound) => ": the node does not serve this channel, or has no such block",
-        Ok(common::Status::ServiceUnavailable) => ": consensus is currently unavailable on the channel",
+        Ok(common::Status::ServiceUnavailable) => {
+            ": consensus is currently unavailable on the channel, or the node has too many readers"
+        }
         Ok(common::Status::InternalServerError) => {
             ": the next block is corrupt on the node's disk, and no other node has supplied it; run `ordain \
              doctor` to identify it"
@@ -143,7 +145,7 @@ struct OpenStream {
 }
 
 /// The content of a message.
-enum ResponseContent {
+pub(crate) enum ResponseContent {
     Block(Bytes),
     Status(i32),
 }
@@ -347,7 +349,7 @@ impl From<Status> for Failure {
 }
 
 /// Parses an `orderer.DeliverResponse` without decoding its block. As in protobuf, the last field wins.
-fn parse(message: Bytes) -> Result<ResponseContent, prost::DecodeError> {
+pub(crate) fn parse(message: Bytes) -> Result<ResponseContent, prost::DecodeError> {
     let mut rest = message;
     let mut response = ResponseContent::Status(common::Status::Unknown as i32);
     while !rest.is_empty() {

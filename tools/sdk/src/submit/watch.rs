@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use prost::Message as _;
 use protos::idempotent::Position;
-use protos::wire::common::Envelope;
+use protos::limits::contents;
 use protos::{SealedBlock, TxId};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -20,9 +19,9 @@ use crate::channel::{Channel, StaleReads};
 /// signature.
 type Waiters = Arc<Mutex<HashMap<Bytes, Vec<oneshot::Sender<Position>>>>>;
 
-/// Returns the payload of an envelope, or the input if it is not a valid envelope.
-fn payload(envelope: &Bytes) -> Bytes {
-    Envelope::decode(envelope.clone()).map_or_else(|_| envelope.clone(), |envelope| envelope.payload)
+/// Returns the payload of an envelope, or the input if it has none.
+pub(crate) fn payload(envelope: &Bytes) -> Bytes {
+    envelope.slice_ref(contents(envelope, 1).last().unwrap_or(envelope))
 }
 
 /// Follows the channel, starting at the channel's height when the watch was opened.
