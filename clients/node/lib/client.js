@@ -13,7 +13,7 @@ const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
 const { stoppable } = require('./stoppable.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
-const { Window } = require('./window.js');
+const { PROOFS_MAX, Window } = require('./window.js');
 
 /** @typedef {import('./cursor.js').Place} Place */
 /** @typedef {import('./transaction.js').SignedTransaction} SignedTransaction */
@@ -26,6 +26,7 @@ class Client {
   #patience;
   #submissions = new Window();
   #reads = new Window();
+  #proofs = new Window(PROOFS_MAX);
   /** Lets a stream continue after an earlier one without reading the blocks before its position again. */
   #lastWindow = new Repeats();
   /** @type {{ position: string, window: Promise<Repeats> } | undefined} */
@@ -73,9 +74,9 @@ class Client {
    * @template Result
    * @param {(deadline: import('./deadline.js').Deadline) => Promise<Result>} work
    */
-  #read(work) {
+  #read(work, window = this.#reads) {
     const deadline = this.#chain.deadline(this.#patience);
-    return this.#reads.run(deadline, () => work(deadline));
+    return window.run(deadline, () => work(deadline));
   }
 
   /**
@@ -262,7 +263,10 @@ class Client {
     const index = checkNumber('index', 'place' in position ? position.place.index : position.index);
     const receipt = { txId: position.txId, block: checkNumber('block', position.block), index };
     const start = checkNumber('fromConfig', options.fromConfig ?? 0);
-    const proof = await this.#read((deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline));
+    const proof = await this.#read(
+      (deadline) => fetchProof(this.#chain, receipt, start, this.#patience, deadline),
+      this.#proofs,
+    );
     if (proof.proven.disclosesBlock && !options.wholeBlock) {
       throw new RefusedError(
         'too few orderers can sign statements, so the proof would disclose the other transactions ' +

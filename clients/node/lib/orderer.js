@@ -11,7 +11,7 @@ const { Block, HeaderType, Message, Status, encode, isMalformed, statusName } = 
 const { newNonce } = require('./signer.js');
 const { Answer, DELIVER_CAUSES, Disposition, Text } = require('./statuses.js');
 const { BROADCAST, Stream } = require('./stream.js');
-const { shared } = require('./window.js');
+const { Permits, shared } = require('./window.js');
 
 // All times are in milliseconds.
 
@@ -27,6 +27,9 @@ const UPLOAD_RATE_MIN = 500;
 const STATEMENT_BYTES_MAX = 64 << 10;
 /** The size limit for each of many concurrent responses. */
 const OPTIONAL_BYTES_MAX = 1 << 20;
+/** Half of the Broadcast streams for which a Fabric orderer awaits the first message, by default. */
+const FABRIC_STREAMS_MAX = 32;
+const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
 const PROXY_BYTES_MAX = 1_000_000;
 const PROXY_ADVICE = "; a proxy may also limit the request's size, as client_max_body_size does in nginx";
 const { CANCELLED, DEADLINE_EXCEEDED, INTERNAL, RESOURCE_EXHAUSTED, UNAVAILABLE } = grpc.status;
@@ -62,6 +65,8 @@ class Orderer {
   #isClosed = false;
   #wasInMaintenance = false;
   #sharedPing = shared(() => this.#checkHealth());
+  #permits = new Permits(FABRIC_STREAMS_MAX);
+  #sharedIdentification = shared(() => this.#identify());
 
   /**
    * By default, responses have no size limit, because blocks may exceed gRPC's default of 4 MB.
@@ -131,11 +136,25 @@ class Orderer {
 
   async #checkHealth() {
     try {
-      await only(this.#call('/grpc.health.v1.Health/Check', Buffer.alloc(0), CONNECT));
+      await only(this.#call(HEALTH_CHECK, Buffer.alloc(0), CONNECT));
     } catch (error) {
       if (error instanceof ClosedError) throw error;
       if (isServiceError(error) && NO_RESPONSE.includes(error.code)) throw new UnavailableError(this.#describe(error));
     }
+  }
+
+  /** Waits until the orderer has capacity for a submission. The caller must release the result. */
+  async reserveStream() {
+    // After a failure, the limit stays.
+    if (this.#permits.isExhausted) this.#sharedIdentification().catch(() => {});
+    await this.#permits.acquire();
+    return this.#permits;
+  }
+
+  /** Only Ordain has this service. It needs many streams, because it responds after the commit. */
+  async #identify() {
+    await only(this.#call(HEALTH_CHECK, encode({ 1: 'ordain.Proofs' }), CONNECT));
+    this.#permits.setLimit(Infinity);
   }
 
   /**
@@ -144,6 +163,17 @@ class Orderer {
    * @param {boolean} isIdempotent
    */
   async submit(request, isIdempotent) {
+    const answer = await this.#submit(request, isIdempotent);
+    if (answer.disposition === Disposition.ORDERED || answer.disposition === Disposition.STALE) {
+      this.#permits.setLimit(Infinity);
+    } else if (answer.isUnrecognized || answer.reason.startsWith(Text.TOO_MANY_STREAMS)) {
+      this.#permits.setLimit(FABRIC_STREAMS_MAX);
+    }
+    return answer;
+  }
+
+  /** @param {Buffer} request @param {boolean} isIdempotent */
+  async #submit(request, isIdempotent) {
     const timeout = SILENCE + Math.floor(request.length / UPLOAD_RATE_MIN);
     try {
       return await (isIdempotent ? this.#submitIdempotent(request, timeout) : this.#submitPlain(request, timeout));
@@ -152,6 +182,10 @@ class Orderer {
       if (!isServiceError(error)) throw error;
       if (error.code === RESOURCE_EXHAUSTED && error.details.includes(Text.MESSAGE_TOO_LARGE)) {
         return new Answer(Disposition.INVALID, error.details, Status.REQUEST_ENTITY_TOO_LARGE);
+      }
+      // gRPC and proxies use this code too, also after the orderer has read the request.
+      if (error.code === RESOURCE_EXHAUSTED && error.details.startsWith(Text.TOO_MANY_STREAMS)) {
+        return new Answer(Disposition.RETRY, error.details);
       }
       return new Answer(
         Disposition.UNKNOWN,
@@ -317,6 +351,9 @@ class Orderer {
   async #isInMaintenance() {
     const header = encode({ 1: encode({ 1: 3, 4: this.#file.signer.channel }), 2: Buffer.of(0xff) });
     const { reason } = await this.submit(encode({ 1: encode({ 1: header }) }), false);
+    if (reason.startsWith(Text.TOO_MANY_STREAMS)) {
+      throw new UnavailableError(`${this.address} delivers no blocks, and may be in maintenance mode: ${reason}`);
+    }
     // The mode may have ended between the refusal and the probe.
     const was = this.#wasInMaintenance;
     this.#wasInMaintenance = reason.startsWith(Text.MAINTENANCE);

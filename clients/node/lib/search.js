@@ -5,8 +5,13 @@ const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js'
 const { gather } = require('./gather.js');
 const { CONNECT, seek } = require('./orderer.js');
 const { absentBelow, hasContent, readContent } = require('./saved.js');
+const { Permits } = require('./window.js');
 
 /** @typedef {import('./chain.js').Chain} Chain */
+/** @typedef {import('./call.js').Call} Call */
+
+/** By default, a Fabric orderer has 100 streams of blocks for all its peers and clients. */
+const STREAMS_MAX = 4;
 
 /**
  * The smallest number of orderers of which any two sets share a correct one.
@@ -67,37 +72,94 @@ async function height(orderer, request) {
   }
 }
 
-/**
- * Searches the verified blocks below `end`, and raises the transaction's height.
- *
- * Progress extends the deadline, because a new call would have to start from the saved height again.
- * @param {Chain} chain
- * @param {import('./call.js').Call} call
- * @param {number} end
- * @returns {Promise<import('./transaction.js').Receipt | undefined>}
- */
-async function find(chain, call, end) {
-  const { transaction } = call;
-  const content = readContent(transaction.envelope);
-  let readAt = performance.now();
-  // A faulty orderer may have reported a block that does not exist, which a stream would wait for.
-  const available = Math.min(end, (await chain.newest()).newest.number + 1);
-  for await (const block of chain.blocks(absentBelow(transaction), available, 0)) {
-    const index = block.entries.findIndex((entry) => hasContent(entry, content));
-    if (index >= 0) return { txId: transaction.txId, block: block.number, index };
-    transaction.firstBlock = block.number + 1;
-    const now = performance.now();
-    call.deadline.start += now - readAt;
-    readAt = now;
-    call.check();
+/** The search of one call, in the blocks below `end`. */
+class Search {
+  /** @type {import('./transaction.js').Receipt | undefined} */
+  receipt;
+  /** @type {PromiseWithResolvers<void>} Resolves once the streams of other searches have completed this one. */
+  completed = Promise.withResolvers();
+  #content;
+  #readAt = performance.now();
+
+  /** @param {Call} call @param {number} end */
+  constructor(call, end) {
+    this.call = call;
+    this.end = end;
+    this.#content = readContent(call.transaction.envelope);
   }
-  if (absentBelow(transaction) < end) {
-    throw new UnavailableError(`block ${absentBelow(transaction)} is not available yet`);
+
+  get isDone() {
+    return Boolean(this.receipt) || absentBelow(this.call.transaction) >= this.end;
   }
-  return undefined;
+
+  /**
+   * Takes a verified block that any search has read. Ignores it unless it is the next one.
+   *
+   * Progress extends the deadline, because a new call would have to start from the saved height again.
+   * @param {import('./messages.js').Block} block
+   */
+  inspect(block) {
+    const [{ deadline, transaction }, now] = [this.call, performance.now()];
+    deadline.start += now - this.#readAt;
+    this.#readAt = now;
+    if (!this.isDone && block.number === absentBelow(transaction)) {
+      const index = block.entries.findIndex((entry) => hasContent(entry, this.#content));
+      if (index >= 0) this.receipt = { txId: transaction.txId, block: block.number, index };
+      else transaction.firstBlock = block.number + 1;
+    }
+    if (this.isDone) this.completed.resolve();
+  }
 }
 
+/** Lets concurrent searches share a few streams. Each block that one of them reads serves all of them. */
+class Searches {
+  #chain;
+  /** @type {Set<Search>} */
+  #searches = new Set();
+  #streams = new Permits(STREAMS_MAX);
+
+  /** @param {Chain} chain */
+  constructor(chain) {
+    this.#chain = chain;
+  }
+
+  /**
+   * Searches the verified blocks below `end`, and raises the transaction's height.
+   * @param {Call} call @param {number} end
+   */
+  async find(call, end) {
+    // A faulty orderer may have reported a block that does not exist, which a stream would wait for.
+    const search = new Search(call, Math.min(end, (await this.#chain.newest()).newest.number + 1));
+    this.#searches.add(search);
+    try {
+      if (!search.isDone) await Promise.race([search.completed.promise, this.#read(search)]);
+    } finally {
+      this.#searches.delete(search);
+    }
+    if (!search.receipt && absentBelow(call.transaction) < end) {
+      throw new UnavailableError(`block ${absentBelow(call.transaction)} is not available yet`);
+    }
+    return search.receipt;
+  }
+
+  /** @param {Search} search */
+  async #read(search) {
+    await this.#streams.acquire();
+    try {
+      if (search.isDone) return;
+      search.call.check();
+      for await (const block of this.#chain.blocks(absentBelow(search.call.transaction), search.end, 0)) {
+        for (const one of this.#searches) one.inspect(block);
+        if (search.isDone) return;
+        search.call.check();
+      }
+    } finally {
+      this.#streams.release();
+    }
+  }
+}
+
+exports.Searches = Searches;
 exports.coveringHeight = coveringHeight;
-exports.find = find;
 exports.overlappingQuorum = overlappingQuorum;
 exports.reachedHeight = reachedHeight;

@@ -16,6 +16,7 @@ const Text = {
   IDENTITY_EXPIRED: 'broadcast client identity expired',
   ENVELOPE_TOO_LARGE: 'exceeds maximum allowed',
   MESSAGE_TOO_LARGE: 'received message larger than max',
+  TOO_MANY_STREAMS: 'too many broadcast',
 };
 const NOT_TAKEN = [
   Text.NO_LEADER,
@@ -42,7 +43,7 @@ const DELIVER_CAUSES = {
   [Status.FORBIDDEN]: forbiddenCauses('read'),
   [Status.NOT_FOUND]: 'the node does not serve this channel, or has no such block',
   [Status.INTERNAL_SERVER_ERROR]: "the next block is corrupt on the node's disk; run ordain doctor",
-  [Status.SERVICE_UNAVAILABLE]: 'the node is not currently ordering the channel',
+  [Status.SERVICE_UNAVAILABLE]: 'the node is not currently ordering the channel, or has too many readers',
 };
 
 /** The fate of one copy of an envelope. Only an ORDERED or UNKNOWN copy can be in a block. */

@@ -13,7 +13,7 @@ const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
 const { SLOW } = require('./orderer.js');
 const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared } = require('./saved.js');
-const { coveringHeight, find, overlappingQuorum, reachedHeight } = require('./search.js');
+const { Searches, coveringHeight, overlappingQuorum, reachedHeight } = require('./search.js');
 const { newNonce } = require('./signer.js');
 const { Answer, Disposition, Text } = require('./statuses.js');
 const { shared } = require('./window.js');
@@ -43,6 +43,7 @@ const EXPIRED_SIGNER =
 class Submitter {
   #needsEndorserType = false;
   #chain;
+  #searches;
   /** @type {Orderer | undefined} */
   #preferred;
   #height = 0;
@@ -54,6 +55,7 @@ class Submitter {
   /** @param {import('./chain.js').Chain} chain */
   constructor(chain) {
     this.#chain = chain;
+    this.#searches = new Searches(chain);
   }
 
   /**
@@ -111,7 +113,7 @@ class Submitter {
     }
     if (!isInDoubt(transaction)) await this.#sendPlain(call);
     if (transaction.holders.length) return this.#search(call);
-    const receipt = await find(this.#chain, call, (await this.#chain.newest()).newest.number + 1);
+    const receipt = await this.#searches.find(call, (await this.#chain.newest()).newest.number + 1);
     if (receipt) return receipt;
     throw new UndecidedError(NO_GUARANTEE);
   }
@@ -218,7 +220,7 @@ class Submitter {
     const reason = `an earlier copy may exist, and this one was ${cause}`;
     try {
       const end = await (call.isRefusedByConfig ? coveringHeight : reachedHeight)(this.#chain, faulty);
-      const receipt = await find(this.#chain, call, end);
+      const receipt = await this.#searches.find(call, end);
       if (receipt) return receipt;
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
@@ -310,7 +312,7 @@ class Submitter {
   async #search(call) {
     const { transaction } = call;
     const [waited, { newest }] = [Date.now() - transaction.pendingUntil, await this.#chain.newest()];
-    const receipt = await find(this.#chain, call, newest.number + 1);
+    const receipt = await this.#searches.find(call, newest.number + 1);
     if (receipt) return receipt;
     if (transaction.pendingUntil && waited > 0 && waited > batchTimeout(await this.#chain.block(newest.lastConfig))) {
       throw new UndecidedError(transaction.doubt);
@@ -363,15 +365,22 @@ class Round {
   /** @param {Orderer} orderer */
   async #send(orderer) {
     const isIdempotent = this.mode !== 'plain';
-    let request;
+    let permit, request;
     try {
       await orderer.ping(isIdempotent ? JUST_NOW : 0);
+      permit = await orderer.reserveStream();
       request = this.#recordCopy(orderer.address);
     } catch (error) {
+      permit?.release();
       if (!(error instanceof UnavailableError)) throw error;
       return new Answer(RETRY, error.message);
     }
-    const answer = await orderer.submit(request, isIdempotent);
+    let answer;
+    try {
+      answer = await orderer.submit(request, isIdempotent);
+    } finally {
+      permit.release();
+    }
     const copy = this.transaction.holders.indexOf(orderer.address);
     if (this.mode !== 'query' && copy >= 0 && ![ORDERED, UNKNOWN].includes(answer.disposition)) {
       this.transaction.holders.splice(copy, 1);

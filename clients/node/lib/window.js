@@ -5,6 +5,8 @@ const { RefusedError } = require('./errors.js');
 
 /** Each call occupies a stream to an orderer. Far more would delay all responses beyond their timeouts. */
 const IN_FLIGHT_MAX = 256;
+/** Each proof reads blocks. By default, a Fabric orderer has 100 such streams for all its peers and clients. */
+const PROOFS_MAX = 16;
 /** Each request holds a copy of its data. The call that reaches this limit still starts. */
 const IN_FLIGHT_BYTES_MAX = 64 << 20;
 
@@ -16,6 +18,11 @@ class Window {
   #bytes = 0;
   /** When a call has last ended with a final outcome. Calls do not time out in a queue that advances this way. */
   #progressAt = -Infinity;
+  #countMax;
+
+  constructor(countMax = IN_FLIGHT_MAX) {
+    this.#countMax = countMax;
+  }
 
   /**
    * Waits for the result until the deadline. Once started, the work keeps its place in the window until it ends.
@@ -40,7 +47,7 @@ class Window {
 
   #admit() {
     for (const start of this.#waiting) {
-      if (this.#count >= IN_FLIGHT_MAX || this.#bytes >= IN_FLIGHT_BYTES_MAX) return;
+      if (this.#count >= this.#countMax || this.#bytes >= IN_FLIGHT_BYTES_MAX) return;
       this.#waiting.delete(start);
       start();
     }
@@ -65,6 +72,41 @@ class Window {
   }
 }
 
+/** A fair semaphore whose limit can change. */
+class Permits {
+  #limit;
+  #used = 0;
+  /** @type {(() => void)[]} */
+  #waiting = [];
+
+  /** @param {number} limit */
+  constructor(limit) {
+    this.#limit = limit;
+  }
+
+  get isExhausted() {
+    return this.#used >= this.#limit;
+  }
+
+  /** @returns {Promise<void> | undefined} */
+  acquire() {
+    if (this.isExhausted) return new Promise((resolve) => this.#waiting.push(resolve));
+    this.#used += 1;
+    return undefined;
+  }
+
+  release() {
+    this.#used -= 1;
+    this.setLimit(this.#limit);
+  }
+
+  /** @param {number} limit */
+  setLimit(limit) {
+    this.#limit = limit;
+    for (; this.#waiting.length && !this.isExhausted; this.#used += 1) this.#waiting.shift()?.();
+  }
+}
+
 /**
  * Returns a function whose concurrent callers share one run of `work`.
  * @param {() => Promise<void>} work
@@ -75,5 +117,7 @@ function shared(work) {
   return () => (run ??= work().finally(() => (run = undefined)));
 }
 
+exports.PROOFS_MAX = PROOFS_MAX;
+exports.Permits = Permits;
 exports.Window = Window;
 exports.shared = shared;

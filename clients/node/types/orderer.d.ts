@@ -7,6 +7,7 @@ export { seek };
 import { ClosedError, RefusedError, UnavailableError, UntrustedError } from './errors.js';
 import { Block, HeaderType, Message, Status, encode, isMalformed, statusName } from './messages.js';
 import { Answer, DELIVER_CAUSES, Disposition, Text } from './statuses.js';
+import { Permits, shared } from './window.js';
 /** Timeout for connecting, and for requests that need no consensus. */
 declare const CONNECT = 5000;
 /** Response timeout. */
@@ -39,6 +40,8 @@ declare class Orderer {
     close(): void;
     /** Rejects unless the orderer responds. Without this, a message that was never sent looks like a lost one. */
     ping(unlessHeardWithin?: number): Promise<void>;
+    /** Waits until the orderer has capacity for a submission. The caller must release the result. */
+    reserveStream(): Promise<Permits>;
     /**
      * Sends a request, and waits until its envelope is in a durable block.
      * @param {Buffer} request

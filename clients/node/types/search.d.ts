@@ -1,9 +1,9 @@
+export { Searches };
 export { coveringHeight };
-export { find };
 export { overlappingQuorum };
 export { reachedHeight };
 export type Chain = import('./chain.js').Chain;
-/** @typedef {import('./chain.js').Chain} Chain */
+export type Call = import('./call.js').Call;
 /**
  * The smallest number of orderers of which any two sets share a correct one.
  * @param {number} orderers
@@ -22,13 +22,14 @@ declare function reachedHeight(chain: Chain, faulty: number): Promise<number>;
  * @param {number} faulty
  */
 declare function coveringHeight(chain: Chain, faulty: number): Promise<number>;
-/**
- * Searches the verified blocks below `end`, and raises the transaction's height.
- *
- * Progress extends the deadline, because a new call would have to start from the saved height again.
- * @param {Chain} chain
- * @param {import('./call.js').Call} call
- * @param {number} end
- * @returns {Promise<import('./transaction.js').Receipt | undefined>}
- */
-declare function find(chain: Chain, call: import('./call.js').Call, end: number): Promise<import('./transaction.js').Receipt | undefined>;
+/** Lets concurrent searches share a few streams. Each block that one of them reads serves all of them. */
+declare class Searches {
+    #private;
+    /** @param {Chain} chain */
+    constructor(chain: Chain);
+    /**
+     * Searches the verified blocks below `end`, and raises the transaction's height.
+     * @param {Call} call @param {number} end
+     */
+    find(call: Call, end: number): Promise<import("./transaction.js").Receipt | undefined>;
+}

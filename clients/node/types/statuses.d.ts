@@ -16,6 +16,7 @@ declare const Text: {
     IDENTITY_EXPIRED: string;
     ENVELOPE_TOO_LARGE: string;
     MESSAGE_TOO_LARGE: string;
+    TOO_MANY_STREAMS: string;
 };
 declare const DELIVER_CAUSES: {
     [Status.BAD_REQUEST]: string;

@@ -21,7 +21,7 @@ from .saved import is_saved, read_channel_header
 from .submission import Submitter
 from .threads import PerProcess, close_at_exit
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
-from .window import Job, Window
+from .window import PROOFS_MAX, Job, Window
 
 __all__ = ["Client", "SignedTransaction", "Transaction"]
 
@@ -56,6 +56,7 @@ class Client:
         self._patience = patience
         self._windows = Windows(self._reread)
         self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
+        self._proofs = PerProcess(lambda: Window(PROOFS_MAX))
         close_at_exit(self._chain.discovery)
 
     def __enter__(self: AnyClient) -> AnyClient:
@@ -76,11 +77,11 @@ class Client:
         async def height(deadline: Deadline) -> int:
             return (await deadline.retry(lambda: on_thread(self._chain.newest)))[1].number + 1
 
-        return self._read_job(height)
+        return self._read_job(self._reads(), height)
 
-    def _read_job(self, work: Callable[[Deadline], Awaitable[Result]]) -> Job[Result]:
+    def _read_job(self, window: Window, work: Callable[[Deadline], Awaitable[Result]]) -> Job[Result]:
         deadline = self._chain.deadline(self._patience)
-        return Job(self._reads(), deadline, lambda: work(deadline))
+        return Job(window, deadline, lambda: work(deadline))
 
     def prepare(self, data: bytes | str) -> SignedTransaction:
         """Signs a transaction with the channel's height. Save the result to submit it again after a crash."""
@@ -93,7 +94,7 @@ class Client:
             await deadline.retry(self._submitter.refresh_height)
             return self._submitter.sign(content)
 
-        return self._read_job(prepare)
+        return self._read_job(self._reads(), prepare)
 
     def submit(self, data: bytes | str | SignedTransaction) -> str:
         """Submits a transaction and returns its ID once it is in a block. It is ordered only once.
@@ -173,7 +174,7 @@ class Client:
                 )
             return fetched
 
-        return self._read_job(proof)
+        return self._read_job(self._proofs(), proof)
 
     def _batches(self, start: int | str | Cursor, until: Until, drop_repeats: bool) -> Iterator[Iterator[Transaction]]:
         """Validates the arguments immediately, and returns the transactions in batches that do not block."""

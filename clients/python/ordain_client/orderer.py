@@ -6,6 +6,7 @@ import math
 import secrets
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 
 import grpc
@@ -16,9 +17,9 @@ from .errors import ClientError, ClosedError, RefusedError, UnavailableError, Un
 from .loop import launch, result_of, until_done
 from .messages import Block, HeaderType, Message, Status, encode, status_name
 from .signer import Signer
-from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, Answer, Disposition
+from .statuses import DELIVER_CAUSES, MAINTENANCE, MESSAGE_TOO_LARGE, TOO_MANY_STREAMS, Answer, Disposition
 from .threads import PerProcess
-from .window import Shared
+from .window import Permits, Shared
 
 CONNECT = 5.0
 """Timeout in seconds for connecting, and for requests that need no consensus."""
@@ -32,6 +33,9 @@ STATEMENT_BYTES_MAX = 64 << 10
 """Far more than a certificate and a signature, so that one orderer cannot inflate a proof."""
 OPTIONAL_BYTES_MAX = 1 << 20
 """The size limit for each of many concurrent responses."""
+FABRIC_STREAMS_MAX = 32
+"""Half of the Broadcast streams for which a Fabric orderer awaits the first message, by default."""
+HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 PROXY_BYTES_MAX = 1_000_000
 PROXY_ADVICE = "; a proxy may also limit the request's size, as client_max_body_size does in nginx"
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
@@ -57,6 +61,8 @@ class Orderer:
         self._is_closed = self._was_in_maintenance = False
         self._connections = PerProcess(Connections)
         self._shared_ping = Shared(self._check_health)
+        self._streams = PerProcess(lambda: Permits(FABRIC_STREAMS_MAX))
+        self._shared_identification = Shared(self._identify)
 
     def use(self, file: ConnectionFile) -> None:
         """Uses other TLS settings for new calls. Calls in flight keep their connection until the next change."""
@@ -102,10 +108,24 @@ class Orderer:
 
     async def _check_health(self) -> None:
         try:
-            await self._request("/grpc.health.v1.Health/Check", b"", CONNECT)
+            await self._request(HEALTH_CHECK, b"", CONNECT)
         except grpc.RpcError as error:
             if error.code() in NO_RESPONSE:
                 raise UnavailableError(self._describe(error)) from error
+
+    async def reserve_stream(self) -> Permits:
+        """Waits until the orderer has capacity for a broadcast. The caller must release the result."""
+        streams = self._streams()
+        if streams.is_exhausted:
+            self._shared_identification.start()
+        await streams.acquire()
+        return streams
+
+    async def _identify(self) -> None:
+        """Only Ordain has this service. It needs many streams, because it responds after the commit."""
+        with suppress(grpc.RpcError):
+            await self._request(HEALTH_CHECK, encode({1: "ordain.Proofs"}), CONNECT)
+            self._streams().set_limit(math.inf)
 
     def submit(self, request: bytes, is_idempotent: bool) -> Answer:
         """Like `broadcast`, for callers that block."""
@@ -113,6 +133,14 @@ class Orderer:
 
     async def broadcast(self, request: bytes, is_idempotent: bool) -> Answer:
         """Sends a request, and waits until its envelope is in a durable block."""
+        answer = await self._broadcast(request, is_idempotent)
+        if answer.disposition in (Disposition.ORDERED, Disposition.STALE):
+            self._streams().set_limit(math.inf)
+        elif answer.disposition is Disposition.UNSUPPORTED or answer.reason.startswith(TOO_MANY_STREAMS):
+            self._streams().set_limit(FABRIC_STREAMS_MAX)
+        return answer
+
+    async def _broadcast(self, request: bytes, is_idempotent: bool) -> Answer:
         mode = ("x-idempotent", "true") if is_idempotent else ("x-acknowledge", "committed")
         timeout = SILENCE + len(request) / UPLOAD_RATE_MIN
         try:
@@ -121,8 +149,12 @@ class Orderer:
                 raise ValueError("the stream is empty")
             return Answer.read(response, is_idempotent)
         except grpc.RpcError as error:
-            if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED and MESSAGE_TOO_LARGE in str(error.details()):
-                return Answer(Disposition.INVALID, str(error.details()), Status.REQUEST_ENTITY_TOO_LARGE)
+            is_exhausted, details = error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED, str(error.details())
+            if is_exhausted and MESSAGE_TOO_LARGE in details:
+                return Answer(Disposition.INVALID, details, Status.REQUEST_ENTITY_TOO_LARGE)
+            # gRPC and proxies use this code too, also after the orderer has read the request.
+            if is_exhausted and details.startswith(TOO_MANY_STREAMS):
+                return Answer(Disposition.RETRY, details)
             advice = PROXY_ADVICE if len(request) > PROXY_BYTES_MAX else ""
             return Answer(Disposition.UNKNOWN, self._describe(error) + advice)
         except ValueError:
@@ -185,7 +217,10 @@ class Orderer:
     def _is_in_maintenance(self) -> bool:
         """Only Broadcast reports the mode. The probe has a malformed signature header, so it cannot be ordered."""
         header = encode({1: encode({1: 3, 4: self._file.signer.channel}), 2: b"\xff"})
-        is_now = self.submit(encode({1: encode({1: header})}), False).reason.startswith(MAINTENANCE)
+        reason = self.submit(encode({1: encode({1: header})}), False).reason
+        if reason.startswith(TOO_MANY_STREAMS):
+            raise UnavailableError(f"{self.address} delivers no blocks, and may be in maintenance mode: {reason}")
+        is_now = reason.startswith(MAINTENANCE)
         # The mode may have ended between the refusal and the probe.
         was, self._was_in_maintenance = self._was_in_maintenance, is_now
         return is_now or was

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import threading
 import time
 
 from .call import Call
 from .chain import Chain
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather_blocking
+from .messages import Block
 from .orderer import CONNECT, Orderer, only_block, seek
 from .saved import Content
 from .transaction import Receipt
+
+STREAMS_MAX = 4
+"""By default, a Fabric orderer has 100 streams of blocks for all its peers and clients."""
 
 
 def overlapping_quorum(orderers: int, faulty: int) -> int:
@@ -52,25 +57,83 @@ def _heights(chain: Chain, needed: int) -> list[int]:
     raise UnavailableError(f"too few orderers reported their height: {'; '.join(map(str, errors))}")
 
 
-def find(chain: Chain, call: Call, end: int) -> Receipt | None:
-    """Searches the verified blocks below `end`, and raises the transaction's height.
+class _Search:
+    """The search of one call, in the blocks below `end`."""
 
-    Progress extends the deadline, because a new call would have to start from the saved height again.
-    """
-    transaction = call.transaction
-    content = Content.read(transaction.envelope)
-    read_at = time.monotonic()
-    # A faulty orderer may have reported a block that does not exist, which a stream would wait for.
-    available = min(end, chain.newest()[1].number + 1)
-    for block in chain.blocks(transaction.absent_below, available, 0.0):
+    def __init__(self, call: Call, end: int) -> None:
+        self.call, self.end = call, end
+        self.receipt: Receipt | None = None
+        self._content = Content.read(call.transaction.envelope)
+        self._read_at = time.monotonic()
+
+    @property
+    def is_done(self) -> bool:
+        return bool(self.receipt) or self.call.transaction.absent_below >= self.end
+
+    def inspect(self, block: Block) -> None:
+        """Takes a verified block that any search has read. Ignores it unless it is the next one.
+
+        Progress extends the deadline, because a new call would have to start from the saved height again.
+        """
+        transaction, now = self.call.transaction, time.monotonic()
+        self.call.deadline.start += now - self._read_at
+        self._read_at = now
+        if self.is_done or block.number != transaction.absent_below:
+            return
         for index, entry in enumerate(block.entries):
-            if content.matches(entry):
-                return Receipt(transaction.tx_id, block.number, index)
+            if self._content.matches(entry):
+                self.receipt = Receipt(transaction.tx_id, block.number, index)
+                return
         transaction.first_block = block.number + 1
-        now = time.monotonic()
-        call.deadline.start += now - read_at
-        read_at = now
-        call.check()
-    if transaction.absent_below < end:
-        raise UnavailableError(f"block {transaction.absent_below} is not available yet")
-    return None
+
+
+class Searches:
+    """Lets concurrent searches share a few streams. Each block that one of them reads serves all of them."""
+
+    def __init__(self, chain: Chain) -> None:
+        self._chain = chain
+        self._searches: set[_Search] = set()
+        self._streams = 0
+        self._changed = threading.Condition()
+
+    def find(self, call: Call, end: int) -> Receipt | None:
+        """Searches the verified blocks below `end`, and raises the transaction's height."""
+        # A faulty orderer may have reported a block that does not exist, which a stream would wait for.
+        search = _Search(call, min(end, self._chain.newest()[1].number + 1))
+        if self._wait_for_stream(search):
+            try:
+                self._read(search)
+            finally:
+                self._release_stream(search)
+        if not search.receipt and call.transaction.absent_below < end:
+            raise UnavailableError(f"block {call.transaction.absent_below} is not available yet")
+        return search.receipt
+
+    def _wait_for_stream(self, search: _Search) -> bool:
+        """Returns False if the streams of other searches have completed this one."""
+        with self._changed:
+            self._searches.add(search)
+            self._changed.wait_for(lambda: search.is_done or self._streams < STREAMS_MAX)
+            if search.is_done:
+                self._searches.remove(search)
+                return False
+            self._streams += 1
+            return True
+
+    def _release_stream(self, search: _Search) -> None:
+        with self._changed:
+            self._searches.remove(search)
+            self._streams -= 1
+            self._changed.notify_all()
+
+    def _read(self, search: _Search) -> None:
+        search.call.check()
+        for block in self._chain.blocks(search.call.transaction.absent_below, search.end, 0.0):
+            with self._changed:
+                for one in self._searches:
+                    one.inspect(block)
+                if any(one.is_done for one in self._searches):
+                    self._changed.notify_all()
+            if search.is_done:
+                return
+            search.call.check()

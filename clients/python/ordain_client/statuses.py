@@ -19,6 +19,7 @@ ONLY_TRANSACTIONS = "order endorser transactions"
 IDENTITY_EXPIRED = "broadcast client identity expired"
 ENVELOPE_TOO_LARGE = "exceeds maximum allowed"
 MESSAGE_TOO_LARGE = "received message larger than max"
+TOO_MANY_STREAMS = "too many broadcast"
 NOT_TAKEN = (NO_LEADER, CHAIN_STOPPED, CHAIN_NOT_STARTED, NODE_STOPPING, INTAKE_PAUSED, IDENTITY_REFUSED, MAINTENANCE)
 
 ADVICE = {
@@ -36,7 +37,7 @@ DELIVER_CAUSES: dict[int, str] = {
     Status.FORBIDDEN: FORBIDDEN_CAUSES.format("read"),
     Status.NOT_FOUND: "the node does not serve this channel, or has no such block",
     Status.INTERNAL_SERVER_ERROR: "the next block is corrupt on the node's disk; run ordain doctor",
-    Status.SERVICE_UNAVAILABLE: "the node is not currently ordering the channel",
+    Status.SERVICE_UNAVAILABLE: "the node is not currently ordering the channel, or has too many readers",
 }
 
 

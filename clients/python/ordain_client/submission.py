@@ -25,9 +25,9 @@ from .loop import on_thread, result_of
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
 from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
-from .search import covering_height, find, overlapping_quorum, reached_height
+from .search import Searches, covering_height, overlapping_quorum, reached_height
 from .statuses import IDENTITY_EXPIRED, ONLY_TRANSACTIONS, Answer, Disposition
-from .threads import report
+from .threads import PerProcess, report
 from .transaction import Origin, Receipt, SignedTransaction
 from .window import Shared
 
@@ -58,6 +58,7 @@ class Submitter:
         self._preferred = chain.orderers[0]
         self._height = 0
         self._height_until = self._plain_until = -math.inf
+        self._searches = PerProcess(lambda: Searches(chain))
         self._shared_refresh = Shared(self._refresh_height)
 
     def sign(self, data: bytes, *, is_private: bool = False) -> SignedTransaction:
@@ -112,7 +113,7 @@ class Submitter:
             await self._send_plain(call)
         if transaction.holders:
             return await on_thread(self._search, call)
-        if receipt := await on_thread(lambda: find(self._chain, call, self._chain.newest()[1].number + 1)):
+        if receipt := await on_thread(lambda: self._searches().find(call, self._chain.newest()[1].number + 1)):
             return receipt
         raise UndecidedError(NO_GUARANTEE)
 
@@ -192,7 +193,7 @@ class Submitter:
         reason = f"an earlier copy may exist, and this one was {cause}"
         try:
             end = (covering_height if call.is_refused_by_config else reached_height)(self._chain, faulty)
-            receipt = find(self._chain, call, end)
+            receipt = self._searches().find(call, end)
         except RefusedError as error:
             raise UndecidedError(f"{reason}; the blocks cannot be searched: {error}") from error
         if receipt:
@@ -255,7 +256,7 @@ class Submitter:
         """Looks for the transaction in the blocks that have not been searched yet. That also renews a stale height."""
         transaction = call.transaction
         waited, newest = time.monotonic() - transaction.pending_until, self._chain.newest()[1]
-        if receipt := find(self._chain, call, newest.number + 1):
+        if receipt := self._searches().find(call, newest.number + 1):
             return receipt
         if transaction.pending_until and waited > 0 and waited > batch_timeout(self._chain.block(newest.last_config)):
             raise UndecidedError(transaction.doubt)
@@ -301,9 +302,13 @@ class Round:
         is_idempotent, request = self._mode is not Mode.PLAIN, None
         try:
             await orderer.ping(JUST_NOW if is_idempotent else 0.0)
-            with COPIES:
-                request = self._record_copy(orderer.address)
-            answer = await orderer.broadcast(request, is_idempotent)
+            permit = await orderer.reserve_stream()
+            try:
+                with COPIES:
+                    request = self._record_copy(orderer.address)
+                answer = await orderer.broadcast(request, is_idempotent)
+            finally:
+                permit.release()
         except UnavailableError as error:
             return Answer(Disposition.UNKNOWN if request else Disposition.RETRY, str(error))
         if self._mode is not Mode.QUERY and answer.disposition not in (Disposition.ORDERED, Disposition.UNKNOWN):

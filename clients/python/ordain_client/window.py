@@ -14,11 +14,13 @@ from typing import Any, Generic, TypeVar
 
 from .deadline import Deadline
 from .errors import RefusedError
-from .loop import launch, settle, start
+from .loop import launch, settle, start, until_done
 from .threads import PerProcess
 
 IN_FLIGHT_MAX = 256
 """Each call occupies a stream to an orderer, and a thread while it reads blocks."""
+PROOFS_MAX = 16
+"""Each proof reads blocks. By default, a Fabric orderer has 100 such streams for all its peers and clients."""
 IN_FLIGHT_BYTES_MAX = 64 << 20
 """Each request holds a copy of its data. The call that reaches this limit still starts."""
 
@@ -28,7 +30,8 @@ Result = TypeVar("Result")
 class Window:
     """Runs jobs in the order of their arrival."""
 
-    def __init__(self) -> None:
+    def __init__(self, count_max: int = IN_FLIGHT_MAX) -> None:
+        self._count_max = count_max
         self.progress_at = -math.inf
         """When a job has last ended with a final outcome. Jobs do not time out in a queue that advances this way."""
         self._waiting: deque[Job[Any]] = deque()
@@ -39,7 +42,7 @@ class Window:
         """Appends jobs to the queue, and starts those that fit."""
         with self._lock:
             self._waiting.extend(jobs)
-            while self._waiting and self._count < IN_FLIGHT_MAX and self._bytes < IN_FLIGHT_BYTES_MAX:
+            while self._waiting and self._count < self._count_max and self._bytes < IN_FLIGHT_BYTES_MAX:
                 job = self._waiting.popleft()
                 job.deadline.start = max(job.deadline.start, self.progress_at)
                 if job.future.set_running_or_notify_cancel():
@@ -95,6 +98,35 @@ class Job(Generic[Result]):
 
     def _next_wait(self) -> float:
         return self.deadline.next_wait(-math.inf if self.future.running() else self.window.progress_at)
+
+
+class Permits:
+    """A fair semaphore whose limit can change. Only coroutines may use it."""
+
+    def __init__(self, limit: float) -> None:
+        self._limit, self._used = limit, 0
+        self._waiting: deque[Future[None]] = deque()
+
+    @property
+    def is_exhausted(self) -> bool:
+        return self._used >= self._limit
+
+    async def acquire(self) -> None:
+        if self.is_exhausted:
+            self._waiting.append(turn := Future[None]())
+            await until_done(turn)
+        else:
+            self._used += 1
+
+    def release(self) -> None:
+        self._used -= 1
+        self.set_limit(self._limit)
+
+    def set_limit(self, limit: float) -> None:
+        self._limit = limit
+        while self._waiting and not self.is_exhausted:
+            self._used += 1
+            self._waiting.popleft().set_result(None)
 
 
 class Shared:

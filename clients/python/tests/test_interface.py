@@ -126,5 +126,5 @@ class InterfaceTest(unittest.TestCase):
 
     def test_status_texts_are_those_of_the_nodes(self) -> None:
         source = (ROOT / "protos/src/status.rs").read_text()
-        for text in (*statuses.NOT_TAKEN, *statuses.ADVICE, statuses.ONLY_TRANSACTIONS):
+        for text in (*statuses.NOT_TAKEN, *statuses.ADVICE, statuses.ONLY_TRANSACTIONS, statuses.TOO_MANY_STREAMS):
             self.assertIn(f'&str = "{text}";', source)
