@@ -28,7 +28,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use codec::RawCodec;
 pub use signed_chain::{SignedChain, recorded, unsigned_envelope};
@@ -43,6 +43,8 @@ pub struct Faults {
     pub break_at: Option<u64>,
     /// Orders the envelope at this index, then breaks the stream instead of responding.
     pub break_behind: Option<u64>,
+    /// Breaks a stream with this gRPC code and message instead of `UNAVAILABLE`.
+    pub break_with: Option<(i32, &'static str)>,
     /// Stops responding from this index on.
     pub silent_from: Option<u64>,
     /// Stops reading for this duration before the envelope at this index of a stream.
@@ -74,6 +76,8 @@ pub struct FakeOrderer {
     received: AtomicU64,
     /// Simulates a lack of consensus: strict deliver requests get `SERVICE_UNAVAILABLE`.
     pub is_idle: AtomicBool,
+    /// The number of further broadcast streams to close unread, as Fabric does at its concurrency limit.
+    pub busy_streams: AtomicU64,
     /// The `x-acknowledge` request metadata from each broadcast stream.
     pub acknowledge: Mutex<Vec<Option<String>>>,
     /// The heights that clients have stated with their envelopes.
@@ -153,6 +157,7 @@ impl FakeOrderer {
             chains,
             received: AtomicU64::new(0),
             is_idle: AtomicBool::new(false),
+            busy_streams: AtomicU64::new(0),
             acknowledge: Mutex::default(),
             heights: Mutex::default(),
             seeks: Mutex::default(),
@@ -187,7 +192,11 @@ impl FakeOrderer {
 
     /// Returns the blocks of channel `test`.
     pub fn blocks(&self) -> Vec<SealedBlock> {
-        self.chain(CHANNEL).blocks.lock().clone()
+        self.blocks_of(CHANNEL)
+    }
+
+    pub fn blocks_of(&self, channel: &str) -> Vec<SealedBlock> {
+        self.chain(channel).blocks.lock().clone()
     }
 
     /// Appends a block to channel `test`.
@@ -325,6 +334,13 @@ impl tonic::server::StreamingService<Bytes> for Broadcast {
     type Future = std::future::Ready<Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        let busy = &self.0.busy_streams;
+        if busy
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+            .is_ok()
+        {
+            return std::future::ready(Err(Status::resource_exhausted(TOO_MANY_STREAMS)));
+        }
         if request.metadata().contains_key(protos::idempotent::METADATA) {
             // Like Fabric, which finds no payload in the first request.
             let rejection = Bytes::from(response(400, "envelope has no payload").encode_to_vec());
@@ -355,10 +371,15 @@ impl tonic::server::StreamingService<Bytes> for Broadcast {
             over |= matches!(response, Ok(Some(response)) if response.status != 200);
             std::future::ready(should_continue)
         });
-        let messages = responses.map(|response| {
+        let (code, reason) = self
+            .0
+            .faults
+            .break_with
+            .unwrap_or((Code::Unavailable as i32, "broken"));
+        let messages = responses.map(move |response| {
             response?
                 .map(|response| Bytes::from(response.encode_to_vec()))
-                .ok_or_else(|| Status::unavailable("broken"))
+                .ok_or_else(|| Status::new(code.into(), reason))
         });
         std::future::ready(Ok(Response::new(Box::pin(messages) as Self::ResponseStream)))
     }
@@ -397,6 +418,9 @@ impl tonic::server::StreamingService<Bytes> for Deliver {
         })
     }
 }
+
+/// Fabric's message for a stream above its concurrency limit.
+pub const TOO_MANY_STREAMS: &str = "too many broadcast preauth streams, exceeding concurrency limit (64)";
 
 /// The default status of a rejection.
 pub const FORBIDDEN: i32 = common::Status::Forbidden as i32;

@@ -398,3 +398,21 @@ async fn find_prints_the_validation_code_only_from_a_peer() {
     );
     assert!(stderr(&at_orderer).contains("only peers know"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broadcast_waits_for_busy_nodes_and_orders_once() {
+    let network = Network::start().await;
+    network.serve(&network.raft.blocks, &network.raft.blocks);
+    for orderer in &network.orderers {
+        orderer.busy_streams.store(1, std::sync::atomic::Ordering::SeqCst);
+    }
+    let folder = network.folder.path();
+    fs::write(folder.join("data"), "invoice 17").unwrap();
+    let printed = succeed(folder, "broadcast -c connection.json data data");
+    assert_eq!(printed.lines().count(), 2);
+    let received = network
+        .orderers
+        .iter()
+        .map(|orderer| orderer.blocks_of(SignedChain::CHANNEL).len() - 1);
+    assert_eq!(received.sum::<usize>(), 2);
+}

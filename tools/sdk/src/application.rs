@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use protos::idempotent::Position;
 use protos::{BlockNumber, SealedBlock, TxId};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::broadcast::{Acknowledge, BroadcastAnswers, BroadcastGroup, BroadcastOptions, BroadcastSender};
@@ -20,6 +20,9 @@ use crate::submit::watch::Watch;
 use crate::submit::{Prepared, Submissions, confirmed};
 use crate::tls::expiry::ExpiringCertificate;
 use crate::{ConnectionFile, Error, Options, Orderer, Receipt, SharedHistory, Start, Target, Transactions};
+
+/// Concurrent proofs of one client. By default, a Fabric orderer has 100 streams of blocks for all its peers and clients.
+const PROOFS_MAX: usize = 16;
 
 /// A client for one channel, with failover between its orderers.
 ///
@@ -35,6 +38,7 @@ pub struct Client {
     signatures: Signatures,
     allows_whole_block_proofs: bool,
     submissions: Arc<Mutex<Arc<Submissions>>>,
+    proofs: Arc<Semaphore>,
 }
 
 impl Client {
@@ -76,6 +80,7 @@ impl Client {
             stale_reads: StaleReads::Allowed,
             signatures: Signatures::OfEachBlock,
             allows_whole_block_proofs: false,
+            proofs: Arc::new(Semaphore::new(PROOFS_MAX)),
         })
     }
 
@@ -359,6 +364,7 @@ impl Client {
         block: u64,
         index: usize,
     ) -> Result<crate::proof::Proof, Error> {
+        let _permit = self.proofs.acquire().await;
         let start = match config {
             0 => None,
             _ => Some(Box::pin(crate::proof::config_block(self, config)).await?),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use configtx::chain_verify::ChainError;
 use protos::SealedBlock;
+use protos::status::Condition;
 use protos::wire::common::Status;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -316,7 +317,11 @@ impl Rotation {
         if !matches!(error, NodeError::Refused { status, .. } if status == Status::Forbidden as i32) {
             return error;
         }
-        let is_in_maintenance = Box::pin(channel.is_in_maintenance(self.node)).await;
+        let condition = Box::pin(channel.probe_broadcast(self.node)).await;
+        if condition == Some(Condition::StreamClosed) {
+            return NodeError::Temporary(format!("{error}; the orderer is too busy to report its mode"));
+        }
+        let is_in_maintenance = condition == Some(Condition::Maintenance);
         // The mode may have ended between the denial and the probe.
         if std::mem::replace(&mut self.was_in_maintenance, is_in_maintenance) || is_in_maintenance {
             return NodeError::Temporary("the channel is in maintenance mode".to_owned());

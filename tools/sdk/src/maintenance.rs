@@ -9,18 +9,16 @@ use crate::channel::Channel;
 
 impl Channel {
     /// Broadcast reports the mode before it validates an envelope (`docs/spec/behaviour.md` §1.2).
-    pub(crate) async fn is_in_maintenance(&self, node: usize) -> bool {
-        let Ok(connection) = self.connect(node).await else {
-            return false;
-        };
+    pub(crate) async fn probe_broadcast(&self, node: usize) -> Option<Condition> {
+        let connection = self.connect(node).await.ok()?;
         let response = submit_all(
             &connection,
             BroadcastOptions::default(),
             [maintenance_probe(self.signer.channel())],
         );
-        matches!(
-            timeout(self.options.connect, response).await,
-            Ok(Err(BroadcastError::Refused { info, .. })) if Condition::from_info(&info) == Condition::Maintenance
-        )
+        match timeout(self.options.connect, response).await {
+            Ok(Err(BroadcastError::Refused { info, .. })) => Some(Condition::from_info(&info)),
+            _ => None,
+        }
     }
 }

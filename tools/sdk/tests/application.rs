@@ -677,3 +677,16 @@ async fn concurrent_preparations_share_their_height_query() {
     }
     assert!(orderer.seeks.lock().len() < CALLS / 4);
 }
+
+#[tokio::test]
+async fn busy_fabric_orderer_orders_each_submission_once() {
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
+    let client = client_without_silence_timeout(&[address]);
+    // The idempotent stream is refused first, and then the plain ones.
+    orderer.busy_streams.store(2, Ordering::SeqCst);
+    client.submit("a").await.unwrap();
+    orderer.busy_streams.store(2, Ordering::SeqCst);
+    client.send("b").await.unwrap();
+    assert_eq!(orderer.busy_streams.load(Ordering::SeqCst), 0);
+    assert_eq!(ordered(&orderer, address).await, ["a", "b"]);
+}

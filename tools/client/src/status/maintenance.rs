@@ -40,9 +40,10 @@ pub async fn is_in_maintenance(source: &BlockSource, node: usize, signer: &Envel
         }
         let probe = [maintenance_probe(signer.channel())];
         match submit_all(&connection, BroadcastOptions::default(), probe).await {
-            Err(BroadcastError::Refused { info, .. }) => {
-                Some(Condition::from_info(&info) == Condition::Maintenance)
-            }
+            Err(BroadcastError::Refused { info, .. }) => match Condition::from_info(&info) {
+                Condition::StreamClosed => None,
+                condition => Some(condition == Condition::Maintenance),
+            },
             _ => None,
         }
     });

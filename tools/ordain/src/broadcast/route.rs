@@ -15,8 +15,8 @@ use sdk::envelope::EnvelopeSigner;
 use crate::Failure;
 use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targets};
 
-/// How long to wait for maintenance mode to end without `--timeout`. A migration takes a few seconds.
-const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for a busy node, or for maintenance mode to end, without `--timeout`. A migration takes a few seconds.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Opening a stream takes several requests, and must outlast a silent node even with a short `--timeout`.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ pub(super) struct Route {
     is_crash_tolerant: bool,
     /// Whether a node has rejected the header type, as only BFT members do.
     needs_endorser: bool,
-    maintenance_since: Option<Instant>,
+    waiting_since: Option<Instant>,
 }
 
 impl Route {
@@ -63,7 +63,7 @@ impl Route {
             rejections: 0,
             is_crash_tolerant: false,
             needs_endorser: false,
-            maintenance_since: None,
+            waiting_since: None,
         })
     }
 
@@ -134,34 +134,44 @@ impl Route {
     }
 
     pub(super) fn succeeded(&mut self) {
-        (self.rejections, self.maintenance_since) = (0, None);
+        (self.rejections, self.waiting_since) = (0, None);
     }
 
     /// Returns another stream if `error` shows that no pending envelope was accepted, and a retry may succeed.
     pub(super) async fn after(&mut self, error: &BroadcastError) -> Option<Link> {
-        // A BFT member may order an envelope that it has rejected.
-        if !self.is_crash_tolerant {
-            return None;
-        }
         let BroadcastError::Refused { info, .. } = error else {
             return None;
         };
-        match Condition::from_info(info) {
+        let condition = Condition::from_info(info);
+        match condition {
+            // A group retries this itself, so it comes from the only node that has received the envelope.
+            Condition::StreamClosed if error.is_passing() => {
+                if self.waiting_since.is_none() {
+                    cli::note!("{}: {info}; retrying", self.targets[0].address);
+                    self.waiting_since = Some(Instant::now());
+                }
+            }
+            // A BFT member may order an envelope that it has rejected.
+            _ if !self.is_crash_tolerant => return None,
             // The channel has migrated to BFT.
             Condition::OnlyTransactions => {
                 (self.is_crash_tolerant, self.needs_endorser) = (false, true);
                 return self.open().await.ok();
             }
-            Condition::Maintenance if self.maintenance_since.is_none() => {
+            Condition::Maintenance if self.waiting_since.is_none() => {
                 cli::note!("waiting for maintenance mode to end");
-                self.maintenance_since = Some(Instant::now());
+                self.waiting_since = Some(Instant::now());
             }
             condition if condition.is_not_taken() => {}
             _ => return None,
         }
-        if let Some(since) = self.maintenance_since {
-            if since.elapsed() >= self.timeout.unwrap_or(MAINTENANCE_TIMEOUT) {
+        if let Some(since) = self.waiting_since {
+            if since.elapsed() >= self.timeout.unwrap_or(WAIT_TIMEOUT) {
                 return None;
+            }
+            if condition != Condition::Maintenance {
+                let untried = self.targets.len() - self.rejections;
+                self.targets[..untried].rotate_left(1);
             }
             tokio::time::sleep(RETRY_DELAY).await;
         } else if self.rejections + 1 < self.targets.len() {

@@ -18,14 +18,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use prost::Message as _;
-use protos::status::MESSAGE_TOO_LARGE;
+use protos::status::{MESSAGE_TOO_LARGE, STREAM_IDLE, TOO_MANY_STREAMS};
 use protos::wire::common;
 use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::connection::{Connection, describe};
 
@@ -96,7 +96,7 @@ impl Default for BroadcastOptions {
 /// An error that ended a stream before all envelopes were acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum BroadcastError {
-    /// The server rejected an envelope, and has not read the subsequent ones.
+    /// The server rejected an envelope, or closed the stream before it, and has not read the subsequent ones.
     /// The envelope is in no block, unless [`is_outcome_unknown`](Self::is_outcome_unknown) returns true.
     #[error(
         "envelope {index} {}: {} {info}",
@@ -448,7 +448,24 @@ impl BroadcastAnswers {
         self.sent.load(Ordering::Acquire).saturating_sub(self.responded)
     }
 
+    /// Whether `status` shows that the server has processed no envelope without a response. The code does not suffice,
+    /// because gRPC and proxies also use it while an envelope is being processed.
+    fn is_rest_unread(&self, status: &Status) -> bool {
+        match status.code() {
+            Code::ResourceExhausted => self.responded == 0 && status.message().starts_with(TOO_MANY_STREAMS),
+            Code::DeadlineExceeded => status.message().starts_with(STREAM_IDLE),
+            _ => false,
+        }
+    }
+
     fn broken(&self, source: Status) -> BroadcastError {
+        if self.is_rest_unread(&source) {
+            return BroadcastError::Refused {
+                index: self.responded,
+                status: common::Status::ServiceUnavailable as i32,
+                info: source.message().to_owned(),
+            };
+        }
         BroadcastError::Broken {
             acknowledged: self.responded,
             unanswered: self.in_flight(),

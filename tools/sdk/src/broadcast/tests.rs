@@ -110,3 +110,32 @@ async fn send_fails_after_stream_ends() {
     assert_eq!(sender.send(Bytes::new()).await, Err(StreamEnded));
     assert_eq!(responses.next().await.unwrap(), None);
 }
+
+#[tokio::test]
+async fn only_streams_that_fabric_has_not_read_have_a_known_outcome() {
+    let idle = "no broadcast message received within 5m0s";
+    for (index, code, reason, is_unknown) in [
+        (0, Code::ResourceExhausted, fakeorderer::TOO_MANY_STREAMS, false),
+        (2, Code::DeadlineExceeded, idle, false),
+        (2, Code::ResourceExhausted, fakeorderer::TOO_MANY_STREAMS, true),
+        (0, Code::Unavailable, fakeorderer::TOO_MANY_STREAMS, true),
+        (0, Code::ResourceExhausted, "bandwidth exhausted", true),
+        (0, Code::DeadlineExceeded, "upstream timeout", true),
+    ] {
+        let faults = Faults {
+            break_at: Some(index),
+            break_with: Some((code as i32, reason)),
+            ..Faults::default()
+        };
+        let error = submit(faults, 3).await.1.unwrap_err();
+        assert_eq!(error.is_outcome_unknown(), is_unknown, "{error}");
+        let verdicts = Verdicts::from_stream_end(Some(error));
+        for outcome in [verdicts.first, verdicts.rest] {
+            assert_eq!(
+                matches!(outcome, SendOutcome::NotTaken(_)),
+                !is_unknown,
+                "{outcome:?}"
+            );
+        }
+    }
+}

@@ -19,6 +19,8 @@ use crate::deliver::{BlockReader, DeliverError, Resume, Seek};
 
 /// The most requests in flight. Proxies commonly allow 100 streams per connection.
 const REQUESTS_MAX: usize = 64;
+/// The same for whole blocks. By default, a Fabric orderer has 100 such streams for all its peers and clients.
+const BLOCK_REQUESTS_MAX: usize = 32;
 /// The limit for the responses in flight, and again for the blocks that wait for their turn. The next block is exempt.
 const BYTES_MAX: usize = 32 << 20;
 /// Limits the memory for the block numbers that a faulty node can invent.
@@ -128,6 +130,7 @@ impl<'a> Search<'a> {
     /// Returns the first of these blocks, and keeps the others.
     async fn fetch(&mut self, mut numbers: Vec<u64>) -> Result<SealedBlock, DeliverError> {
         numbers.retain(|number| !self.fetched.contains_key(number));
+        numbers.truncate(BLOCK_REQUESTS_MAX);
         let (first, others) = self.request(&numbers, whole).await?;
         for block in others {
             self.keep(block);

@@ -186,6 +186,9 @@ impl Worker {
     }
 
     fn stream_ended(&mut self, error: &BroadcastError) -> IdempotentResponse {
+        if let BroadcastError::Refused { info, .. } = error {
+            return IdempotentResponse::unavailable(Disposition::Retry, info.clone());
+        }
         let too_large =
             |reason| IdempotentResponse::new(Disposition::Invalid, Status::RequestEntityTooLarge, reason);
         // The status names the size. A proxy might send it before the responses to earlier copies.

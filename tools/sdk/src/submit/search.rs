@@ -17,8 +17,9 @@ use crate::channel::{Channel, NodeError, StaleReads};
 
 /// How long the remaining orderers are awaited once enough have reported their heights.
 const GRACE: Duration = Duration::from_millis(500);
-/// Concurrent searches of one client. Each has a connection to every orderer, and buffers blocks.
-const SEARCHES_MAX: usize = 32;
+/// Concurrent searches of one client. Each has a connection to every orderer, and buffers blocks. By default, a Fabric
+/// orderer has 100 streams of blocks for all its peers and clients.
+const SEARCHES_MAX: usize = 8;
 
 /// Returns a height that a correct orderer has reached.
 pub(super) async fn reached_height(channel: &Arc<Channel>, faulty: usize) -> Result<Height, Error> {

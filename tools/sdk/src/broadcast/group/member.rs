@@ -18,7 +18,7 @@ use crate::Backoff;
 use crate::broadcast::{self, BroadcastError, BroadcastOptions, OUTCOME_UNKNOWN};
 use crate::connection::Connection;
 
-/// Time without a connection after which an orderer counts as unreachable.
+/// Time without a connection, or without an accepted stream, after which an orderer counts as unreachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between connection attempts.
 const DIAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -54,6 +54,8 @@ pub(super) struct Member {
     pub(super) votes: mpsc::Sender<Vote>,
     /// Index of the next envelope to send.
     pub(super) next: u64,
+    /// Since when the orderer has closed each stream without reading it.
+    pub(super) closed_since: Option<Instant>,
 }
 
 impl Member {
@@ -121,6 +123,7 @@ impl Member {
             tokio::select! {
                 response = responses.next() => match response {
                     Ok(Some(_)) => {
+                        self.closed_since = None;
                         if let Some((index, _)) = in_flight.pop_front() {
                             self.vote(index, DeliveryState::Accepted).await;
                         }
@@ -171,6 +174,14 @@ impl Member {
         }
     }
 
+    /// Whether to resend without a vote, which could fail the envelope although the next stream succeeds.
+    fn is_briefly_closed(&mut self, info: &str) -> bool {
+        let is_closed = Condition::from_info(info) == Condition::StreamClosed;
+        self.closed_since = is_closed.then(|| self.closed_since.unwrap_or_else(Instant::now));
+        self.closed_since
+            .is_some_and(|since| since.elapsed() < UNREACHABLE_TIMEOUT)
+    }
+
     /// Handles a rejected envelope. The orderer has not read the subsequent ones.
     async fn refused(&mut self, index: u64, status: i32, info: String) {
         self.next = index + 1;
@@ -179,9 +190,11 @@ impl Member {
         if is_passing && Condition::from_info(&info) == Condition::AlreadySubmitted {
             return self.vote(index, DeliveryState::Accepted).await;
         }
-        let response = BroadcastResponse { status, info };
-        self.vote(index, DeliveryState::Failed(NonAcceptance::Refused(response)))
-            .await;
+        if !(is_passing && self.is_briefly_closed(&info)) {
+            let response = BroadcastResponse { status, info };
+            self.vote(index, DeliveryState::Failed(NonAcceptance::Refused(response)))
+                .await;
+        }
         if is_passing {
             sleep(RECONNECT_DELAY).await;
             self.next = index;

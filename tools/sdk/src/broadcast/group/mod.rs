@@ -216,6 +216,7 @@ async fn run(
             is_withdrawn: Arc::clone(&is_withdrawn),
             votes: votes.clone(),
             next: 0,
+            closed_since: None,
         };
         members.spawn(member.run());
     }

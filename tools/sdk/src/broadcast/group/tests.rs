@@ -243,3 +243,16 @@ async fn withdrawn_envelope_is_skipped_and_the_stream_continues() {
         assert!(!ordered(&orderer).contains(&sent[1]));
     }
 }
+
+#[tokio::test]
+async fn briefly_busy_members_get_each_envelope_once() {
+    let members = futures_util::future::join_all([Faults::default(); 4].map(orderer)).await;
+    for (member, _) in &members[1..] {
+        member.busy_streams.store(2, std::sync::atomic::Ordering::SeqCst);
+    }
+    let addresses = std::array::from_fn(|index| members[index].1);
+    assert_eq!(submit(addresses).await.unwrap(), u64::from(COUNT));
+    for (member, _) in &members {
+        assert!(ordered(member).is_sorted_by(|first, second| first < second));
+    }
+}
