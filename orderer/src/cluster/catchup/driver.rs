@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::endpoints::Endpoint;
 use super::link::{self, Link};
+use super::permits::{Permit, StreamKind};
 use super::plan::{Action, Goal, Limits, Plan, SourceError, SourceId};
 use super::puller::Puller;
 use super::verifier::requires_quorum;
@@ -57,6 +58,11 @@ pub trait Watcher: Send {
 
     /// Reports why no blocks are arriving. Called with `None` once blocks arrive again.
     fn report_error(&mut self, error: Option<String>);
+
+    /// Whether this node only follows the channel. Fabric reserves streams for consenters, but not for followers.
+    fn is_follower(&self) -> bool {
+        false
+    }
 
     /// Called with the greatest height that any source has reported.
     fn height_known(&mut self, _height: Height) {}
@@ -113,6 +119,7 @@ pub async fn drive(job: Job, watcher: &mut dyn Watcher) -> Result<(), WriteError
 enum Outcome {
     Height(Result<Height, SourceError>),
     Block(Result<(Box<DeliverStream>, SealedBlock), SourceError>),
+    Reserved(Option<Permit>),
 }
 
 type Step = Pin<Box<dyn Future<Output = Result<(SourceId, Outcome), Aborted>> + Send>>;
@@ -124,6 +131,8 @@ struct Slot {
     abort: Option<AbortHandle>,
     /// The open stream, stored here between reads.
     stream: Option<Box<DeliverStream>>,
+    /// Held by a follower from before it opens a stream until it closes that stream.
+    permit: Option<Permit>,
     first: BlockNumber,
     last: Option<BlockNumber>,
 }
@@ -214,6 +223,7 @@ impl Driver {
             link: Arc::new(Link::new(Arc::clone(puller), endpoint, self.channel.clone()).under(bundle)),
             abort: None,
             stream: None,
+            permit: None,
             first: BlockNumber::GENESIS,
             last: None,
         };
@@ -275,6 +285,9 @@ impl Driver {
                     let slot = &mut self.slots[source.0];
                     (slot.first, slot.last, slot.stream) = (first, last, None);
                 }
+                Action::Read(id) if watcher.is_follower() && self.slots[id.0].permit.is_none() => {
+                    self.reserve(id)
+                }
                 Action::Read(id) => self.read(id),
                 Action::Close(id) => self.slots[id.0].close(),
                 Action::Redial(id) => self.slots[id.0].link.reset(),
@@ -311,6 +324,14 @@ impl Driver {
     fn probe(&mut self, id: SourceId) {
         let link = Arc::clone(&self.slots[id.0].link);
         self.step(id, async move { Outcome::Height(link.height().await) });
+    }
+
+    fn reserve(&mut self, id: SourceId) {
+        let slot = &self.slots[id.0];
+        let link = Arc::clone(&slot.link);
+        let kind = slot.last.map_or(StreamKind::Tail, |_| StreamKind::Range);
+        self.plan.queued(id);
+        self.step(id, async move { Outcome::Reserved(link.reserve(kind).await) });
     }
 
     fn read(&mut self, id: SourceId) {
@@ -352,6 +373,11 @@ impl Driver {
                 self.slots[id.0].stream = Some(stream);
                 self.plan.block(id, block, now);
             }
+            Outcome::Reserved(Some(permit)) => {
+                self.slots[id.0].permit = Some(permit);
+                self.plan.admitted(id, now);
+            }
+            Outcome::Reserved(None) => self.plan.tail_refused(id, now),
             Outcome::Height(Err(error)) | Outcome::Block(Err(error)) => {
                 self.plan.failed(id, error, now);
             }
@@ -430,7 +456,7 @@ impl Slot {
         if let Some(abort) = self.abort.take() {
             abort.abort();
         }
-        self.stream = None;
+        (self.stream, self.permit) = (None, None);
     }
 }
 

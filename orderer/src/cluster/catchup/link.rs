@@ -14,6 +14,7 @@ use sdk::history::HistoryError;
 use tonic::Code;
 
 use super::endpoints::Endpoint;
+use super::permits::{Permit, StreamKind, is_ordain};
 use super::plan::SourceError;
 use super::puller::Puller;
 use crate::cause::cause;
@@ -113,7 +114,19 @@ impl Link {
 
     /// Fetches block `number` without verifying it.
     pub async fn block(&self, number: BlockNumber) -> Result<SealedBlock, SourceError> {
+        let _permit = self.reserve(StreamKind::Single).await;
         self.fetch_one(Seek::one(Position::Number(number))).await
+    }
+
+    /// Waits until this node may open another stream of blocks at the source. Returns `None` if it may open no more tails.
+    pub(super) async fn reserve(&self, kind: StreamKind) -> Option<Permit> {
+        let check = async { Ok(is_ordain(&self.puller.connect_shared(&self.endpoint).await?).await) };
+        let is_unlimited = async { with_timeout(self.pull_timeout(), check).await.unwrap_or(false) };
+        let address = self.endpoint.address.to_string();
+        self.puller
+            .permits
+            .acquire(address, kind, Box::pin(is_unlimited))
+            .await
     }
 
     /// Opens a stream of blocks `first` to `last`, which must exist. Without `last`, the stream follows the channel.

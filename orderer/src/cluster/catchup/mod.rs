@@ -15,6 +15,7 @@
 //! | [`driver`] | executes a plan |
 //! | [`link`] | requests to one source |
 //! | [`puller`] | connections, TLS and identity |
+//! | `permits` | limits the streams at one source |
 //! | [`endpoints`] | the orderers that a config lists |
 //! | [`channel_source`] | [`consensus::BlockSource`] |
 //! | `fork` | detects and proves forks |
@@ -35,6 +36,7 @@ mod fork;
 pub mod holder;
 pub mod link;
 mod migration;
+pub(crate) mod permits;
 pub mod plan;
 mod pool;
 pub mod puller;

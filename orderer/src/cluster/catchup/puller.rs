@@ -16,6 +16,7 @@ use sdk::tls::{Authorities, ClientTls};
 use sdk::{Connection, Target};
 
 use super::endpoints::{self, Endpoint};
+use super::permits::Permits;
 use super::plan::{Limits, SourceError};
 use super::pool::{Pool, Purpose};
 use crate::cause::cause;
@@ -42,6 +43,7 @@ pub struct Puller {
     /// dedicated connections, so that a channel with a slow disk does not delay other channels.
     shared: ArcSwap<Mutex<Pool>>,
     large_response_turns: Mutex<BTreeMap<ChannelId, Arc<tokio::sync::Mutex<()>>>>,
+    pub(super) permits: Permits,
 }
 
 #[derive(Debug)]
@@ -98,6 +100,7 @@ impl Puller {
             system_config: ArcSwapOption::empty(),
             shared: ArcSwap::from_pointee(Mutex::new(Pool::new(SHARED_MAX))),
             large_response_turns: Mutex::default(),
+            permits: Permits::default(),
         }
     }
 

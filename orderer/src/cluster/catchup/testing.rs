@@ -131,6 +131,11 @@ impl Chain {
         self.blocks.lock().clone()
     }
 
+    /// Returns the number of Deliver requests in progress.
+    pub(crate) fn readers(&self) -> usize {
+        self.heights.receiver_count()
+    }
+
     pub(crate) fn genesis(&self) -> SealedBlock {
         self.blocks.lock()[0].clone()
     }

@@ -296,6 +296,10 @@ impl Watcher for FollowerTask {
         *self.last_error.lock() = error;
     }
 
+    fn is_follower(&self) -> bool {
+        true
+    }
+
     fn height_known(&mut self, height: Height) {
         self.known.store(height.0, Ordering::Relaxed);
     }

@@ -15,7 +15,8 @@
 //! | [`recent`] | fetches and proves the blocks needed to start a ledger at a recent block |
 //! | [`gap`] | fetches blocks that were lost in the middle of a chain |
 //!
-//! New blocks are streamed as soon as they are created; only the heights of other orderers are polled. See
+//! New blocks are streamed as soon as they are created; the heights of other orderers are polled. A channel
+//! that gets no permit for such a stream only polls. See
 //! `docs/spec/behaviour.md` §7, §4.3, §4.4.
 
 mod error;

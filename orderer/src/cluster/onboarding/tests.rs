@@ -8,6 +8,7 @@ use protos::{BlockNumber, Height, SealedBlock};
 
 use super::*;
 use crate::cluster::catchup::link::Link;
+use crate::cluster::catchup::permits::STREAMS_MAX;
 use crate::cluster::catchup::testing::{Chain, Fault, MemoryLedger, in_time, orderers, puller, raft_genesis};
 use crate::testing;
 
@@ -181,4 +182,35 @@ async fn follower_fails_over_when_its_source_dies() {
         in_time(testing::until(|| follower.status().last_error.is_some())).await;
     }
     assert_eq!(ledger.blocks(), chain.blocks());
+}
+
+/// The test orderers have no health service, so they count as Fabric's.
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_of_many_channels_share_few_streams() {
+    for sources in [1, 3] {
+        let (chain, _served) = orderers(5, &vec![Fault::None; sources]).await;
+        let puller = puller(testing::orderer());
+        let start = |_| {
+            let ledger = MemoryLedger::with_genesis(&chain);
+            let follower = Follower::start(FollowerSpec {
+                puller: Arc::clone(&puller),
+                appender: Arc::clone(&ledger) as _,
+                join: None,
+                host: Arc::<RecordingHost>::default(),
+            });
+            (ledger, follower)
+        };
+        let followers: Vec<_> = (0..2 * sources * STREAMS_MAX).map(start).collect();
+        for _ in 0..3 {
+            chain.grow(1, 100);
+            let is_current = || {
+                followers
+                    .iter()
+                    .all(|(ledger, _)| ledger.blocks() == chain.blocks())
+            };
+            in_time(testing::until(is_current)).await;
+        }
+        // Only the tails stay open.
+        in_time(testing::until(|| chain.readers() <= sources * STREAMS_MAX)).await;
+    }
 }

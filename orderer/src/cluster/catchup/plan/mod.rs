@@ -46,6 +46,9 @@ const RUN_BLOCKS_MAX: usize = 64;
 /// Maximum size of a verification batch, excluding its last block.
 const RUN_BYTES_MAX: usize = 4 << 20;
 
+/// Delay before a source that had no permit for the tail is tried again.
+const TAIL_RETRY_DELAY: Duration = Duration::from_mins(1);
+
 /// Maximum interval between polls, even if the plan is idle.
 const POLL_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
@@ -87,7 +90,7 @@ pub enum Action {
         first: BlockNumber,
         last: Option<BlockNumber>,
     },
-    /// Read the next block from the source's stream; report with [`Plan::block`] or [`Plan::failed`].
+    /// Read the next block from the source's stream; report with [`Plan::block`], [`Plan::queued`] or [`Plan::failed`].
     Read(SourceId),
     /// Cancel the source's current request.
     Close(SourceId),
@@ -214,6 +217,29 @@ impl Plan {
                 }
             }
             Err(error) => self.failed(id, error, now),
+        }
+    }
+
+    /// Reports that the stream must wait for a permit. Report the result with [`admitted`](Self::admitted) or
+    /// [`tail_refused`](Self::tail_refused).
+    pub fn queued(&mut self, id: SourceId) {
+        if let Some(fetch) = self.sources.get_mut(id.0).and_then(Source::fetch_mut) {
+            (fetch.reading, fetch.is_queued) = (None, true);
+        }
+    }
+
+    /// Reports that a queued stream can be read.
+    pub fn admitted(&mut self, id: SourceId, now: Duration) {
+        if let Some(fetch) = self.sources.get_mut(id.0).and_then(Source::fetch_mut) {
+            (fetch.opened, fetch.progress, fetch.is_queued) = (now, now, false);
+        }
+    }
+
+    /// Reports that a queued tail gets no permit. Without a tail, the probes find the new blocks.
+    pub fn tail_refused(&mut self, id: SourceId, now: Duration) {
+        if let Some(source) = self.sources.get_mut(id.0) {
+            (source.state, source.tail_at) = (State::Idle, now.saturating_add(TAIL_RETRY_DELAY));
+            source.plan_probe(self.limits.retry_backoff_max, now);
         }
     }
 

@@ -126,7 +126,7 @@ impl Plan {
         }
         let at_tip = |id: &SourceId| {
             let source = &self.sources[id.0];
-            source.is_idle() && source.height == Height(missing.0)
+            source.is_idle() && source.height == Height(missing.0) && source.tail_at <= now
         };
         if let Some(id) = (0..self.sources.len()).map(SourceId).find(at_tip) {
             self.open(id, missing, None, now);
@@ -143,6 +143,7 @@ impl Plan {
             next: first,
             last,
             reading: None,
+            is_queued: false,
             progress: now,
             opened: now,
             is_hedge: self.is_covered(first),
@@ -228,7 +229,8 @@ impl Plan {
     /// blocks do not postpone this time, because a slow source could send just enough of them.
     pub(super) fn hedge_due(&self, source: &Source) -> Option<Duration> {
         let fetches = self.sources.iter().filter_map(Source::fetch);
-        let awaited = fetches.filter(|fetch| fetch.covers(self.next) && fetch.reading.is_some());
+        let awaited =
+            fetches.filter(|fetch| fetch.covers(self.next) && (fetch.reading.is_some() || fetch.is_queued));
         let opened = awaited.map(|fetch| fetch.opened).min()?;
         let delay = source.range_time.unwrap_or(RANGE_TIME_GUESS).saturating_mul(2);
         (self.missing == self.next).then(|| opened.saturating_add(delay.min(self.hedge_after())))
@@ -273,7 +275,7 @@ impl Plan {
             let Some(fetch) = self.sources[id.0].fetch() else {
                 continue;
             };
-            if fetch.reading.is_some() {
+            if fetch.reading.is_some() || fetch.is_queued {
                 continue;
             }
             let has_capacity = expected + self.block_bytes <= self.limits.buffer_bytes;

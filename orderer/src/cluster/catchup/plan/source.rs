@@ -126,6 +126,8 @@ pub(super) struct Fetch {
     pub(super) last: Option<BlockNumber>,
     /// Start time of the pending read, if any.
     pub(super) reading: Option<Duration>,
+    /// Whether the stream waits for a permit. No timeout applies, because the source is not at fault.
+    pub(super) is_queued: bool,
     /// The time when the stream's last block was received, or when the stream was requested.
     pub(super) progress: Duration,
     /// The time when the stream was requested.
@@ -160,6 +162,8 @@ pub(super) struct Source {
     height_max: Height,
     /// Time of the next probe, if the source is idle.
     pub(super) probe_at: Duration,
+    /// The earliest time at which the tail may be opened at this source.
+    pub(super) tail_at: Duration,
     /// How long the source took to send its last complete range.
     pub(super) range_time: Option<Duration>,
     /// Limits the ranges of a source that was overtaken. Doubles with each complete range.
@@ -182,6 +186,7 @@ impl Source {
             height_at: Duration::ZERO,
             height_max: Height::EMPTY,
             probe_at: Duration::ZERO,
+            tail_at: Duration::ZERO,
             range_time: None,
             range_blocks_max: u64::MAX,
             timeout_factor: 1,
