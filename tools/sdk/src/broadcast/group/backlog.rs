@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// How long envelopes that a quorum has accepted are still sent to a slow orderer. An orderer that ignores stated
 /// heights could order an older envelope twice.
-const LATE_SEND_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const LATE_SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Backlog {

@@ -11,14 +11,14 @@ use protos::wire::orderer::BroadcastResponse;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, LATE_SEND_TIMEOUT};
 use super::tally::NonAcceptance;
 use super::{IsWithdrawn, Orderer};
 use crate::Backoff;
 use crate::broadcast::{self, BroadcastError, BroadcastOptions, OUTCOME_UNKNOWN};
 use crate::connection::Connection;
 
-/// Time without a connection, or without an accepted stream, after which an orderer counts as unreachable.
+/// Time without a connection after which an orderer counts as unreachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delays between connection attempts.
 const DIAL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -174,12 +174,13 @@ impl Member {
         }
     }
 
-    /// Whether to resend without a vote, which could fail the envelope although the next stream succeeds.
+    /// Whether to resend without a vote, which could fail the envelope although the next stream succeeds. The
+    /// other members may have ordered the envelope meanwhile, so it must not be sent late.
     fn is_briefly_closed(&mut self, info: &str) -> bool {
         let is_closed = Condition::from_info(info) == Condition::StreamClosed;
         self.closed_since = is_closed.then(|| self.closed_since.unwrap_or_else(Instant::now));
         self.closed_since
-            .is_some_and(|since| since.elapsed() < UNREACHABLE_TIMEOUT)
+            .is_some_and(|since| since.elapsed() < LATE_SEND_TIMEOUT)
     }
 
     /// Handles a rejected envelope. The orderer has not read the subsequent ones.

@@ -256,3 +256,16 @@ async fn briefly_busy_members_get_each_envelope_once() {
         assert!(ordered(member).is_sorted_by(|first, second| first < second));
     }
 }
+
+#[tokio::test]
+async fn members_that_stay_busy_get_no_late_copy() {
+    let members = futures_util::future::join_all([Faults::default(); 4].map(orderer)).await;
+    for (member, _) in &members[2..] {
+        member.busy_streams.store(30, std::sync::atomic::Ordering::SeqCst);
+    }
+    let addresses = std::array::from_fn(|index| members[index].1);
+    submit(addresses).await.unwrap_err();
+    for (member, _) in &members[2..] {
+        assert!(ordered(member).is_empty());
+    }
+}
