@@ -319,8 +319,6 @@ function ifSigned(orderer, message, signature) {
  */
 function verify(proof, trustedHash) {
   const file = read(proof);
-  const namesConfig = messages(file, 1).some((record) => record.number(3) === file.number(2));
-  check(!namesConfig, `block ${file.number(2)} is a config block`);
   const { orderedUnder, last } = verifyConfigs(file, trustedHash);
   const disclosesBlock = file.all(6).length > 0;
   const genesisHash = file.all(7)[0] ?? configBlock(firstConfig(file)).hash();
@@ -367,7 +365,8 @@ function wholeBlockWitnesses(file, last) {
   entries.splice(index, 0, file.bytes(4));
   check(index < entries.length && blockWith({ entries }).isWellFormed(), 'an entry is malformed');
   // A config block before the trusted one may join a transaction and the config in one entry.
-  check(!entries.some(isConfig), `block ${file.number(2)} contains a config`);
+  const hasConfig = entries.length > 1 && entries.some(isConfig);
+  check(!hasConfig, `block ${file.number(2)} contains a config among other entries`);
   const header = linkHeaders(file, sha256(Buffer.concat(entries)));
   if (header.number > last.block.number) return last.blockWitnesses(header, last.block.number, whole);
   check(!whole.all(1).length && !whole.all(2).length, MALFORMED);

@@ -47,7 +47,7 @@ test('a config entry is exempt only from the signature', () => {
 test('proofs with a joined config are rejected', () => {
   for (const [name, reason] of [
     ['joined-config', /config block 2 is malformed/],
-    ['joined-config-split', /block 2 is a config block/],
+    ['joined-config-split', /config block 2 is malformed/],
     ['joined-config-before-start', /contains a config/],
   ]) {
     const { genesis } = JSON.parse(vector('proofs/cases.json')).find((one) => one.name === name);

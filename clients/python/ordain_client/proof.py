@@ -275,7 +275,6 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
     """Like `verify_proof`, but raises one of `INVALID`."""
     file = _read(proof)
     blocks = [_config_block(Message(record)) for record in file.all(1)]
-    _require(all(block.number != file.number(2) for block in blocks), f"block {file.number(2)} is a config block")
     ordered_under, last = _verify_configs(file, [block.hash() for block in blocks], trusted_hash)
     if file.all(6):
         witnesses = _whole_block_witnesses(file, blocks, last)
@@ -326,7 +325,8 @@ def _whole_block_witnesses(file: Message, configs: list[Block], last: VerifiedCo
     block = _block(file.number(2), b"", [*others[:index], file.bytes(4), *others[index:]])
     _require(index <= len(others) and block.is_well_formed(), "an entry is malformed")
     # A config block before the trusted one may join a transaction and the config in one entry.
-    _require(not any(map(_is_config, block.entries)), f"block {block.number} contains a config")
+    has_config = bool(others) and any(map(_is_config, block.entries))
+    _require(not has_config, f"block {block.number} contains a config among other entries")
     header = _link_headers(whole, block, configs)
     if header.number > last.block.number:
         return last.block_witnesses(header, last.block.number, whole)

@@ -46,7 +46,7 @@ class CanonicalEntryTest(unittest.TestCase):
         trusted = {one["name"]: one["genesis"] for one in json.loads((self.VECTORS / "proofs/cases.json").read_text())}
         for name, reason in [
             ("joined-config", "config block 2 is malformed"),
-            ("joined-config-split", "block 2 is a config block"),
+            ("joined-config-split", "config block 2 is malformed"),
             ("joined-config-before-start", "contains a config"),
         ]:
             proof = (self.VECTORS / f"proofs/{name}.proof").read_bytes()

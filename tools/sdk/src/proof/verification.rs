@@ -18,9 +18,6 @@ use crate::verify::envelope_signer;
 /// Uses no network and no clock, so the result never changes.
 pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
     let file = ProofFile::read(proof)?;
-    if file.configs.iter().any(|config| config.number == file.block) {
-        return Err(invalid(format!("block {} is a config block", file.block)));
-    }
     let (ordered_under, last) = verify_configs(&file, trusted_hash)?;
     let index = usize::try_from(file.index).map_err(|_| ProofError::Malformed)?;
     let genesis_hash = match file.start() {
@@ -110,8 +107,9 @@ fn data_hash(entry: &Bytes, index: usize, whole: &WholeBlock) -> Result<Hash, Pr
         .try_for_each(check_entry)
         .map_err(|error| invalid(format!("an entry is malformed: {error}")))?;
     // A config block before the trusted one may join a transaction and the config in one entry.
-    if entries().any(|entry| header_type(entry) == Some(HeaderType::Config as i32)) {
-        return Err(invalid("the block contains a config"));
+    let is_config = |entry| header_type(entry) == Some(HeaderType::Config as i32);
+    if !whole.other_entries.is_empty() && entries().any(is_config) {
+        return Err(invalid("the block contains a config among other entries"));
     }
     Ok(block::data_hash(entries().map(AsRef::as_ref)))
 }

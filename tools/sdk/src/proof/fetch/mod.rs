@@ -110,10 +110,6 @@ impl Channel {
             );
             return Err(refused(Status::NotFound, reason));
         }
-        if sealed.decode().is_ok_and(|block| is_config_block(&block)) {
-            let reason = format!("block {block} is a config block, and only transactions have proofs");
-            return Err(refused(Status::BadRequest, reason));
-        }
         let genesis = match self.known_genesis() {
             Some(genesis) => genesis.clone(),
             None => source.block(0).await?,

@@ -233,7 +233,7 @@ pub(super) fn forged() -> Vec<(&'static str, ProofFile, &'static str)> {
         (
             "joined-config-split",
             with_joined_config(2),
-            "block 2 is a config block",
+            "config block 2 is malformed",
         ),
         (
             "joined-config-before-start",
