@@ -11,10 +11,12 @@
 //! | `proof` | the zero-knowledge proof of a credential, which is part of an identity |
 //! | `pseudonym` | [`Pseudonym`] and its signatures |
 //! | `credential` | [`Credential`]: a credential with its secret |
+//! | [`canonical`] | the stricter encodings that intake requires, and the epoch in a proof |
 //! | `transcript` | challenges of the Fiat-Shamir transform |
 //! | `wire` | messages, and the encodings of points and scalars |
 //! | `curve` | the curve's parameters for arkworks |
 
+pub mod canonical;
 mod credential;
 mod curve;
 mod issuer;
@@ -44,4 +46,12 @@ pub enum Error {
     Issuer,
     #[error("zero-knowledge proof verification failed on curve FP256BN")]
     Challenge,
+    #[error("a scalar does not have 32 bytes, or is not below the group order")]
+    Scalar,
+    #[error("a point is the point at infinity, has unreduced coordinates or is not in its group")]
+    Point,
+    #[error("the key must have one base for each attribute, and all bases must differ")]
+    Bases,
+    #[error("a key has unknown, repeated or reordered protobuf fields")]
+    Fields,
 }

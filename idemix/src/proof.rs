@@ -67,17 +67,21 @@ fn check_revocation(proof: &wire::Proof) -> Result<(), Error> {
 
 /// Counts the hidden attributes first: an empty one takes 2 bytes on the wire and 24 in memory, and the sender is not
 /// authenticated yet.
-fn decode_proof(encoded: &[u8]) -> Result<wire::Proof, Error> {
-    let (mut rest, mut hidden) = (encoded, 0);
-    while !rest.is_empty() {
-        let (tag, wire_type) = decode_key(&mut rest)?;
-        skip_field(wire_type, tag, &mut rest, DecodeContext::default())?;
-        hidden += usize::from(tag == HIDDEN_TAG);
-        if hidden > HIDDEN_COUNT {
-            return Err(Error::Incomplete);
-        }
+pub(crate) fn decode_proof(encoded: &[u8]) -> Result<wire::Proof, Error> {
+    if count_fields(encoded, HIDDEN_TAG)? > HIDDEN_COUNT {
+        return Err(Error::Incomplete);
     }
     Ok(wire::Proof::decode(encoded)?)
+}
+
+pub(crate) fn count_fields(mut message: &[u8], wanted: u32) -> Result<usize, Error> {
+    let mut count = 0;
+    while !message.is_empty() {
+        let (tag, wire_type) = decode_key(&mut message)?;
+        skip_field(wire_type, tag, &mut message, DecodeContext::default())?;
+        count += usize::from(tag == wanted);
+    }
+    Ok(count)
 }
 
 #[cfg(test)]

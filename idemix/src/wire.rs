@@ -1,4 +1,6 @@
 //! Messages, and the encodings of points and scalars. Messages omit the fields that verification ignores.
+//!
+//! The fields that only `canonical` reads have their own messages, so that they cannot make a committed block invalid.
 
 use ark_ec::AffineRepr as _;
 use ark_ff::{AdditiveGroup as _, BigInteger as _, Field as _, PrimeField};
@@ -13,7 +15,7 @@ pub(crate) const NUMBER_BYTES: usize = 32;
 /// The only revocation algorithm that exists.
 pub(crate) const NO_REVOCATION: i32 = 0;
 
-#[derive(Message)]
+#[derive(Message, PartialEq)]
 pub(crate) struct Point1 {
     #[prost(bytes, tag = "1")]
     x: Vec<u8>,
@@ -31,6 +33,18 @@ pub(crate) struct Point2 {
     y_real: Vec<u8>,
     #[prost(bytes, tag = "4")]
     y_imaginary: Vec<u8>,
+}
+
+impl Point2 {
+    pub(crate) fn coordinates(&self) -> Vec<u8> {
+        [
+            &self.x_real[..],
+            &self.x_imaginary,
+            &self.y_real,
+            &self.y_imaginary,
+        ]
+        .concat()
+    }
 }
 
 /// The issuer key without field 10, the hash, which is computed over the other fields.
@@ -58,6 +72,12 @@ pub(crate) struct IssuerKey {
 }
 
 #[derive(Message)]
+pub(crate) struct IssuerKeyHash {
+    #[prost(bytes, tag = "10")]
+    hash: Vec<u8>,
+}
+
+#[derive(Message)]
 pub(crate) struct Credential {
     #[prost(message, optional, tag = "1")]
     pub(crate) a: Option<Point1>,
@@ -75,6 +95,22 @@ pub(crate) struct Credential {
 pub(crate) struct RevocationInformation {
     #[prost(int32, tag = "4")]
     pub(crate) algorithm: i32,
+}
+
+/// Another field of the revocation information.
+#[derive(Message)]
+pub(crate) struct EpochKey {
+    #[prost(message, optional, tag = "2")]
+    key: Option<Point2>,
+}
+
+/// The part of the revocation information that the revocation key signs, for the algorithm [`NO_REVOCATION`].
+#[derive(Message)]
+pub(crate) struct SignedEpoch {
+    #[prost(int64, tag = "1")]
+    pub(crate) number: i64,
+    #[prost(bytes, tag = "2")]
+    pub(crate) key: Vec<u8>,
 }
 
 /// Each `s_` field is the response for one secret.
@@ -110,6 +146,28 @@ pub(crate) struct Proof {
     pub(crate) epoch_key: Option<Point2>,
     #[prost(message, optional, tag = "17")]
     pub(crate) non_revocation: Option<NonRevocation>,
+}
+
+/// The other fields of a proof, and its epoch key as received.
+#[derive(Message)]
+pub(crate) struct ProofRest {
+    #[prost(bytes, tag = "14")]
+    pub(crate) epoch_key: Vec<u8>,
+    #[prost(bytes, tag = "15")]
+    pub(crate) epoch_signature: Vec<u8>,
+    #[prost(int64, tag = "16")]
+    pub(crate) epoch: i64,
+    #[prost(message, optional, tag = "18")]
+    enrolment: Option<AttributePseudonym>,
+    #[prost(message, optional, tag = "19")]
+    handle: Option<AttributePseudonym>,
+}
+
+/// Fabric decodes this message, but does not verify it.
+#[derive(Message)]
+struct AttributePseudonym {
+    #[prost(message, optional, tag = "1")]
+    pseudonym: Option<Point1>,
 }
 
 #[derive(Message)]
