@@ -79,6 +79,15 @@ impl AnyIdentity {
         }
     }
 
+    /// Rejects an Idemix identity, or the encoding of its `signature`, if only some supported Fabric releases accept it.
+    /// Does not verify the signature. This is an intake rule (`docs/spec/rules.md` §10.4), and must not invalidate a block.
+    pub fn check_idemix_request(&self, signature: &[u8]) -> Result<(), IdentityError> {
+        match self {
+            Self::X509(_) => Ok(()),
+            Self::Idemix(identity) => identity.check_request(signature),
+        }
+    }
+
     /// Returns a key that is equal for identities that count as the same signer.
     pub(crate) fn signer_key(&self) -> (&str, &[u8]) {
         match self {

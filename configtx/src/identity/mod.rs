@@ -42,7 +42,7 @@ mod extensions;
 mod external_key;
 mod generation_cache;
 pub mod go_reader;
-mod idemix;
+pub(crate) mod idemix;
 pub mod key;
 pub mod manager;
 pub mod msp;

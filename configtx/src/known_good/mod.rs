@@ -8,9 +8,11 @@
 //! |---|---|
 //! | `x509` | one certificate or revocation list |
 //! | `organization` | the entries of an MSP, also against each other |
+//! | `idemix` | an Idemix MSP or signer |
 //! | `encoding` | the protobuf encoding of values and policies |
 
 mod encoding;
+mod idemix;
 mod organization;
 mod x509;
 
@@ -99,6 +101,12 @@ pub enum Rule {
     Encoding,
     #[error("it has the unknown protobuf field {0}; remove the field")]
     UnknownField(u32),
+    #[error("Fabric v3.1.6 rejects it ({0}); replace it")]
+    Idemix(crate::identity::IdemixError),
+    #[error(
+        "Fabric v3.1.5 rejects an Idemix organisation on a channel with the capability V3_0; remove the organisation, or use V2_0"
+    )]
+    IdemixWithV3,
     /// The entry is well formed, but is invalid for some nodes in combination with the other entries.
     #[error("{nodes} reject it ({reason}); replace or remove it")]
     Rejected { nodes: &'static str, reason: String },
@@ -155,7 +163,7 @@ pub fn check_signer(current: &Bundle, creator: &[u8]) -> Result<(), Fault> {
     let check = || {
         encoding::check_types::<SerializedIdentity>(creator)?;
         let AnyIdentity::X509(signer) = &signer else {
-            return Ok(());
+            return idemix::check_signer(&named.id_bytes);
         };
         // A listed administrator is an existing entry.
         if !signer.is_listed_admin() {

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protos::limits::contents;
-use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};
+use protos::wire::msp::{FabricMspConfig, MspConfig};
 
-use super::encoding::{check_types, read};
+use super::encoding::read;
 use super::x509::check_self_signed;
 use super::{Fault, Report, Rule, check_certificate, check_revocation_list};
 use crate::Bundle;
-use crate::decode::decode;
 use crate::identity::msp::List;
-use crate::identity::{Certificate, Dialect, HashFamily, KeyAlgorithm, Msp, MspLevel, pem};
+use crate::identity::{Certificate, Dialect, HashFamily, KeyAlgorithm, Msp, MspLevel};
 use crate::keys::MSP;
 use crate::tree::{Content, Key, Kind};
 
@@ -21,7 +19,7 @@ use crate::tree::{Content, Key, Kind};
 pub(super) fn check(config: &Bundle, value: &Bytes, report: &mut Report<'_>) {
     let encoded = read::<MspConfig>(MSP, value, report).config;
     let Some(msp) = config.msps().org(report.owner) else {
-        return check_idemix(&encoded, report);
+        return super::idemix::check_msp(&encoded, config.capabilities().msp_level(), report);
     };
     let settings = read::<FabricMspConfig>(MSP, &encoded, report);
     for (list, entries) in [
@@ -99,31 +97,6 @@ fn check_certifiers(settings: &FabricMspConfig, level: MspLevel, report: &mut Re
             report.add(&field, pem, check_certificate(pem));
         }
     }
-}
-
-fn check_idemix(encoded: &Bytes, report: &mut Report<'_>) {
-    // The Idemix library declares two more text fields than Fabric's message does.
-    const CURVE_ID: u32 = 6;
-    const SIGNER: u32 = 3;
-    const REVOCATION_HANDLE: u32 = 7;
-    let handles = contents(encoded, SIGNER).flat_map(|signer| contents(signer, REVOCATION_HANDLE));
-    if contents(encoded, CURVE_ID)
-        .chain(handles)
-        .any(|text| std::str::from_utf8(text).is_err())
-    {
-        report.add(MSP, encoded, Err(Rule::Encoding));
-    }
-    report.add(MSP, encoded, check_types::<IdemixMspConfig>(encoded));
-    let key = decode::<IdemixMspConfig>(encoded.clone())
-        .unwrap_or_default()
-        .revocation_pk;
-    let label = "PUBLIC KEY";
-    let blocks = pem::plain_blocks(&key, label).ok_or(Rule::Pem(label));
-    report.add(
-        "revocation_pk",
-        &key,
-        blocks.and_then(|blocks| super::x509::check_key_info(&blocks[0])),
-    );
 }
 
 /// Finds groups whose definition of an MSP ID differs from the first. Fabric also compares unknown fields.

@@ -25,7 +25,7 @@ use protos::wire::common::{
 };
 
 use crate::decode::{decode, decode_part, first_mistyped};
-use crate::identity::{AnyIdentity, MspManager};
+use crate::identity::{AnyIdentity, IdentityError, MspManager};
 use crate::limits::SIGNATURES;
 use crate::policy::{Policy, PolicyTree, SignerName};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
@@ -233,7 +233,20 @@ impl Update {
     /// Checks the update and its signatures against `current`, and computes the new config. Does not validate the new
     /// config.
     pub fn apply(&self, current: &Bundle) -> Result<Outcome, UpdateError> {
-        self.apply_within(current, u64::MAX)
+        match self.apply_within(current, u64::MAX) {
+            // Fabric v3.1.6 skips some Idemix signatures, which in other releases hide a later one of the same pseudonym.
+            Err(denied @ UpdateError::Denied(_)) if current.msps().has_idemix() => {
+                let mut counts =
+                    |signer: &AnyIdentity, signature: &[u8]| signer.check_idemix_request(signature).is_ok();
+                let (delta, signers) = (
+                    self.delta(current)?,
+                    self.signers_where(current.msps(), &mut counts)?,
+                );
+                authorize(&delta, &signers, current, u64::MAX).or(Err(denied))?;
+                Ok(outcome(&delta, current.tree(), current.sequence())?)
+            }
+            result => result,
+        }
     }
 
     fn apply_within(&self, current: &Bundle, work: u64) -> Result<Outcome, UpdateError> {
@@ -298,6 +311,30 @@ impl Update {
     /// # Errors
     /// Fails if a signature header does not decode, which invalidates the whole update.
     pub fn signers(&self, msps: &MspManager) -> Result<Signers, UpdateError> {
+        self.signers_where(msps, &mut |_, _| true)
+    }
+
+    /// Returns the first reason that intake refuses a verified Idemix signature.
+    pub(crate) fn refused_idemix_signer(
+        &self,
+        msps: &MspManager,
+    ) -> Result<Option<IdentityError>, UpdateError> {
+        let mut refused = None;
+        self.signers_where(msps, &mut |signer, signature| {
+            refused = refused
+                .take()
+                .or_else(|| signer.check_idemix_request(signature).err());
+            true
+        })?;
+        Ok(refused)
+    }
+
+    /// Like [`signers`](Self::signers), but a verified signature counts only if `counts` returns true for it.
+    fn signers_where(
+        &self,
+        msps: &MspManager,
+        counts: &mut dyn FnMut(&AnyIdentity, &[u8]) -> bool,
+    ) -> Result<Signers, UpdateError> {
         let mut given = 0;
         let mut accepted = Vec::new();
         let mut counted = BTreeSet::new();
@@ -332,8 +369,10 @@ impl Update {
                 continue;
             }
             if signer.verify(message.with_header(&one.signature_header), &one.signature) {
-                counted.insert(key);
-                accepted.push(signer);
+                if counts(&signer, &one.signature) {
+                    counted.insert(key);
+                    accepted.push(signer);
+                }
             } else {
                 let reason = "it does not match the update and the signer's certificate";
                 skip(index, &reason);

@@ -22,7 +22,7 @@ use crate::Bundle;
 use crate::bundle::{BundleError, UnsupportedCapabilities};
 use crate::config_block::{ConfigBlock, ConfigBlockError};
 use crate::decode::{decode, first_mistyped};
-use crate::identity::{AnyIdentity, IdentityError};
+use crate::identity::IdentityError;
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::known_good::{self, Fault};
 use crate::share::{self, ShareExceeded};
@@ -85,7 +85,7 @@ pub enum IntakeRefusal {
         /// The field, in the update or in the current config block.
         field: UnknownField,
     },
-    /// An Idemix signer whose proof is for another pseudonym.
+    /// An Idemix signer that a supported Fabric release rejects.
     #[error("invalid signer of the update: {0}")]
     Signer(#[source] IdentityError),
     /// An implicit policy with an unknown rule.
@@ -158,11 +158,8 @@ pub(crate) fn propose(
     share::check_growth(current.config(), &config).map_err(IntakeRefusal::Share)?;
     let next = read_result(current, update, config)?;
     if current.msps().has_idemix() {
-        let signers = next.update.signers(current.msps())?.accepted;
-        signers
-            .iter()
-            .try_for_each(AnyIdentity::check_pseudonym)
-            .map_err(IntakeRefusal::Signer)?;
+        let refused = next.update.refused_idemix_signer(current.msps())?;
+        refused.map_or(Ok(()), |error| Err(IntakeRefusal::Signer(error)))?;
     }
     refuse_harmful_update(current, &next.bundle)?;
     require_known_good(&next.update, current, &next.bundle)?;

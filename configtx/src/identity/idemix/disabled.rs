@@ -52,3 +52,37 @@ impl IssuerKey {
         Err(Error)
     }
 }
+
+pub(crate) mod canonical {
+    use super::{Credential, Error};
+
+    pub(crate) struct Epoch {
+        pub(crate) number: i64,
+        pub(crate) signed: Vec<u8>,
+        pub(crate) signature: Vec<u8>,
+    }
+
+    pub(crate) fn check_issuer_key(_: &[u8]) -> Result<(), Error> {
+        Ok(())
+    }
+
+    pub(crate) fn check_issuer_key_fields(_: &[u8]) -> Result<(), Error> {
+        Ok(())
+    }
+
+    pub(crate) fn check_credential(_: &Credential<'_>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    pub(crate) fn check_pseudonym(_: &[u8], _: &[u8]) -> Result<(), Error> {
+        Err(Error)
+    }
+
+    pub(crate) fn check_signature(_: &[u8]) -> Result<(), Error> {
+        Err(Error)
+    }
+
+    pub(crate) fn check_proof(_: &[u8]) -> Result<Epoch, Error> {
+        Err(Error)
+    }
+}

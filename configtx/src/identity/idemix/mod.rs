@@ -2,10 +2,13 @@
 //!
 //! The `idemix` crate implements the cryptography. If the `idemix` feature is disabled, configs with an Idemix MSP are
 //! accepted, but all identities of that MSP are rejected.
+//!
+//! This file applies the rules for committed blocks. `intake` and `known_good::idemix` add the stricter rules for requests.
 
+mod intake;
 #[cfg(not(feature = "idemix"))]
 #[path = "disabled.rs"]
-pub(super) mod scheme;
+pub(crate) mod scheme;
 #[cfg(all(test, feature = "idemix"))]
 mod tests;
 
@@ -13,9 +16,10 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 #[cfg(feature = "idemix")]
-pub(super) use ::idemix as scheme;
+pub(crate) use ::idemix as scheme;
 use bytes::Bytes;
 use prost::Message as _;
+use protos::limits::contents;
 use protos::wire::common::msp_role::MspRoleType;
 use protos::wire::common::{MspRole, OrganizationUnit};
 use protos::wire::msp::{
@@ -34,13 +38,46 @@ const ROLE_ADMIN: u8 = 2;
 const ROLE_CLIENT: u8 = 4;
 const ROLE_PEER: u8 = 8;
 
+/// The only supported curve, by its name in `curve_id`.
+const CURVE: &str = "FP256BN_AMCL";
+
+/// The field number of `curve_id`, which Fabric's Idemix library adds to `IdemixMSPConfig`.
+const CURVE_ID: u32 = 6;
+
+/// The length to which errors shorten a curve name. Every name that Fabric knows fits.
+const CURVE_NAME_BYTES_MAX: usize = 32;
+
 /// An error in an Idemix MSP or identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdemixError {
-    #[error("Idemix requires a channel capability from V1_1 to V2_0, and is not available with V3_0")]
+    #[error("Idemix requires the channel capability V1_1 or later")]
     Capability,
-    #[error("invalid Idemix issuer public key: {0}")]
+    #[error(
+        "the Idemix issuer public key is not valid on the curve {CURVE} ({0}); Ordain supports neither other curves nor Aries credentials, whose default curve is BLS12_381_BBS"
+    )]
     IssuerKey(#[source] scheme::Error),
+    #[error(
+        "the Idemix curve {0:?} is not supported; Ordain supports only issuer keys on {CURVE}, without Aries"
+    )]
+    Curve(String),
+    #[error("the Idemix curve name is {0:?}, but must be empty or {CURVE}")]
+    CurveName(String),
+    #[error("the Idemix text field {0} is not UTF-8")]
+    NotUtf8(u32),
+    #[error("the Idemix epoch {0} is negative")]
+    NegativeEpoch(i64),
+    #[error("the Idemix encoding is not canonical: {0}")]
+    NotCanonical(#[source] scheme::Error),
+    #[error("the Idemix identity has role {0}, but must be a member, admin, client or peer")]
+    Role(i32),
+    #[error(
+        "the Idemix credential proof is for epoch {found}, but the MSP has epoch {expected}; get current revocation information from the issuer"
+    )]
+    Epoch { found: i64, expected: i64 },
+    #[error(
+        "the epoch in the Idemix credential proof is not signed by the MSP's revocation key; get current revocation information from the issuer"
+    )]
+    EpochSignature,
     #[error("the Idemix revocation public key is not an ECDSA public key in PEM format")]
     RevocationKey,
     #[error("invalid Idemix signer in the MSP definition: {0}")]
@@ -62,16 +99,20 @@ pub(super) struct IdemixMsp {
     name: String,
     level: MspLevel,
     issuer: Arc<IssuerKey>,
+    revocation_key: PublicKey,
+    /// The epoch that intake requires of a proof. 0 allows any epoch.
+    epoch: i64,
 }
 
 impl IdemixMsp {
     /// Decodes and verifies an `IdemixMSPConfig`.
-    pub(super) fn new(encoded: Bytes, level: MspLevel) -> Result<Self, MspError> {
-        let settings = decode::<IdemixMspConfig>(encoded).map_err(|_| MspError::Malformed)?;
+    pub(super) fn new(encoded: &Bytes, level: MspLevel) -> Result<Self, MspError> {
+        let settings = decode::<IdemixMspConfig>(encoded.clone()).map_err(|_| MspError::Malformed)?;
         if settings.name.is_empty() {
             return Err(MspError::NoName);
         }
-        let issuer = verified_issuer(&settings, level).map_err(|source| MspError::Idemix {
+        let keys = verified_keys(&settings, other_curve(encoded), level);
+        let (issuer, revocation_key) = keys.map_err(|source| MspError::Idemix {
             msp_id: settings.name.clone(),
             source,
         })?;
@@ -79,6 +120,8 @@ impl IdemixMsp {
             name: settings.name,
             level,
             issuer: Arc::new(issuer),
+            revocation_key,
+            epoch: settings.epoch,
         })
     }
 
@@ -93,15 +136,17 @@ impl IdemixMsp {
         if identity.nym_x.is_empty() || identity.nym_y.is_empty() {
             return Err(malformed());
         }
-        let pseudonym = Pseudonym::decode(&[identity.nym_x, identity.nym_y].concat())
+        let pseudonym = Pseudonym::decode(&[&identity.nym_x[..], &identity.nym_y].concat())
             .map_err(|source| self.error(IdemixError::Pseudonym(source)))?;
         Ok(IdemixIdentity {
             msp: Arc::clone(self),
             key: PublicKey::pseudonym(Arc::clone(&self.issuer), pseudonym),
+            encoding: intake::check_encoding(encoded, &identity),
             unit: OrganizationUnit::decode(identity.ou).map_err(|_| malformed())?,
             role: MspRole::decode(identity.role).map_err(|_| malformed())?,
             proof: identity.proof,
             proven: OnceLock::new(),
+            proof_at_intake: OnceLock::new(),
         })
     }
 
@@ -113,31 +158,42 @@ impl IdemixMsp {
     }
 }
 
-fn verified_issuer(settings: &IdemixMspConfig, level: MspLevel) -> Result<IssuerKey, IdemixError> {
-    if !(MspLevel::V1_1..=MspLevel::V1_4_3).contains(&level) {
+/// Returns the start of the curve name in an `IdemixMSPConfig`, unless the name is empty or [`CURVE`].
+pub(crate) fn other_curve(encoded: &[u8]) -> Option<String> {
+    let name = contents(encoded, CURVE_ID).last()?;
+    let start = &name[..name.len().min(CURVE_NAME_BYTES_MAX)];
+    (!name.is_empty() && name != CURVE.as_bytes()).then(|| String::from_utf8_lossy(start).into_owned())
+}
+
+/// Returns the issuer key and the revocation key. Most releases ignore the curve name, so it only explains a failure.
+fn verified_keys(
+    settings: &IdemixMspConfig,
+    other_curve: Option<String>,
+    level: MspLevel,
+) -> Result<(IssuerKey, PublicKey), IdemixError> {
+    if level < MspLevel::V1_1 {
         return Err(IdemixError::Capability);
     }
-    let issuer = IssuerKey::decode(&settings.ipk).map_err(IdemixError::IssuerKey)?;
-    if !is_ecdsa_key(&settings.revocation_pk) {
-        return Err(IdemixError::RevocationKey);
-    }
+    let issuer = IssuerKey::decode(&settings.ipk)
+        .map_err(|error| other_curve.map_or(IdemixError::IssuerKey(error), IdemixError::Curve))?;
+    let revocation_key = ecdsa_key(&settings.revocation_pk).ok_or(IdemixError::RevocationKey)?;
     if let Some(signer) = &settings.signer {
         issuer
             .verify_credential(&credential(signer))
             .map_err(IdemixError::Signer)?;
     }
-    Ok(issuer)
+    Ok((issuer, revocation_key))
 }
 
-fn is_ecdsa_key(text: &[u8]) -> bool {
+fn ecdsa_key(text: &[u8]) -> Option<PublicKey> {
     let key = pem::first_block(text).and_then(|der| match SubjectPublicKeyInfo::from_der(&der) {
         Ok(([], info)) => certificate::public_key(&info),
         _ => None,
     });
-    key.is_some_and(|key| key.algorithm().is_ecdsa())
+    key.filter(|key| key.algorithm().is_ecdsa())
 }
 
-fn credential(signer: &IdemixMspSignerConfig) -> Credential<'_> {
+pub(crate) fn credential(signer: &IdemixMspSignerConfig) -> Credential<'_> {
     let is_admin = signer.role & i32::from(ROLE_ADMIN) != 0;
     Credential {
         encoded: &signer.cred,
@@ -158,6 +214,9 @@ pub struct IdemixIdentity {
     proof: Bytes,
     /// The pseudonym in the verified proof.
     proven: OnceLock<Result<Pseudonym, scheme::Error>>,
+    /// The verdicts of intake. They cannot become stale, because a changed definition creates a new `msp` and new identities.
+    encoding: Result<(), IdemixError>,
+    proof_at_intake: OnceLock<Result<(), IdemixError>>,
 }
 
 impl IdemixIdentity {

@@ -1,17 +1,20 @@
-//! Compares results with Fabric's recorded results for `tests/vectors/idemix`.
+//! Compares results with Fabric's recorded results for `tests/vectors/idemix` (`docs/spec/rules.md` §10.4).
+//!
+//! Intake must accept a case if all releases do, and a commit must accept it if any release does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use proptest::prelude::*;
-use protos::wire::common::{Block, MspPrincipal};
+use protos::wire::common::{Block, Capabilities, Capability, ConfigGroup, MspPrincipal};
 use protos::wire::msp::MspConfig;
 use serde::Deserialize;
 
 use super::*;
 use crate::identity::{IDEMIX_MSP, MspManager, MspManagerError};
+use crate::known_good::{self, Fault, Rule};
 use crate::update::{Update, UpdateError};
-use crate::validator::{IntakeRefusal, ProposeError, propose_config_update};
+use crate::validator::{self, IntakeRefusal, ProposeError, propose_config_update};
 use crate::{Bundle, testing};
 
 const LEVELS: [MspLevel; 5] = [
@@ -22,8 +25,27 @@ const LEVELS: [MspLevel; 5] = [
     MspLevel::V3_0,
 ];
 
+/// The MSPs that only some releases accept, and that Ordain cannot commit, with the curve that the error names.
+const OTHER_CURVES: [(&str, &str); 2] = [
+    ("named issuer key on the curve BN254", "\"BN254\""),
+    ("Aries issuer key", "BLS12_381_BBS"),
+];
+
+/// The cases that all releases accept, but intake refuses because they have unknown fields that could get a meaning.
+const UNKNOWN_FIELDS: [&str; 3] = [
+    "unknown field",
+    "issuer key: unknown field",
+    "update-unknown-field.pb",
+];
+
+const ORG: &str = "Application/IdemixOrg";
+
+type Releases = BTreeSet<String>;
+
 #[derive(Deserialize)]
 struct Cases {
+    releases: Releases,
+    requests: Vec<RequestCase>,
     msps: Vec<MspCase>,
     principals: BTreeMap<String, String>,
     identities: Vec<IdentityCase>,
@@ -34,15 +56,24 @@ struct Cases {
 struct MspCase {
     what: String,
     config: String,
-    accepted_at: Vec<String>,
+    /// MSP levels, by release.
+    accepted_at: BTreeMap<String, BTreeSet<String>>,
+}
+
+#[derive(Deserialize)]
+struct RequestCase {
+    file: String,
+    accepted_by: Releases,
 }
 
 #[derive(Deserialize)]
 struct IdentityCase {
     what: String,
     identity: String,
-    parses: bool,
-    valid: bool,
+    /// The epoch of the MSP.
+    epoch: i64,
+    parses_in: Releases,
+    valid_in: Releases,
     /// Names of principals, by MSP level.
     satisfies: BTreeMap<String, BTreeSet<String>>,
 }
@@ -53,7 +84,7 @@ struct SignatureCase {
     signer: String,
     message: String,
     signature: String,
-    valid: bool,
+    valid_in: Releases,
 }
 
 impl Cases {
@@ -72,12 +103,37 @@ impl Cases {
         )
     }
 
+    fn msp(&self, what: &str) -> MspConfig {
+        self.msps.iter().find(|case| case.what == what).unwrap().config()
+    }
+
     fn manager(&self, level: MspLevel) -> MspManager {
-        MspManager::new([("/org".to_owned(), self.msps[0].config())], level).unwrap()
+        self.manager_with_epoch(level, 0)
+    }
+
+    fn manager_with_epoch(&self, level: MspLevel, epoch: i64) -> MspManager {
+        MspManager::new(
+            [("/org".to_owned(), with_epoch(self.msps[0].config(), epoch))],
+            level,
+        )
+        .unwrap()
+    }
+
+    /// A signature with a canonical encoding.
+    fn signature(&self) -> Vec<u8> {
+        bytes(&self.signatures[0].signature)
     }
 }
 
 impl MspCase {
+    /// Whether each release that has `level` accepts the MSP.
+    fn verdicts(&self, level: MspLevel) -> Vec<bool> {
+        let releases = self.accepted_at.iter();
+        let able = releases.filter(|(release, _)| level < MspLevel::V3_0 || !release.starts_with("v2."));
+        able.map(|(_, levels)| levels.contains(&format!("{level:?}")))
+            .collect()
+    }
+
     fn config(&self) -> MspConfig {
         MspConfig {
             r#type: IDEMIX_MSP,
@@ -99,55 +155,169 @@ fn channel() -> Bundle {
     Bundle::from_block(&Block::decode(vector("genesis.block")).unwrap()).unwrap()
 }
 
+fn with_epoch(mut msp: MspConfig, epoch: i64) -> MspConfig {
+    let field = IdemixMspConfig {
+        epoch,
+        ..IdemixMspConfig::default()
+    };
+    msp.config = [&msp.config[..], &field.encode_to_vec()].concat().into();
+    msp
+}
+
+fn set_msp(root: &mut ConfigGroup, path: &str, msp: &MspConfig) {
+    testing::group(root, path).values.get_mut("MSP").unwrap().value = msp.encode_to_vec().into();
+}
+
+fn with_msp(channel: &Bundle, msp: &MspConfig) -> Bundle {
+    testing::edited(channel, |root| set_msp(root, ORG, msp))
+}
+
+fn with_v3(channel: &Bundle) -> Bundle {
+    testing::edited(channel, |root| {
+        let capabilities = [("V3_0".to_owned(), Capability::default())].into();
+        root.values.get_mut("Capabilities").unwrap().value =
+            Capabilities { capabilities }.encode_to_vec().into();
+        root.values.remove("OrdererAddresses");
+    })
+}
+
+fn new_rules(current: &Bundle, new: &Bundle) -> Vec<Rule> {
+    let rule = |fault: Fault| fault.rule;
+    known_good::new_faults(current, new)
+        .into_iter()
+        .map(rule)
+        .collect()
+}
+
 #[test]
-fn msp_definitions_get_the_recorded_verdicts() {
-    for case in Cases::read().msps {
-        let is_accepted =
-            |level: &&MspLevel| MspManager::new([("/org".to_owned(), case.config())], **level).is_ok();
-        let accepted: Vec<_> = LEVELS
-            .iter()
-            .filter(is_accepted)
-            .map(|level| format!("{level:?}"))
-            .collect();
-        assert_eq!(accepted, case.accepted_at, "{}", case.what);
+fn commit_accepts_the_msps_that_any_release_accepts() {
+    let is_supported = |case: &&MspCase| OTHER_CURVES.iter().all(|(what, _)| case.what != *what);
+    for case in Cases::read().msps.iter().filter(is_supported) {
+        for level in LEVELS {
+            // `V3_0` adds no rule of its own at commit.
+            let expected = [level, level.min(MspLevel::V1_4_3)]
+                .map(|level| case.verdicts(level))
+                .concat()
+                .contains(&true);
+            let found = MspManager::check_definition(&case.config(), level);
+            let is_lenient = ["signer: malformed epoch key", "curve name that is not UTF-8"]
+                .contains(&&*case.what)
+                && level > MspLevel::V1_0;
+            assert_eq!(
+                found.is_ok(),
+                expected || is_lenient,
+                "{} at {level:?}: {found:?}",
+                case.what
+            );
+        }
     }
 }
 
 #[test]
-fn identities_and_principals_get_the_recorded_verdicts() {
+fn intake_accepts_the_msps_that_all_releases_accept() {
+    let (channel, level) = (channel(), MspLevel::V1_4_3);
+    for case in Cases::read().msps {
+        let is_valid = MspManager::check_definition(&case.config(), level).is_ok();
+        let faults = is_valid.then(|| new_rules(&channel, &with_msp(&channel, &case.config())));
+        let expected = !case.verdicts(level).contains(&false) && !UNKNOWN_FIELDS.contains(&&*case.what);
+        assert_eq!(faults == Some(Vec::new()), expected, "{}: {faults:?}", case.what);
+        assert!(case.verdicts(MspLevel::V3_0).contains(&false), "{}", case.what);
+    }
+}
+
+#[test]
+fn key_on_another_curve_is_refused_with_its_name() {
     let cases = Cases::read();
-    for level in &LEVELS[1..4] {
-        let manager = cases.manager(*level);
-        for case in &cases.identities {
-            let identity = manager.any_identity(&bytes(&case.identity)).ok();
-            let is_valid = identity
-                .as_ref()
-                .is_some_and(|identity| identity.validate().is_ok());
-            assert_eq!(
-                (identity.is_some(), is_valid),
-                (case.parses, case.valid),
-                "{}",
-                case.what
-            );
-            let satisfied = cases.principals.iter().filter(|(_, encoded)| {
-                let principal = manager.principal(&MspPrincipal::decode(&bytes(encoded)[..]).unwrap());
-                identity
-                    .as_ref()
-                    .is_some_and(|identity| identity.satisfies(&principal))
-            });
-            let satisfied: BTreeSet<_> = satisfied.map(|(name, _)| name.clone()).collect();
-            assert_eq!(
-                satisfied,
-                case.satisfies[&format!("{level:?}")],
-                "{} at {level:?}",
-                case.what
-            );
-            assert!(
-                identity.is_none_or(|identity| identity.check_pseudonym().is_ok()),
-                "{}",
-                case.what
-            );
-        }
+    for (what, curve) in OTHER_CURVES {
+        let error = MspManager::check_definition(&cases.msp(what), MspLevel::V3_0).unwrap_err();
+        assert!(error.to_string().contains(curve), "{error}");
+    }
+}
+
+#[test]
+fn existing_curve_name_is_reported_but_allows_other_changes() {
+    let (channel, named) = (channel(), Cases::read().msp("curve name amcl.Fp256bn"));
+    let current = with_msp(&channel, &named);
+    let rule = Rule::Idemix(IdemixError::CurveName("amcl.Fp256bn".to_owned()));
+    assert_eq!(known_good::faults(&current)[0].rule, rule);
+    assert_eq!(new_rules(&channel, &current), [rule]);
+    assert!(new_rules(&current, &with_msp(&channel, &with_epoch(named, 1))).is_empty());
+}
+
+#[test]
+fn intake_refuses_only_the_update_that_combines_idemix_with_v3() {
+    let (v2, msp) = (channel(), Cases::read().msp("epoch 7"));
+    let v3 = with_v3(&v2);
+    assert_eq!(new_rules(&v2, &v3), [Rule::IdemixWithV3]);
+    let x509_only = testing::edited(&v3, |root| {
+        testing::group(root, "Application").groups.remove("IdemixOrg");
+    });
+    assert_eq!(new_rules(&x509_only, &v3), [Rule::IdemixWithV3]);
+    assert!(new_rules(&v3, &with_msp(&v3, &msp)).is_empty());
+    propose_config_update(&v3, vector("update-admin.pb")).unwrap();
+}
+
+#[test]
+fn commit_accepts_the_identities_that_any_release_accepts() {
+    let cases = Cases::read();
+    for case in &cases.identities {
+        let manager = cases.manager_with_epoch(MspLevel::V1_4_3, case.epoch);
+        let identity = manager.any_identity(&bytes(&case.identity));
+        assert_eq!(identity.is_ok(), !case.parses_in.is_empty(), "{}", case.what);
+        // A commit does not decode the fields that verification ignores.
+        let expected = !case.valid_in.is_empty() || case.what == "proof: malformed enrolment ID pseudonym";
+        let found = identity.and_then(|identity| identity.validate());
+        assert_eq!(found.is_ok(), expected, "{}: {found:?}", case.what);
+    }
+}
+
+#[test]
+fn intake_accepts_the_identities_that_all_releases_accept() {
+    let cases = Cases::read();
+    for case in &cases.identities {
+        let manager = cases.manager_with_epoch(MspLevel::V1_4_3, case.epoch);
+        let identity = manager.any_identity(&bytes(&case.identity));
+        let found = identity.and_then(|one| one.validate().and(one.check_idemix_request(&cases.signature())));
+        assert_eq!(
+            found.is_ok(),
+            case.valid_in == cases.releases,
+            "{}: {found:?}",
+            case.what
+        );
+    }
+}
+
+#[test]
+fn identities_satisfy_the_recorded_principals() {
+    let cases = Cases::read();
+    for (case, level) in cases
+        .identities
+        .iter()
+        .flat_map(|case| LEVELS.map(|level| (case, level)))
+    {
+        let Some(expected) = case.satisfies.get(&format!("{level:?}")) else {
+            continue;
+        };
+        let manager = cases.manager_with_epoch(level, case.epoch);
+        let identity = manager.any_identity(&bytes(&case.identity)).unwrap();
+        let satisfied = cases.principals.iter().filter(|(_, encoded)| {
+            identity.satisfies(&manager.principal(&MspPrincipal::decode(&bytes(encoded)[..]).unwrap()))
+        });
+        let satisfied: BTreeSet<_> = satisfied.map(|(name, _)| name.clone()).collect();
+        assert_eq!(&satisfied, expected, "{} at {level:?}", case.what);
+    }
+}
+
+#[test]
+fn invalid_identity_satisfies_no_principal() {
+    let cases = Cases::read();
+    let manager = cases.manager(MspLevel::V1_4_3);
+    let identity = manager
+        .any_identity(&cases.identity("proof: other s_sk"))
+        .unwrap();
+    for (name, encoded) in &cases.principals {
+        let principal = manager.principal(&MspPrincipal::decode(&bytes(encoded)[..]).unwrap());
+        assert!(!identity.satisfies(&principal), "{name}");
     }
 }
 
@@ -161,9 +331,64 @@ fn signatures_get_the_recorded_verdicts_alone_and_in_batches() {
     for case in &cases.signatures {
         let signer = manager.any_identity(&cases.identity(&case.signer)).unwrap();
         let (message, signature) = (bytes(&case.message), bytes(&case.signature));
-        let check = signer.check(&message, &signature);
-        assert_eq!(check.verify(), case.valid, "{}", case.what);
-        assert_eq!(batch.verify(&[check, check]), [case.valid; 2], "{}", case.what);
+        let (check, is_valid) = (signer.check(&message, &signature), !case.valid_in.is_empty());
+        assert_eq!(check.verify(), is_valid, "{}", case.what);
+        assert_eq!(batch.verify(&[check, check]), [is_valid; 2], "{}", case.what);
+        let at_intake = is_valid && signer.check_idemix_request(&signature).is_ok();
+        assert_eq!(at_intake, case.valid_in == cases.releases, "{}", case.what);
+    }
+}
+
+#[test]
+fn new_epoch_excludes_a_cached_identity_only_at_intake() {
+    let (cases, current) = (Cases::read(), channel());
+    let (member, signature) = (cases.identity("member"), cases.signature());
+    let check = |config: &Bundle| {
+        config
+            .valid_creator(&member)
+            .unwrap()
+            .check_idemix_request(&signature)
+    };
+    check(&current).unwrap();
+    let config = with_msp(&current, &cases.msp("epoch 7")).config().clone();
+    let next = Bundle::reusing(current.channel_id().clone(), config, current.msps()).unwrap();
+    let error = check(&next).unwrap_err();
+    assert!(
+        error.to_string().contains("for epoch 0, but the MSP has epoch 7"),
+        "{error}"
+    );
+
+    let update = vector("update-admin.pb");
+    let error = propose_config_update(&next, update.clone()).unwrap_err();
+    assert!(
+        matches!(error, ProposeError::Refused(IntakeRefusal::Signer(_))),
+        "{error}"
+    );
+    validator::authorised_config(&next, update).unwrap();
+}
+
+#[test]
+fn config_updates_get_the_recorded_verdicts() {
+    let (cases, channel) = (Cases::read(), channel());
+    let result = propose_config_update(&channel, vector("update-admin.pb"))
+        .unwrap()
+        .bundle;
+    for case in cases
+        .requests
+        .iter()
+        .filter(|case| case.file.starts_with("update-"))
+    {
+        let intake = propose_config_update(&channel, vector(&case.file)).map(drop);
+        let expected = case.accepted_by == cases.releases && !UNKNOWN_FIELDS.contains(&&*case.file);
+        assert_eq!(intake.is_ok(), expected, "{}: {intake:?}", case.file);
+        let block = testing::config_block("idemix", result.config(), vector(&case.file));
+        let commit = validator::validate(&channel, &block).map(drop);
+        assert_eq!(
+            commit.is_ok(),
+            !case.accepted_by.is_empty(),
+            "{}: {commit:?}",
+            case.file
+        );
     }
 }
 
@@ -251,19 +476,14 @@ fn intake_refuses_config_signer_with_mismatched_pseudonym() {
 fn corrupt_identities_and_definitions_never_panic() {
     let cases = Cases::read();
     let (manager, member) = (cases.manager(MspLevel::V1_4_3), cases.identity("member"));
-    let with_signer = cases
-        .msps
-        .iter()
-        .find(|case| case.what == "signer: member")
-        .unwrap()
-        .config();
+    let (with_signer, signature) = (cases.msp("signer: member"), cases.signature());
     proptest!(ProptestConfig::with_cases(64), |(at: prop::sample::Index, byte: u8)| {
         let corrupt = |bytes: &[u8]| {
             let mut bytes = bytes.to_vec();
             *at.get_mut(&mut bytes) = byte;
             bytes
         };
-        let _ = manager.any_identity(&corrupt(&member)).map(|identity| identity.validate());
-        let _ = IdemixMsp::new(corrupt(&with_signer.config).into(), MspLevel::V1_4_3);
+        let _ = manager.any_identity(&corrupt(&member)).map(|identity| identity.check_idemix_request(&signature));
+        let _ = IdemixMsp::new(&corrupt(&with_signer.config).into(), MspLevel::V1_4_3);
     });
 }

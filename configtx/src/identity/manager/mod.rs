@@ -35,10 +35,7 @@ enum AnyMsp {
 impl AnyMsp {
     fn new(config: &MspConfig, level: MspLevel) -> Result<Self, MspError> {
         match config.r#type {
-            IDEMIX_MSP => Ok(Self::Idemix(Arc::new(IdemixMsp::new(
-                config.config.clone(),
-                level,
-            )?))),
+            IDEMIX_MSP => Ok(Self::Idemix(Arc::new(IdemixMsp::new(&config.config, level)?))),
             _ => Msp::new(config, level).map(Self::X509),
         }
     }
