@@ -35,6 +35,28 @@ pub(crate) fn idemix_channel() -> configtx::Bundle {
     configtx::Bundle::from_block(&Block::decode(idemix_vector("genesis.block")).unwrap()).unwrap()
 }
 
+/// [`idemix_channel`] after the Idemix organisation has raised its epoch.
+pub(crate) fn idemix_channel_in_next_epoch() -> configtx::Bundle {
+    use protos::wire::msp::{IdemixMspConfig, MspConfig};
+
+    let channel = idemix_channel();
+    let mut config = channel.config().clone();
+    let application = config
+        .channel_group
+        .as_mut()
+        .unwrap()
+        .groups
+        .get_mut("Application");
+    let org = application.unwrap().groups.get_mut("IdemixOrg").unwrap();
+    let value = &mut org.values.get_mut("MSP").unwrap().value;
+    let mut msp = MspConfig::decode(value.clone()).unwrap();
+    let mut settings = IdemixMspConfig::decode(msp.config).unwrap();
+    settings.epoch += 1;
+    msp.config = settings.encode_to_vec().into();
+    *value = msp.encode_to_vec().into();
+    configtx::Bundle::new(channel.channel_id().clone(), config).unwrap()
+}
+
 /// Loads the identity from an MSP folder under the test vectors' `crypto` folder.
 pub(crate) fn identity(msp_id: &str, folder: &str) -> SigningIdentity {
     identity_of(&vectors(), msp_id, folder)

@@ -172,6 +172,7 @@ impl Rules {
             .map_err(|error| class.refusal(error))?;
         signer
             .check_as_fabric()
+            .and_then(|()| signer.check_idemix_request(&opened.signature))
             .map_err(|error| class.refusal(self.current_writers().denied(&error)))?;
         // The MSPs skip mistyped fields, but a reader with a strict decoder could not name such a creator.
         opened

@@ -90,6 +90,34 @@ fn idemix_member_writes_only_with_its_proven_pseudonym() {
 }
 
 #[test]
+fn idemix_message_that_one_release_refuses_passes_only_votes() {
+    for (channel, file, reason) in [
+        (
+            testing::idemix_channel_in_next_epoch(),
+            "message-member.pb",
+            "the MSP has epoch 1",
+        ),
+        (
+            testing::idemix_channel(),
+            "message-long-scalar.pb",
+            "not canonical",
+        ),
+    ] {
+        let rules = Arc::new(Rules::new(Arc::new(channel), false).unwrap());
+        let entry = testing::idemix_vector(file);
+        // The vote comes first, because it caches the signer.
+        let signatures = configtx::identity::BatchVerifier::default();
+        rules
+            .check_entries(std::slice::from_ref(&entry), &signatures)
+            .unwrap();
+        let error = process_on(&rules, entry.clone()).unwrap_err();
+        assert_eq!(error.status(), Status::Forbidden);
+        assert!(error.to_string().contains(reason), "{error}");
+        rules.revalidate(open(entry).unwrap()).unwrap_err();
+    }
+}
+
+#[test]
 fn envelope_vectors_return_the_expected_status() {
     for set in ["ed25519", "ecdsa"] {
         let folder = testing::vectors().join("..").join(set);

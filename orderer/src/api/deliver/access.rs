@@ -91,7 +91,7 @@ fn reader(request: &SeekRequest, rules: &Rules) -> Result<Option<AnyIdentity>, S
         Some(rules.bundle().signer(&signed)?)
     };
     if let Some(reader) = &reader {
-        reader.check_pseudonym()?;
+        reader.check_idemix_request(request.signature())?;
         reader.check_as_fabric()?;
     }
     Ok(reader)
@@ -141,5 +141,23 @@ mod tests {
         check("seek-member.pb").unwrap();
         let error = check("seek-mismatch.pb").unwrap_err();
         assert!(error.to_string().contains("a different pseudonym"), "{error}");
+    }
+
+    #[test]
+    fn idemix_reader_that_one_release_refuses_is_denied() {
+        for (channel, file, reason) in [
+            (
+                testing::idemix_channel_in_next_epoch(),
+                "seek-member.pb",
+                "the MSP has epoch 1",
+            ),
+            (testing::idemix_channel(), "seek-long-scalar.pb", "not canonical"),
+        ] {
+            let rules = Rules::new(Arc::new(channel), false).unwrap();
+            let request = SeekRequest::parse(testing::idemix_vector(file)).unwrap();
+            let access = Access::new(&request, false).check(&request, &rules, SystemTime::now());
+            let error = access.unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
     }
 }
