@@ -1,6 +1,5 @@
 //! Changes to an MSP that affect all identities of a CA, including those that the caller does not know.
 
-use bytes::Bytes;
 use configtx::decode::decode;
 use configtx::identity::{Certificate, IDEMIX_MSP, MspLevel};
 use configtx::tree::Key;
@@ -37,22 +36,34 @@ pub(super) fn check(current: &Bundle, new: &Bundle, known: &Known, impact: &mut 
         check_settings(&before, &after, impact);
     }
     for key in new.tree().keys().filter(|key| key.path.ends_with(keys::MSP)) {
-        if let (Some(before), Some(after)) = (idemix_issuer(current, key), idemix_issuer(new, key))
-            && before != after
+        if let (Some(before), Some(after)) = (idemix_settings(current, key), idemix_settings(new, key))
+            && let Some(field) = excluding_change(&before, &after)
         {
             impact.lock_out(&format!(
-                "the Idemix issuer in {key} changes, so all existing identities become invalid"
+                "the Idemix {field} in {key} changes, so all existing identities become invalid"
             ));
         }
     }
 }
 
-/// Returns the issuer's public key, which is empty for an X.509 MSP.
-fn idemix_issuer(config: &Bundle, key: &Key) -> Option<Bytes> {
+/// Names the setting whose change excludes the existing members of an Idemix MSP. Epoch 0 allows every epoch.
+fn excluding_change(before: &IdemixMspConfig, after: &IdemixMspConfig) -> Option<&'static str> {
+    let changes = [
+        ("issuer", before.ipk != after.ipk),
+        ("revocation key", before.revocation_pk != after.revocation_pk),
+        ("epoch", before.epoch != after.epoch && after.epoch > 0),
+    ];
+    changes
+        .into_iter()
+        .find_map(|(field, excludes)| excludes.then_some(field))
+}
+
+/// The settings are empty for an X.509 MSP.
+fn idemix_settings(config: &Bundle, key: &Key) -> Option<IdemixMspConfig> {
     let msp = msp_config(&config.tree().get(key)?.content)?;
     match msp.r#type {
-        IDEMIX_MSP => Some(decode::<IdemixMspConfig>(msp.config).ok()?.ipk),
-        _ => Some(Bytes::new()),
+        IDEMIX_MSP => decode(msp.config).ok(),
+        _ => Some(IdemixMspConfig::default()),
     }
 }
 
@@ -141,5 +152,23 @@ fn check_settings(before: &Definition, after: &Definition, impact: &mut Impact) 
             before.name(ca)
         );
         impact.add(is_lockout, &text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_idemix_epoch_or_revocation_key_excludes_members() {
+        let msp = |epoch, key: &'static str| IdemixMspConfig {
+            epoch,
+            revocation_pk: key.into(),
+            ..IdemixMspConfig::default()
+        };
+        let change = |after| excluding_change(&msp(1, "a"), &after);
+        assert_eq!(change(msp(2, "a")), Some("epoch"));
+        assert_eq!(change(msp(1, "b")), Some("revocation key"));
+        assert_eq!([change(msp(1, "a")), change(msp(0, "a"))], [None; 2]);
     }
 }
