@@ -105,15 +105,13 @@ fn idemix_message_that_one_release_refuses_passes_only_votes() {
     ] {
         let rules = Arc::new(Rules::new(Arc::new(channel), false).unwrap());
         let entry = testing::idemix_vector(file);
-        // The vote comes first, because it caches the signer.
-        let signatures = configtx::identity::BatchVerifier::default();
-        rules
-            .check_entries(std::slice::from_ref(&entry), &signatures)
-            .unwrap();
-        let error = process_on(&rules, entry.clone()).unwrap_err();
+        // The check for votes comes first, because it caches the signer.
+        let opened = open(entry.clone()).unwrap();
+        rules.check_signed(&opened, SystemTime::now()).unwrap();
+        let error = process_on(&rules, entry).unwrap_err();
         assert_eq!(error.status(), Status::Forbidden);
         assert!(error.to_string().contains(reason), "{error}");
-        rules.revalidate(open(entry).unwrap()).unwrap_err();
+        rules.revalidate(opened).unwrap_err();
     }
 }
 
