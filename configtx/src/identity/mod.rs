@@ -23,7 +23,7 @@
 //! | `signing` | [`SigningIdentity`]: an identity with its private key |
 //! | `external_key` | [`ExternalKey`]: a private key in an HSM |
 //! | `extensions`, `name_constraints`, `policy_rules`, `revocation` | further checks of a chain |
-//! | `pem`, `ecdsa`, `signature_algorithm` | encodings |
+//! | `pem`, `ecdsa`, `ml_dsa`, `signature_algorithm` | encodings |
 //!
 //! Parsing an identity does not validate it. Validation happens when a principal is matched (`docs/spec/rules.md` §9).
 //! Validity does not depend on the time, so it is computed once and cached. Callers that check the time use
@@ -45,6 +45,7 @@ pub mod go_reader;
 pub(crate) mod idemix;
 pub mod key;
 pub mod manager;
+mod ml_dsa;
 pub mod msp;
 mod name_constraints;
 pub(crate) mod pem;
@@ -67,7 +68,7 @@ use protos::der;
 pub use self::idemix::{IdemixError, IdemixIdentity};
 pub use any::AnyIdentity;
 pub use cache::IdentityCache;
-pub use certificate::{Certificate, CertificateError};
+pub use certificate::{Certificate, CertificateError, ReleaseFault};
 pub use chain::{ChainError, LinkFault};
 pub use extensions::Usage;
 pub use external_key::{ExternalKey, SignError};
@@ -164,14 +165,24 @@ impl Identity {
         self.status().validity.clone()
     }
 
-    /// Rejects an identity that is accepted only so that the blocks of older releases stay valid. This is an intake
-    /// rule for the creators of requests (`docs/spec/rules.md` §8.7), and must not decide whether a block is valid.
+    /// Rejects a valid identity that a supported Fabric release rejects. This is an intake rule for the creators of
+    /// requests (`docs/spec/rules.md` §8.6), and must not decide whether a block is valid.
     pub fn check_as_fabric(&self) -> Result<(), IdentityError> {
         let error = self
             .fabric_error
             .as_deref()
             .or(self.status().fabric_error.as_ref());
-        error.cloned().map_or(Ok(()), Err)
+        error.cloned().map_or(Ok(()), Err)?;
+        // A release that rejects a listed administrator cannot load the config, which the administrator must repair.
+        if self.is_listed_admin() {
+            return Ok(());
+        }
+        self.certificate
+            .check_releases_agree()
+            .map_err(|source| IdentityError::Certificate {
+                msp_id: self.msp_id().to_owned(),
+                source,
+            })
     }
 
     /// Returns the error if only one dialect accepts the identity.

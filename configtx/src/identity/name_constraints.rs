@@ -233,7 +233,7 @@ impl NameConstraints {
     }
 }
 
-fn is_mapped(address: &[u8]) -> bool {
+pub(super) fn is_mapped(address: &[u8]) -> bool {
     <[u8; 16]>::try_from(address).is_ok_and(|address| IpAddr::from(address).to_canonical().is_ipv4())
 }
 
@@ -296,12 +296,10 @@ impl Network {
     }
 
     fn is_plain(&self) -> bool {
-        !is_mapped(&self.base)
-            && self
-                .base
-                .iter()
-                .zip(&self.mask)
-                .all(|(base, mask)| base & !mask == 0)
+        self.base
+            .iter()
+            .zip(&self.mask)
+            .all(|(base, mask)| base & !mask == 0)
     }
 }
 

@@ -1,7 +1,7 @@
-//! The forms of certificates, revocation lists, MSP settings and encodings that a config update may introduce.
+//! The forms of certificates, revocation lists, MSP settings, policies and encodings that a config update may introduce.
 //!
 //! A config block cannot be undone, and a peer or orderer that cannot process it halts permanently. Intake therefore
-//! accepts only forms that Fabric v2.5, Fabric v3 and the legacy rules all read alike (`docs/spec/rules.md` §8.6). These
+//! accepts only forms that all supported releases and the legacy rules read alike (`docs/spec/rules.md` §8.6). These
 //! checks must never decide whether a block or a proposal is valid.
 //!
 //! | module | checks |
@@ -9,11 +9,13 @@
 //! | `x509` | one certificate or revocation list |
 //! | `organization` | the entries of an MSP, also against each other |
 //! | `idemix` | an Idemix MSP or signer |
+//! | `policies` | the rules of policies, and the names that refer to policies |
 //! | `encoding` | the protobuf encoding of values and policies |
 
 mod encoding;
 mod idemix;
 mod organization;
+mod policies;
 mod x509;
 
 use std::collections::BTreeSet;
@@ -23,20 +25,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protos::wire::msp::SerializedIdentity;
 
-use crate::identity::{AnyIdentity, Certificate, CertificateError, Dialect, MspLevel, TlsAuthorities, msp};
+use crate::identity::principal::{PORTABLE_LEVELS_MAX, PORTABLE_MEMBERS_MAX};
+use crate::identity::{
+    AnyIdentity, Certificate, CertificateError, Dialect, MspLevel, ReleaseFault, TlsAuthorities, msp,
+};
 use crate::orderer_config::ConsensusState;
-use crate::tree::Content;
+use crate::tree::{Content, ROOT};
 use crate::validator::consenters;
 use crate::{Bundle, keys};
 
 pub use x509::{check_certificate, check_revocation_list, check_root};
+
+/// Fabric v3.1.6 cannot load a config with more groups, values and policies.
+const ENTRIES_MAX: usize = 100_000;
 
 /// An entry of a config, or a signer, that is not known to be good.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} of {owner}: {rule}")]
 #[non_exhaustive]
 pub struct Fault {
-    /// The path of a group, or `consenter HOST:PORT`.
+    /// The path of a group or of another element, or `consenter HOST:PORT`.
     pub owner: String,
     /// The field, with the index and subject of the entry if it has them: `root_certs[0] (CN=ca)`.
     pub field: String,
@@ -64,7 +72,7 @@ pub enum Rule {
     )]
     Uri,
     #[error(
-        "its nameConstraints must have no IP range with host bits (write 192.168.1.0/24, not 192.168.1.1/24), no IPv4-mapped IPv6 range and no quoted mailbox; have the CA issue it again"
+        "its nameConstraints must have no IP range with host bits (write 192.168.1.0/24, not 192.168.1.1/24) and no quoted mailbox; have the CA issue it again"
     )]
     NameConstraint,
     #[error("its key must be ECDSA, Ed25519, or plain RSA of 1024 to 8192 bits; create another key")]
@@ -73,6 +81,28 @@ pub enum Rule {
         "it must be signed with ECDSA or RSA over SHA-256, SHA-384 or SHA-512, or with Ed25519, using the standard parameters; have the CA sign it again"
     )]
     SignatureAlgorithm,
+    #[error(
+        "it has an ML-DSA signature, which Fabric cannot verify before v2.5.17 and v3.1.6; use a CA with an ECDSA key"
+    )]
+    MlDsaSignature,
+    #[error("it has a negative threshold, which Fabric rejects since v3.1.6; use 0 or more")]
+    NegativeThreshold,
+    #[error(
+        "it has a combined principal with more than {PORTABLE_LEVELS_MAX} levels or {PORTABLE_MEMBERS_MAX} members, which no signer satisfies since Fabric v3.1.6; simplify the principal"
+    )]
+    OversizedPrincipal,
+    #[error("its sub-policy is a path; use a plain name, such as Admins")]
+    SubPolicy,
+    #[error("its sub-policy is the path of a group, which crashes Fabric; use a plain name, such as Admins")]
+    SubPolicyIsGroup,
+    #[error(
+        "an absolute policy path must begin with /Channel/, including the second slash; correct the path"
+    )]
+    PolicyPath,
+    #[error(
+        "Fabric rejects a config with more than {ENTRIES_MAX} groups, values and policies since v3.1.6; remove some"
+    )]
+    TooManyEntries,
     #[error(
         "its policyMappings, policyConstraints and inhibitAnyPolicy must not be critical, because programs built with Go before 1.24 reject them; have the CA issue it without these extensions, or use another CA"
     )]
@@ -113,12 +143,32 @@ pub enum Rule {
 }
 
 impl Rule {
+    /// Whether the newest Fabric releases are known to reject a config with this fault, or the updates that rely on it.
+    pub fn stops_new_releases(&self) -> bool {
+        use ReleaseFault::{DistrustedKey, MappedAddress};
+        matches!(
+            self,
+            Self::Certificate(CertificateError::Release(MappedAddress | DistrustedKey))
+                | Self::NotSelfSigned
+                | Self::SigningIdentity
+                | Self::NegativeThreshold
+                | Self::OversizedPrincipal
+                | Self::SubPolicyIsGroup
+                | Self::TooManyEntries
+                | Self::Idemix(_)
+        )
+    }
+
     fn rejected((dialect, reason): (Dialect, impl Display)) -> Self {
         Self::Rejected {
             nodes: dialect.nodes(),
             reason: reason.to_string(),
         }
     }
+}
+
+fn require(condition: bool, rule: Rule) -> Result<(), Rule> {
+    if condition { Ok(()) } else { Err(rule) }
 }
 
 impl Fault {
@@ -167,7 +217,11 @@ pub fn check_signer(current: &Bundle, creator: &[u8]) -> Result<(), Fault> {
         };
         // A listed administrator is an existing entry.
         if !signer.is_listed_admin() {
-            check_certificate(&named.id_bytes)?;
+            match check_certificate(&named.id_bytes) {
+                // So is an ML-DSA CA, and every release that loads it verifies its signatures.
+                Err(Rule::MlDsaSignature) if signer.validate().is_ok() => {}
+                result => result?,
+            }
         }
         signer.dissent().map(Rule::rejected).map_or(Ok(()), Err)
     };
@@ -185,6 +239,7 @@ fn faults_in_difference(config: &Bundle, before: Option<&Bundle>) -> Vec<Fault> 
             owner,
             faults: &mut faults,
         };
+        policies::check(config, key, element, &mut report);
         let old = before.and_then(|before| before.tree().get(key));
         if old.is_some_and(|old| old.content == element.content) {
             continue;
@@ -206,6 +261,14 @@ fn faults_in_difference(config: &Bundle, before: Option<&Bundle>) -> Vec<Fault> 
             Content::Policy(Some(policy)) => encoding::check_policy(name, policy, &mut report),
             Content::Policy(None) | Content::Group(_) => {}
         }
+    }
+    if config.tree().iter().count() > ENTRIES_MAX {
+        faults.push(Fault::new(
+            &format!("/{ROOT}"),
+            "the size",
+            &Bytes::new(),
+            Rule::TooManyEntries,
+        ));
     }
     faults.extend(organization::second_definitions(config));
     check_consenters(config, &mut faults);

@@ -4,8 +4,8 @@ use protos::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, 
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 
-use super::Rule;
-use crate::identity::certificate::{Parts, right_aligned, text};
+use super::{Rule, require};
+use crate::identity::certificate::{Parts, has_only_text, right_aligned, text};
 use crate::identity::ecdsa::Pair;
 use crate::identity::go_reader::{self, BOOLEAN, EXTENSIONS, GENERALIZED_TIME, UTC_TIME, VERSION, each};
 use crate::identity::revocation::{AUTHORITY_KEY_ID, LIST_EXTENSIONS, RevocationList};
@@ -18,7 +18,8 @@ const DEPTH_MAX: usize = 16;
 /// Checks a PEM file with a certificate, which its chain may follow.
 pub fn check_certificate(file: &[u8]) -> Result<(), Rule> {
     const LABEL: &str = "CERTIFICATE";
-    Certificate::from_pem(file)?;
+    // Checked first, so that a harmless fault of form does not hide a fatal one.
+    Certificate::from_pem(file)?.check_releases_agree()?;
     let blocks = pem::plain_blocks(file, LABEL).ok_or(Rule::Pem(LABEL))?;
     blocks
         .iter()
@@ -41,6 +42,7 @@ pub(super) fn check_self_signed(root: &Certificate) -> Result<(), Rule> {
 
 fn check_one(certificate: &Certificate) -> Result<(), Rule> {
     certificate.check_go_parses()?;
+    certificate.check_releases_agree()?;
     let fields = go_reader::read(certificate.raw_tbs()).map_err(CertificateError::Go)?;
     check_signed(certificate.der())?;
     certificate_layout(certificate.raw_tbs(), fields.is_version_3).ok_or(Rule::Der("structure"))?;
@@ -67,7 +69,16 @@ fn check_one(certificate: &Certificate) -> Result<(), Rule> {
     )?;
     certificate
         .check_legacy_parses()
-        .map_err(|error| Rule::rejected((Dialect::Legacy, error)))
+        .map_err(|error| Rule::rejected((Dialect::Legacy, error)))?;
+    // Checked last, because a signer is excused from this rule alone.
+    refuse_ml_dsa(certificate.signature_algorithm())
+}
+
+fn refuse_ml_dsa(algorithm: SignatureAlgorithm) -> Result<(), Rule> {
+    require(
+        !matches!(algorithm, SignatureAlgorithm::MlDsa(_)),
+        Rule::MlDsaSignature,
+    )
 }
 
 /// Rejects values that Go tolerates but RFC 5280 does not: malformed URIs, and negative or huge numbers of certificates.
@@ -113,6 +124,7 @@ pub fn check_revocation_list(file: &[u8]) -> Result<(), Rule> {
     let (parts, algorithm) = check_signed(&der)?;
     // The legacy rules ignore such a list, so it could not apply to committed blocks.
     require(!algorithm.is_sha1(), Rule::SignatureAlgorithm)?;
+    refuse_ml_dsa(algorithm)?;
     list_layout(&parts).ok_or(Rule::Der("structure"))?;
     require(
         RevocationList::read(file).is_some_and(|list| list.is_unambiguous()),
@@ -154,7 +166,7 @@ fn list_layout(parts: &Parts<'_>) -> Option<()> {
     if !has_known_version || fields.element()? != parts.algorithm {
         return None;
     }
-    go_reader::name(&mut fields)?;
+    go_reader::name(&mut fields).filter(has_only_text)?;
     go_reader::time(&mut fields)?;
     let _next = fields
         .read_optional(UTC_TIME)
@@ -227,8 +239,4 @@ fn read_strict(reader: &mut Reader<'_>, depth: usize) -> Option<()> {
         _ => text(&Any::from_tag_and_data(Tag(tag.into()), content)).is_some(),
     };
     is_strict.then_some(())
-}
-
-fn require(condition: bool, rule: Rule) -> Result<(), Rule> {
-    if condition { Ok(()) } else { Err(rule) }
 }

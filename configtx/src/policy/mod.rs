@@ -25,6 +25,7 @@ use std::sync::Arc;
 use protos::wire::common::Policy as WirePolicy;
 use protos::wire::common::policy::PolicyType;
 
+use crate::Severity;
 use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
@@ -114,12 +115,12 @@ impl Policy {
         self.evaluate_signers(&as_signers(identities))
     }
 
-    /// Evaluates over the signer of a request, at a bounded cost. Refuses the signer if only an oversized policy could
-    /// authorise it, so this function must never decide whether a block or a proposal is valid.
+    /// Evaluates over the signer of a request, at a bounded cost. Refuses the signer if only an oversized policy or
+    /// principal could authorise it, so this function must never decide whether a block or a proposal is valid.
     pub fn evaluate_request(&self, signer: Option<&AnyIdentity>) -> Result<(), PolicyError> {
         let signers = signer.map_or(&[][..], std::slice::from_ref);
         let mut work = REQUEST_WORK_MAX;
-        match self.holds_within(signers, &mut work) {
+        match self.holds_within(signers, Severity::Intake, &mut work) {
             Some(true) => Ok(()),
             Some(false) => Err(self.not_satisfied(self.explain_failure(signers, 1))),
             None => Err(self.not_satisfied(format!(
@@ -138,6 +139,16 @@ impl Policy {
     fn not_satisfied(&self, reason: String) -> PolicyError {
         let policy = self.path.clone();
         PolicyError::NotSatisfied { policy, reason }
+    }
+
+    /// Whether this policy's own rule has a threshold below 0.
+    pub(crate) fn has_negative_threshold(&self) -> bool {
+        matches!(&self.rule, Rule::Signature(rule) if rule.has_negative_threshold())
+    }
+
+    /// Whether this policy's own rule has a principal that only some Fabric releases evaluate.
+    pub(crate) fn has_oversized_principal(&self) -> bool {
+        matches!(&self.rule, Rule::Signature(rule) if rule.has_oversized_principal())
     }
 
     /// Returns the MSP IDs in this policy's own rule that belong to no organisation.
@@ -162,26 +173,39 @@ impl Policy {
 
     fn holds(&self, identities: &[AnyIdentity]) -> bool {
         let mut unlimited = u64::MAX;
-        self.holds_within(identities, &mut unlimited) == Some(true)
+        self.holds_within(identities, Severity::Commit, &mut unlimited) == Some(true)
     }
 
     /// Evaluates the policy, and subtracts the cost, rules times signers, from `work`. Returns `None` if `work` is not
     /// enough. Any other result is the same as without a limit.
-    pub(crate) fn holds_within(&self, identities: &[AnyIdentity], work: &mut u64) -> Option<bool> {
-        self.verdict(identities, RULES_MAX, work)
-            .or_else(|| self.verdict(identities, usize::MAX, work))
+    pub(crate) fn holds_within(
+        &self,
+        identities: &[AnyIdentity],
+        severity: Severity,
+        work: &mut u64,
+    ) -> Option<bool> {
+        self.verdict(identities, severity, RULES_MAX, work)
+            .or_else(|| self.verdict(identities, severity, usize::MAX, work))
     }
 
     /// Skips the signature policies that have more than `rules_max` rules, or cost more than the remaining `work`.
-    fn verdict(&self, identities: &[AnyIdentity], rules_max: usize, work: &mut u64) -> Option<bool> {
+    fn verdict(
+        &self,
+        identities: &[AnyIdentity],
+        severity: Severity,
+        rules_max: usize,
+        work: &mut u64,
+    ) -> Option<bool> {
         match &self.rule {
             Rule::Signature(rule) if rule.rules() > rules_max => None,
             Rule::Signature(rule) => {
                 let cost = rule.rules().saturating_mul(identities.len().max(1));
                 *work = work.checked_sub(cost as u64)?;
-                Some(rule.holds(identities))
+                Some(rule.holds(identities, severity))
             }
-            Rule::ImplicitMeta(rule) => rule.combine(|policy| policy.verdict(identities, rules_max, work)),
+            Rule::ImplicitMeta(rule) => {
+                rule.combine(|policy| policy.verdict(identities, severity, rules_max, work))
+            }
         }
     }
 }

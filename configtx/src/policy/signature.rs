@@ -7,6 +7,7 @@
 //! Fabric accepts rules that are nested thousands of levels deep, so a rule is stored as a flat list and nothing here
 //! is recursive.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use protos::limits::{Field, contents, fields};
 
 use super::{PolicyFault, RULES_MAX};
+use crate::Severity;
 use crate::decode::decode;
 use crate::identity::principal::ReadIdentity;
 use crate::identity::{AnyIdentity, Principal};
@@ -33,6 +35,8 @@ pub(super) struct SignaturePolicy {
     weights: Vec<usize>,
     /// The distinct principals that the steps refer to, in the order of their first use.
     referenced: Vec<usize>,
+    /// The principals that only some Fabric releases evaluate.
+    oversized: BTreeSet<usize>,
     steps: Vec<Step>,
     rules: usize,
 }
@@ -76,6 +80,9 @@ impl SignaturePolicy {
         Ok(Self {
             rules: rules.fold(0, usize::saturating_add),
             referenced: first_uses(&steps, principals.len()),
+            oversized: (0..principals.len())
+                .filter(|index| principals[*index].is_oversized())
+                .collect(),
             principals,
             weights,
             steps,
@@ -100,7 +107,25 @@ impl SignaturePolicy {
         })
     }
 
-    pub(super) fn holds(&self, identities: &[AnyIdentity]) -> bool {
+    pub(super) fn has_negative_threshold(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::NOutOf(..0)))
+    }
+
+    pub(super) fn has_oversized_principal(&self) -> bool {
+        !self.oversized.is_empty()
+    }
+
+    /// Evaluation is greedy, so a release that ignores the oversized principals can accept more signers as well as fewer.
+    pub(super) fn holds(&self, identities: &[AnyIdentity], severity: Severity) -> bool {
+        let with_all = self.holds_without(&BTreeSet::new(), identities);
+        match severity {
+            _ if self.oversized.is_empty() => with_all,
+            Severity::Intake => with_all && self.holds_without(&self.oversized, identities),
+            Severity::Commit => with_all || self.holds_without(&self.oversized, identities),
+        }
+    }
+
+    fn holds_without(&self, ignored: &BTreeSet<usize>, identities: &[AnyIdentity]) -> bool {
         let mut used_up = UsedIdentities {
             used: vec![false; identities.len()],
             order: Vec::new(),
@@ -110,6 +135,7 @@ impl SignaturePolicy {
         let mut enclosing = Vec::new();
         for step in &self.steps {
             let holds = match *step {
+                Step::SignedBy(index) if ignored.contains(&index) => false,
                 Step::SignedBy(index) => {
                     let principal = &self.principals[index];
                     let fits =

@@ -104,11 +104,12 @@ impl PolicyTree {
     }
 }
 
-/// Looks `name` up in the table of the group at `path`. Absolute names must begin with that path.
+/// Looks `name` up in the table of the group at `path`. Absolute names must begin with that path. As in Fabric, any
+/// byte may take the place of the slash after it.
 fn find<'a>(table: &'a Table, path: &str, name: &str) -> Option<&'a Arc<Policy>> {
     let relative = match name.strip_prefix('/') {
         None => name,
-        Some(_) => name.strip_prefix(path)?.strip_prefix('/')?,
+        Some(_) => name.strip_prefix(path)?.get(1..)?,
     };
     table.get(relative)
 }

@@ -30,7 +30,7 @@ use crate::limits::SIGNATURES;
 use crate::policy::{Policy, PolicyTree, SignerName};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
-use crate::{Bundle, outline};
+use crate::{Bundle, Severity, outline};
 
 use error::SHOWN_MAX;
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};
@@ -160,11 +160,11 @@ impl Update {
             (delta, _) => delta?,
         };
         let signers = existing.signers(current.msps())?;
-        authorize(&delta, &signers, current, WORK_MAX)?;
+        authorize(&delta, &signers, current, Severity::Commit, WORK_MAX)?;
 
         let update = Self::read(data)?;
         let delta = update.delta(current)?;
-        authorize(&delta, &signers, current, WORK_MAX)?;
+        authorize(&delta, &signers, current, Severity::Commit, WORK_MAX)?;
         let outcome = outcome(&delta, current.tree(), current.sequence())?;
         Ok((update, outcome))
     }
@@ -242,7 +242,7 @@ impl Update {
                     self.delta(current)?,
                     self.signers_where(current.msps(), &mut counts)?,
                 );
-                authorize(&delta, &signers, current, u64::MAX).or(Err(denied))?;
+                authorize(&delta, &signers, current, Severity::Commit, u64::MAX).or(Err(denied))?;
                 Ok(outcome(&delta, current.tree(), current.sequence())?)
             }
             result => result,
@@ -251,8 +251,27 @@ impl Update {
 
     fn apply_within(&self, current: &Bundle, work: u64) -> Result<Outcome, UpdateError> {
         let delta = self.delta(current)?;
-        authorize(&delta, &self.signers(current.msps())?, current, work)?;
+        authorize(
+            &delta,
+            &self.signers(current.msps())?,
+            current,
+            Severity::Commit,
+            work,
+        )?;
         Ok(outcome(&delta, current.tree(), current.sequence())?)
+    }
+
+    /// Checks that the signatures authorise the update in every supported release. For [`apply`](Self::apply), one
+    /// release is enough.
+    pub(crate) fn authorize_at_intake(&self, current: &Bundle) -> Result<(), UpdateError> {
+        let signers = self.signers(current.msps())?;
+        authorize(
+            &self.delta(current)?,
+            &signers,
+            current,
+            Severity::Intake,
+            WORK_MAX,
+        )
     }
 
     /// Returns the changed elements: those in the write set that the read set does not have at the same version. Checks
@@ -424,9 +443,10 @@ fn authorize(
     delta: &[Change<'_>],
     signers: &Signers,
     current: &Bundle,
+    severity: Severity,
     work: u64,
 ) -> Result<(), UpdateError> {
-    let mut verdicts = Verdicts::new(signers, work);
+    let mut verdicts = Verdicts::new(signers, severity, work);
     let mut unmet = Vec::new();
     for change in delta {
         let Some((policy, found)) = change.governed_by(current.policies()) else {
@@ -534,15 +554,21 @@ impl Signers {
 /// Caches policy results for a set of signers, since many changes require the same few policies.
 struct Verdicts<'a> {
     signers: &'a Signers,
+    severity: Severity,
     known: BTreeMap<String, bool>,
     /// The remaining budget for all policies.
     work: u64,
 }
 
 impl<'a> Verdicts<'a> {
-    fn new(signers: &'a Signers, work: u64) -> Self {
+    fn new(signers: &'a Signers, severity: Severity, work: u64) -> Self {
         let known = BTreeMap::new();
-        Self { signers, known, work }
+        Self {
+            signers,
+            severity,
+            known,
+            work,
+        }
     }
 
     fn holds(&mut self, policy: &Policy) -> Result<bool, UpdateError> {
@@ -550,7 +576,7 @@ impl<'a> Verdicts<'a> {
             return Ok(*known);
         }
         let path = policy.path().to_owned();
-        let Some(holds) = policy.holds_within(&self.signers.accepted, &mut self.work) else {
+        let Some(holds) = policy.holds_within(&self.signers.accepted, self.severity, &mut self.work) else {
             return Err(UpdateError::TooManyRules { policy: path });
         };
         self.known.insert(path, holds);

@@ -60,6 +60,11 @@ pub enum ProposeError {
     /// The transition from the current config is not allowed.
     #[error(transparent)]
     Transition(#[from] TransitionError),
+    /// Only some supported releases find the update authorised.
+    #[error(
+        "Fabric v3.1.6 ignores an oversized combined principal that this update relies on (run ordain doctor, and collect other signatures): {0}"
+    )]
+    OversizedPrincipal(#[source] UpdateError),
     /// Fabric would accept the update, but it would harm the channel.
     #[error(transparent)]
     Refused(#[from] IntakeRefusal),
@@ -160,6 +165,12 @@ pub(crate) fn propose(
     if current.msps().has_idemix() {
         let refused = next.update.refused_idemix_signer(current.msps())?;
         refused.map_or(Ok(()), |error| Err(IntakeRefusal::Signer(error)))?;
+    }
+    let mut policies = current.policies().iter();
+    if signatures == Signatures::Required && policies.any(|policy| policy.has_oversized_principal()) {
+        next.update
+            .authorize_at_intake(current)
+            .map_err(ProposeError::OversizedPrincipal)?;
     }
     refuse_harmful_update(current, &next.bundle)?;
     require_known_good(&next.update, current, &next.bundle)?;

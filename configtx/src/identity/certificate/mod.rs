@@ -2,6 +2,7 @@
 
 mod fields;
 mod parts;
+mod releases;
 
 use std::fmt;
 use std::ops::Range;
@@ -17,14 +18,17 @@ use super::ecdsa::{Curve, Pair};
 use super::extensions::Extensions;
 use super::go_reader::{self, GoFault};
 use super::key::{KeyAlgorithm, PublicKey};
+use super::ml_dsa::MlDsa;
 use super::pem;
 use super::signature_algorithm::SignatureAlgorithm;
 use super::verified::Verified;
 pub(crate) use fields::Fields;
 pub(crate) use parts::{Parts, right_aligned};
+pub use releases::ReleaseFault;
+pub(crate) use releases::has_only_text;
 
 /// The types of name attribute that Go 1.26 accepts. Go 1.27 accepts any type.
-pub(crate) const TEXT_TYPES: [Tag; 6] = [
+const TEXT_TYPES: [Tag; 6] = [
     Tag::Utf8String,
     Tag::PrintableString,
     Tag::NumericString,
@@ -62,6 +66,9 @@ pub enum CertificateError {
     /// The certificate is accepted only in committed blocks.
     #[error("Fabric cannot parse the certificate: {0}; have the CA issue it again")]
     Go(GoFault),
+    /// Only some supported Fabric releases accept the certificate.
+    #[error(transparent)]
+    Release(ReleaseFault),
 }
 
 pub struct Certificate {
@@ -84,6 +91,7 @@ pub struct Certificate {
     verified: Verified,
     /// Set if only the legacy parser accepts the certificate.
     go_fault: Option<GoFault>,
+    release_fault: Option<ReleaseFault>,
 }
 
 impl Certificate {
@@ -157,6 +165,7 @@ impl Certificate {
             verified: Verified::default(),
             der: der.clone(),
             go_fault: None,
+            release_fault: ReleaseFault::find(parsed),
         })
     }
 
@@ -165,6 +174,13 @@ impl Certificate {
         self.go_fault
             .clone()
             .map(CertificateError::Go)
+            .map_or(Ok(()), Err)
+    }
+
+    /// Rejects the forms that only some supported Fabric releases accept. Must not decide whether a block is valid.
+    pub(crate) fn check_releases_agree(&self) -> Result<(), CertificateError> {
+        self.release_fault
+            .map(CertificateError::Release)
             .map_or(Ok(()), Err)
     }
 
@@ -437,7 +453,9 @@ pub(super) fn public_key(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
     if oid == RSA_ENCRYPTION {
         return PublicKey::rsa(key).filter(|_| parameters.is_some_and(|any| any.tag() == Tag::Null));
     }
-    Some(PublicKey::unknown(key))
+    // Go 1.26 reads a malformed ML-DSA key as a key of an unknown type.
+    let ml_dsa = MlDsa::read(&info.algorithm).and_then(|set| PublicKey::ml_dsa(set, key));
+    Some(ml_dsa.unwrap_or_else(|| PublicKey::unknown(key)))
 }
 
 /// Returns true for the identity key algorithms allowed at MSP level 1.4.3. Ed25519 requires level 3.0

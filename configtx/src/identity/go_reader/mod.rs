@@ -1,4 +1,4 @@
-//! Parses certificates as Go 1.26 does, which is how Fabric's peers and orderers read them.
+//! Parses the certificates that Go 1.26 or Go 1.27 parses, which is how Fabric's peers and orderers read them.
 //!
 //! Go is strict about the fields that it uses, and ignores most data that follows them. [`Certificate`](super::Certificate)
 //! checks the characters of names and the points of keys. Source: `docs/spec/rules.md` §8.7.
@@ -14,7 +14,7 @@ use x509_parser::x509::{
     AlgorithmIdentifier, AttributeTypeAndValue, RelativeDistinguishedName, SubjectPublicKeyInfo, X509Name,
 };
 
-use super::certificate::{Fields, TEXT_TYPES, right_aligned};
+use super::certificate::{Fields, right_aligned};
 use super::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};
 
 pub(crate) use extensions::name as extension_name;
@@ -111,7 +111,7 @@ pub(crate) fn name<'a>(fields: &mut Reader<'a>) -> Option<X509Name<'a>> {
 fn attribute<'a>(attributes: &mut Reader<'a>) -> Option<AttributeTypeAndValue<'a>> {
     let mut attribute = attributes.sequence()?;
     let id = identifier(&mut attribute)?;
-    let mut value = any(&mut attribute).filter(|value| TEXT_TYPES.contains(&value.tag()))?;
+    let mut value = any(&mut attribute)?;
     if value.tag() == Tag::BmpString {
         is_two_byte_text(value.data).then_some(())?;
         value.data = value.data.strip_suffix(&[0, 0]).unwrap_or(value.data);

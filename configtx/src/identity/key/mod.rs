@@ -29,6 +29,7 @@ use p224::ecdsa::signature::hazmat::PrehashVerifier;
 
 use super::ecdsa::{Curve, Pair};
 use super::idemix::scheme::{IssuerKey, Pseudonym};
+use super::ml_dsa::MlDsa;
 use super::signature_algorithm::{RsaKey, is_library_key};
 pub use batch::BatchVerifier;
 pub use signer::{KeyError, Signer};
@@ -76,6 +77,8 @@ pub enum KeyAlgorithm {
     Rsa,
     /// An Idemix pseudonym. Never occurs in a certificate.
     Idemix,
+    /// ML-DSA: only in committed configs.
+    MlDsa,
     /// Any other algorithm, such as Ed448. The key verifies no signature.
     Unknown,
 }
@@ -83,7 +86,10 @@ pub enum KeyAlgorithm {
 impl KeyAlgorithm {
     /// Returns true for ECDSA on any of the four supported curves.
     pub fn is_ecdsa(self) -> bool {
-        !matches!(self, Self::Ed25519 | Self::Rsa | Self::Idemix | Self::Unknown)
+        matches!(
+            self,
+            Self::EcdsaP224 | Self::EcdsaP256 | Self::EcdsaP384 | Self::EcdsaP521
+        )
     }
 
     fn from_curve(curve: Curve) -> Self {
@@ -100,7 +106,7 @@ impl KeyAlgorithm {
 #[derive(Clone)]
 pub struct PublicKey {
     kind: Kind,
-    /// The key as encoded in its certificate: an ECDSA point, a 32-byte Ed25519 key, or an RSA key in DER.
+    /// The key as encoded in its certificate: an ECDSA point, a raw Ed25519 or ML-DSA key, or an RSA key in DER.
     raw: Box<[u8]>,
 }
 
@@ -111,6 +117,7 @@ enum Kind {
     P224(Box<p224::ecdsa::VerifyingKey>),
     Ecdsa(Curve, ParsedPublicKey),
     Rsa,
+    MlDsa(MlDsa, ParsedPublicKey),
     Unknown,
     Pseudonym(Arc<IssuerKey>, Box<Pseudonym>),
 }
@@ -158,6 +165,13 @@ impl PublicKey {
         })
     }
 
+    pub(crate) fn ml_dsa(set: MlDsa, raw: &[u8]) -> Option<Self> {
+        Some(Self {
+            kind: Kind::MlDsa(set, set.parse_key(raw)?),
+            raw: raw.into(),
+        })
+    }
+
     pub(crate) fn unknown(raw: &[u8]) -> Self {
         Self {
             kind: Kind::Unknown,
@@ -180,6 +194,7 @@ impl PublicKey {
             Kind::Ecdsa(curve, _) => KeyAlgorithm::from_curve(*curve),
             Kind::Unknown => KeyAlgorithm::Unknown,
             Kind::Rsa => KeyAlgorithm::Rsa,
+            Kind::MlDsa(..) => KeyAlgorithm::MlDsa,
             Kind::Pseudonym(..) => KeyAlgorithm::Idemix,
         }
     }
@@ -193,7 +208,7 @@ impl PublicKey {
         match &self.kind {
             Kind::P224(_) => Some(Curve::P224),
             Kind::Ecdsa(curve, _) => Some(*curve),
-            Kind::Ed25519(_) | Kind::Rsa | Kind::Unknown | Kind::Pseudonym(..) => None,
+            Kind::Ed25519(_) | Kind::Rsa | Kind::MlDsa(..) | Kind::Unknown | Kind::Pseudonym(..) => None,
         }
     }
 
@@ -204,9 +219,18 @@ impl PublicKey {
             Kind::Ed25519(key) => verify_ed25519(key.as_deref(), message, signature),
             Kind::P224(key) => verify_p224(key, hash, message, signature),
             Kind::Ecdsa(curve, key) => verify_ecdsa(*curve, key, hash, message, signature),
+            // Fabric hashes the message first, although ML-DSA does not need that.
+            Kind::MlDsa(set, _) => hash
+                .digest(message)
+                .is_some_and(|hashed| self.verify_ml_dsa(*set, hashed.as_ref(), signature)),
             Kind::Rsa | Kind::Unknown => false,
             Kind::Pseudonym(issuer, signer) => issuer.verify_signature(signer, message, signature).is_ok(),
         }
+    }
+
+    /// Always false for a key of another algorithm or parameter set.
+    pub(super) fn verify_ml_dsa(&self, set: MlDsa, message: &[u8], signature: &[u8]) -> bool {
+        matches!(&self.kind, Kind::MlDsa(own, key) if *own == set && key.verify_sig(message, signature).is_ok())
     }
 
     /// Converts a raw ECDSA signature (`r` followed by `s`, as PKCS#11 returns it) to low-S DER. Returns `None` if the

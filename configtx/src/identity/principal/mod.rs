@@ -17,6 +17,9 @@ use crate::decode::decode;
 /// Maximum nesting of combined principals. Deeper ones are never satisfied. Each level is a separately encoded message,
 /// so the decoder's recursion limit does not apply, and each level uses stack space.
 pub(crate) const COMBINED_DEPTH_MAX: usize = 64;
+/// In Fabric v3.1.6, no signer satisfies a combined principal with more levels or members. Older releases have no limits.
+pub(crate) const PORTABLE_LEVELS_MAX: usize = 8;
+pub(crate) const PORTABLE_MEMBERS_MAX: usize = 1024;
 
 /// A principal, decoded once.
 ///
@@ -73,6 +76,22 @@ impl Principal {
             _ => None,
         };
         Self(kind.unwrap_or(Kind::Nobody))
+    }
+
+    /// Whether this is a combined principal that only some Fabric releases evaluate.
+    pub(crate) fn is_oversized(&self) -> bool {
+        let (levels, members) = self.levels_and_members();
+        levels > PORTABLE_LEVELS_MAX || members > PORTABLE_MEMBERS_MAX
+    }
+
+    fn levels_and_members(&self) -> (usize, usize) {
+        let Kind::All(members) = &self.0 else {
+            return (0, 1);
+        };
+        let sizes = members.iter().map(Self::levels_and_members);
+        sizes.fold((0, 0), |(deepest, sum), (levels, members)| {
+            (deepest.max(levels + 1), sum + members)
+        })
     }
 
     /// Returns true if the principal allows members of this MSP.

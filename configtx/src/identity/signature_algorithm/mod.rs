@@ -1,6 +1,6 @@
 //! Identifies and verifies the signatures of certificates and revocation lists.
 //!
-//! Supports ECDSA on all curves, Ed25519, and RSA with PKCS#1 v1.5 or PSS, over SHA-256, SHA-384 or SHA-512. SHA-1
+//! Supports ECDSA on all curves, Ed25519, ML-DSA, and RSA with PKCS#1 v1.5 or PSS, over SHA-256, SHA-384 or SHA-512. SHA-1
 //! verifies only on revocation lists, and MD5 never (`docs/spec/rules.md` §10.2). Unlike message signatures, these
 //! signatures may have a high `s` and must be strict DER.
 
@@ -14,6 +14,7 @@ use super::Dialect;
 use super::der::{self, Reader};
 use super::ecdsa::{Curve, Pair};
 use super::key::{HashFamily, KeyAlgorithm, PublicKey};
+use super::ml_dsa::MlDsa;
 pub(crate) use rsa::RsaKey;
 
 /// How a certificate is signed.
@@ -25,6 +26,7 @@ pub(crate) enum SignatureAlgorithm {
     RsaSha1,
     RsaPss(Hash),
     Ed25519,
+    MlDsa(MlDsa),
     Unsupported,
 }
 
@@ -70,7 +72,7 @@ impl SignatureAlgorithm {
                 .and_then(|parameters| pss_hash(parameters.data))
                 .map(Self::RsaPss),
             Some((last, stem)) if stem == PKCS1 => Hash::numbered(last.wrapping_sub(10)).map(Self::Rsa),
-            _ => None,
+            _ => MlDsa::read(algorithm).map(Self::MlDsa),
         };
         known.unwrap_or(Self::Unsupported)
     }
@@ -143,6 +145,7 @@ impl SignatureAlgorithm {
                 Some(key) => key.verify_pss(hash, message, signature),
                 None => with_key(hash.pss(), key, message, signature),
             },
+            (Self::MlDsa(set), _) => key.verify_ml_dsa(set, message, signature),
             (Self::Ecdsa(Some(hash)), _) => key
                 .curve()
                 .is_some_and(|curve| verify_ecdsa(curve, hash, key, message, signature)),

@@ -172,7 +172,11 @@ fn channel() -> ConfigGroup {
 fn policies_are_found_by_absolute_and_relative_names() {
     let world = World::new();
     let tree = world.tree(&channel()).unwrap();
-    for name in ["/Channel/Application/One/Writers", "Application/One/Writers"] {
+    for name in [
+        "/Channel/Application/One/Writers",
+        "/Channel.Application/One/Writers",
+        "Application/One/Writers",
+    ] {
         assert_eq!(tree.get(name).unwrap().path(), "/Channel/Application/One/Writers");
     }
     for missing in [
@@ -181,6 +185,7 @@ fn policies_are_found_by_absolute_and_relative_names() {
         "/Channel",
         "/Channel/",
         "/ChannelX/Writers",
+        "/ChannelWriters",
         "/Other/Writers",
         "Readers",
     ] {
