@@ -187,9 +187,9 @@ codes! {
     /// Without the leaving voters, escrow contracts cannot pay out.
     EscrowAtRisk => "remove these organisations from the voters first, and keep them in the channel with their agents \
          running until ordain-agent escrow show ASSET no longer shows a pending list",
-    /// A certificate, revocation list or field in a channel config would not pass the intake check.
-    UnsafeConfigEntry => "check that the channel's Fabric peers have committed the config block, and replace the entry: \
-        ordain config set-org-msp, rotate or diff",
+    /// A certificate, revocation list, policy or field in a channel config would not pass the intake check. It is a problem if upgraded Fabric peers are known to reject it.
+    UnsafeConfigEntry => "check that the channel's Fabric peers have committed the config block, and replace the entry before \
+        you upgrade them: ordain config set-org-msp, set-policy, rotate or diff",
     /// No identity of an organisation is valid.
     OrganisationLockedOut => "remove the list with ordain config diff. If the organisation can no longer sign, the other \
         organisations must remove it and add it again",

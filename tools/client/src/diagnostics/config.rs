@@ -1,7 +1,7 @@
 //! Checks the content of a channel's config. Needs no node.
 
 use configtx::Bundle;
-use configtx::known_good::{self, Rule};
+use configtx::known_good;
 
 use super::{Code, Finding, Severity, policies};
 use crate::config_change::facts::plain;
@@ -12,10 +12,10 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
     let location = format!("channel {}", config.channel_id());
     let mut findings = policies::findings(config);
     for fault in known_good::faults(config) {
-        let severity = match fault.rule {
-            // Fabric peers are known to halt at these entries.
-            Rule::NotSelfSigned | Rule::SigningIdentity => Severity::Problem,
-            _ => Severity::Warning,
+        let severity = if fault.rule.stops_new_releases() {
+            Severity::Problem
+        } else {
+            Severity::Warning
         };
         findings.push(Finding::new(
             severity,
@@ -44,11 +44,14 @@ mod tests {
     use std::path::Path;
 
     use prost::Message as _;
-    use protos::wire::common::Block;
+    use protos::wire::common::policy::PolicyType;
+    use protos::wire::common::signature_policy::{NOutOf, Type};
+    use protos::wire::common::{Block, Policy, SignaturePolicy, SignaturePolicyEnvelope};
     use protos::wire::msp::SigningIdentityInfo;
 
     use super::*;
     use crate::config_edit::msp::set_msp;
+    use crate::config_edit::policy::set_policy;
     use crate::msp_folder::MspFolder;
 
     #[test]
@@ -64,5 +67,33 @@ mod tests {
         let found = findings(&Bundle::new(config.channel_id().clone(), edited).unwrap());
         assert_eq!(found[0].code, Code::UnsafeConfigEntry);
         assert!(found[0].what.contains("signing_identity"), "{found:?}");
+    }
+
+    #[test]
+    fn policy_that_upgraded_peers_reject_is_a_problem() {
+        let block =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/ecdsa/blocks/raft-three.block");
+        let config = Bundle::from_block(&Block::decode(&std::fs::read(block).unwrap()[..]).unwrap()).unwrap();
+        let rule = SignaturePolicy {
+            r#type: Some(Type::NOutOf(NOutOf {
+                n: -1,
+                rules: Vec::new(),
+            })),
+        };
+        let envelope = SignaturePolicyEnvelope {
+            rule: Some(rule),
+            ..Default::default()
+        };
+        let policy = Policy {
+            r#type: PolicyType::Signature as i32,
+            value: envelope.encode_to_vec().into(),
+        };
+        let edited = set_policy(config.config().clone(), "/Channel/Application/Writers", policy).unwrap();
+        let found = findings(&Bundle::new(config.channel_id().clone(), edited).unwrap());
+        assert_eq!(
+            (&found[0].code, found[0].severity),
+            (&Code::UnsafeConfigEntry, Severity::Problem)
+        );
+        assert!(found[0].what.contains("negative threshold"), "{found:?}");
     }
 }
