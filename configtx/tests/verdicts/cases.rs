@@ -9,13 +9,13 @@ use crate::channel::{
     CA, Case, IMPLICIT, NODE, SIGNATURE, SIGNED_BY, at, channel, msp, organization, raft_metadata,
     role_policy, set_policy, set_raft, set_value, unit,
 };
-use crate::der::field;
+use crate::der::{IP, field};
 use crate::keys::Kind;
 use crate::x509::{Draft, Form, Issued};
-use crate::{forms, profiles};
+use crate::{forms, policies, profiles};
 
 /// Both versions of Fabric support this channel capability.
-const V2: &str = "V2_0";
+pub(crate) const V2: &str = "V2_0";
 
 /// Returns all cases, with names such as `cert.FORM.POSITION` that are also their channel names.
 pub(crate) fn all() -> Vec<(String, Case)> {
@@ -76,6 +76,12 @@ pub(crate) fn all() -> Vec<(String, Case)> {
     }
     for depth in [49, 50, 200, 4000] {
         add("policy", &format!("depth-{depth}"), deep_policy_cases(depth));
+    }
+    for (name, cases) in policies::all() {
+        add("policy", &name, cases);
+    }
+    for form in ADMINS {
+        add("admin", form.0, admin_cases(*form));
     }
     let orderers = |capability| {
         Case::update(channel(capability), |root| {
@@ -157,6 +163,31 @@ fn certificate_cases((_, form): Form) -> Vec<(&'static str, Case)> {
     cases
 }
 
+const ADMINS: &[Form] = &[
+    ("plain", |_| {}),
+    ("mapped-address", |x| x.alias(IP, forms::MAPPED)),
+    ("name-visible", |x| x.organization(0x1a, "a")),
+    ("key-ml-dsa", |x| x.key = Kind::MlDsa(44)),
+];
+
+/// A listed administrator is added, and signs the update that removes it from the list.
+fn admin_cases((_, form): Form) -> Vec<(&'static str, Case)> {
+    let root = Draft::ca("root").self_signed();
+    let admin = Draft::leaf("client").with(form).issued_by(&root);
+    let added = addition(V2, &changed(&root, |x| x.admins.push(admin.file.clone())));
+    let mut before = added.after.clone().unwrap();
+    let only_admins = role_policy(SIGNED_BY, &[field(1, "X"), vec![0x10, 1]].concat());
+    set_policy(at(&mut before, "Application/X"), "Admins", SIGNATURE, only_admins);
+    let unlisted = field(2, msp(&root).encode_to_vec());
+    let removed = Case {
+        signer: ("X", admin),
+        ..Case::update(before, |root| {
+            set_value(at(root, "Application/X"), "MSP", unlisted)
+        })
+    };
+    vec![("added", added), ("removed", removed)]
+}
+
 fn list_cases((_, form): Form) -> Vec<(&'static str, Case)> {
     let list = Draft::list().with(form);
     let root = list.root();
@@ -188,6 +219,12 @@ fn only_admin(settings: &mut FabricMspConfig, root: &Issued, key: Kind) {
         .push(Draft::leaf("client").with(|x| x.key = key).issued_by(root).file);
 }
 
+fn add_tls_chain(settings: &mut FabricMspConfig, key: Kind) {
+    let root = Draft::ca("TLS root").with(|x| x.key = key).self_signed();
+    settings.tls_intermediate_certs.push(intermediate(&root));
+    settings.tls_root_certs.push(root.file);
+}
+
 fn hashes(settings: &mut FabricMspConfig, family: &str, identity: &str) {
     settings.crypto_config = Some(FabricCryptoConfig {
         signature_hash_family: family.to_owned(),
@@ -208,6 +245,7 @@ const SETTINGS: &[Setting] = &[
     ("root-twice", |x, root| x.root_certs.push(root.file.clone())),
     ("root-ed25519", |x, _| x.root_certs.push(Draft::ca("second").with(|x| x.key = Kind::Ed25519).self_signed().file)),
     ("tls-intermediate-alone", |x, root| x.tls_intermediate_certs.push(intermediate(root))),
+    ("tls-intermediate-ml-dsa", |x, _| add_tls_chain(x, Kind::MlDsa(65))),
     ("signing-identity-empty", |x, _| x.signing_identity = Some(SigningIdentityInfo::default())),
     ("signing-identity", |x, root| x.signing_identity = Some(SigningIdentityInfo { public_signer: root.file.clone(), private_signer: None })),
     ("shared-ou-first-certified", |x, root| share_unit(x, root, CA.file.clone(), Bytes::new())),

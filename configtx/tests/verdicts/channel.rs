@@ -66,7 +66,7 @@ impl Case {
         };
         let update = compute_update(channel, &config(&self.before), &config(after)).unwrap();
         let update = self.extend("update", update.encode_to_vec());
-        let signature = signer.key.signer().sign(&[&header[..], &update].concat());
+        let signature = signer.key.sign_message(&[&header[..], &update].concat());
         let signature = self.extend("signature", [field(1, header), field(2, signature)].concat());
         let data = self.extend(
             "update-envelope",
@@ -132,7 +132,7 @@ fn payload(channel_header: &[u8], signature_header: &[u8], data: &[u8]) -> Vec<u
 }
 
 fn envelope(payload: &[u8], signer: &Issued) -> Bytes {
-    [field(1, payload), field(2, signer.key.signer().sign(payload))]
+    [field(1, payload), field(2, signer.key.sign_message(payload))]
         .concat()
         .into()
 }

@@ -5,11 +5,14 @@ use crate::der::{
     oid, pem, seq, tagged,
 };
 use crate::keys::Hash::{Sha1, Sha256, Sha384, Sha512};
-use crate::keys::Kind::{Ed25519, P256, P384, Pss, Rsa};
-use crate::keys::{negate_s, rsa_info};
+use crate::keys::Kind::{Ed25519, MlDsa, P256, P384, Pss, Rsa};
+use crate::keys::{distrusted_info, ml_dsa_id, ml_dsa_info, negate_s, rsa_info};
 use crate::x509::{
     ACCESS, BASIC, CLIENT, Change, EXTENDED, Form, ISSUER_ID, KEY_ID, NAMES, POINTS, POLICIES, SERVER, USAGE,
 };
+
+/// ::ffff:127.0.0.1
+pub(crate) const MAPPED: [u8; 16] = 0xffff_7f00_0001_u128.to_be_bytes();
 
 /// Forms of both certificates and lists.
 #[rustfmt::skip]
@@ -28,6 +31,7 @@ pub(crate) const SHARED: &[Form] = &[
     ("name-bmp-surrogates", |x| x.organization(BMP, [0xd8, 0x3d, 0xde, 0])),
     ("name-visible", |x| x.organization(0x1a, "a")),
     ("name-bit-string", |x| x.name.extend(attribute("2.5.4.45", 3, [0, 1]))),
+    ("name-integer-time-offset", |x| { x.organization(2, [1]); x.end = tagged(GENERALIZED, "20490101000000-0100"); }),
     ("name-uuid", |x| x.name.extend(attribute(UUID, UTF8, "a"))),
     ("name-empty-set", |x| x.name.extend([0x31, 0])),
     ("name-extra-element", |x| x.name.extend(tagged(0x31, seq(&[&oid("2.5.4.10"), &tagged(UTF8, "a"), NULL])))),
@@ -72,6 +76,12 @@ pub(crate) const SHARED: &[Form] = &[
     ("pss-1024", |x| x.signed_with(Pss(1024), Sha256)),
     ("pss-1024-wrong", |x| { x.signed_with(Pss(1024), Sha256); x.signature = |s| s[9] ^= 1; }),
     ("pss-2048", |x| x.signed_with(Pss(2048), Sha384)),
+    ("ml-dsa-44", |x| x.signed_with(MlDsa(44), Sha256)),
+    ("ml-dsa-65", |x| x.signed_with(MlDsa(65), Sha256)),
+    ("ml-dsa-87", |x| x.signed_with(MlDsa(87), Sha256)),
+    ("ml-dsa-wrong", |x| { x.signed_with(MlDsa(44), Sha256); x.signature = |s| s[9] ^= 1; }),
+    ("ml-dsa-other-set", |x| { x.signed_with(MlDsa(44), Sha256); x.algorithm = Some(seq(&[&ml_dsa_id(65)])); }),
+    ("ml-dsa-null-parameter", |x| { x.signed_with(MlDsa(44), Sha256); x.algorithm = Some(seq(&[&ml_dsa_id(44), NULL])); }),
     ("signature-unknown", |x| x.algorithm = Some(seq(&[&oid("1.2.3")]))),
     ("signature-wrong", |x| x.signature = |s| s[9] ^= 1),
     ("signature-empty", |x| x.signature = Vec::clear),
@@ -105,6 +115,9 @@ pub(crate) const CERTIFICATES: &[Form] = &[
     ("key-rsa-large-exponent", |x| x.key_info = Some(rsa_info(1, NULL, 2048, (1 << 32) + 1))),
     ("key-ed448", |x| x.key_info = Some(seq(&[&seq(&[&oid("1.3.101.113")]), &bits(&[1; 57])]))),
     ("key-x25519", |x| x.key_info = Some(seq(&[&seq(&[&oid("1.3.101.110")]), &bits(&[1; 32])]))),
+    ("key-ml-dsa", |x| x.key = MlDsa(44)),
+    ("key-ml-dsa-short", |x| x.key_info = Some(ml_dsa_info(44, &[1; 1311]))),
+    ("key-distrusted", |x| x.key_info = Some(distrusted_info())),
     ("key-id-none", |x| x.remove(KEY_ID)),
     ("key-id-empty", |x| x.set(KEY_ID, [4, 0])),
     ("key-id-critical", |x| x.critical(KEY_ID, [4, 1, 1])),
@@ -123,6 +136,8 @@ pub(crate) const CERTIFICATES: &[Form] = &[
     ("extended-uuid", |x| x.set(EXTENDED, seq(&[&oid(SERVER), &oid(UUID)]))),
     ("alias-not-ascii", |x| x.alias(DNS, "ü.test")),
     ("alias-short-address", |x| x.alias(IP, [1, 2, 3])),
+    ("alias-ipv6", |x| x.alias(IP, 0xfffe_7f00_0001_u128.to_be_bytes())),
+    ("alias-mapped-address", |x| x.alias(IP, MAPPED)),
     ("alias-malformed-other", |x| x.alias(0xa0, [1])),
     ("alias-constructed-dns", |x| x.alias(0xa2, [0xff])),
     ("alias-critical-empty", |x| x.critical(NAMES, seq(&[]))),
@@ -142,6 +157,10 @@ pub(crate) const CERTIFICATES: &[Form] = &[
     ("permit-mailbox", |x| x.permit(EMAIL, "\"a b\"@a.test")),
     ("permit-bad-mailbox", |x| x.permit(EMAIL, "a b@a.test")),
     ("permit-range", |x| x.permit(IP, [127, 0, 0, 0, 255, 0, 0, 0])),
+    ("permit-ipv6-range", |x| x.permit(IP, [1_u128.to_be_bytes(), [0xff; 16]].concat())),
+    ("permit-mapped-range", |x| x.permit(IP, [MAPPED, [0xff; 16]].concat())),
+    ("permit-host-bits", |x| x.permit(IP, [127, 0, 0, 1, 255, 0, 0, 0])),
+    ("permit-two-domains", |x| x.permit(EMAIL, "a@b@a.test")),
     ("permit-bad-mask", |x| x.permit(IP, [127, 0, 0, 0, 255, 0, 255, 0])),
     ("permit-directory", |x| x.permit(0xa4, seq(&[]))),
     ("points-relative", |x| x.set(POINTS, seq(&[&seq(&[&tagged(0xa0, [0xa1, 0])])]))),
@@ -174,9 +193,10 @@ pub(crate) const PAIRS: &[(Change, Form)] = &[
     (|x| x.permit(DNS, "a.test"), ("name-permitted", |x| x.alias(DNS, "b.A.test"))),
     (|x| x.permit(DNS, "a.test"), ("name-not-permitted", |x| x.alias(DNS, "ba.test"))),
     (|x| x.permit(DNS, "a.test"), ("constrained-bad-mailbox", |x| x.alias(EMAIL, "a b@a.test"))),
+    (|x| x.permit(EMAIL, "a.test"), ("constrained-two-domains", |x| x.alias(EMAIL, "a@b@c.a.test"))),
     (|x| x.permit(DNS, "a.test"), ("constrained-urn", |x| x.alias(URI, "urn:a://a.test"))),
     (|x| x.permit(DNS, "a.test"), ("constrained-uri-dot", |x| x.alias(URI, "a://a.test.:1"))),
     (|x| x.permit(0xa4, seq(&[])), ("directory-constrained-urn", |x| x.alias(URI, "urn:a"))),
-    (|x| x.permit(IP, [0; 32]), ("mapped-address", |x| x.alias(IP, 0xffff_7f00_0001_u128.to_be_bytes()))),
+    (|x| x.permit(IP, [0; 32]), ("mapped-address", |x| x.alias(IP, MAPPED))),
     (|x| x.set("2.5.29.30", seq(&[&tagged(0xa1, seq(&[&tagged(DNS, "b.a.test")]))])), ("wildcard-excluded", |x| x.alias(DNS, "*.a.test"))),
 ];

@@ -1,7 +1,7 @@
 //! Keys that sign with any hash function, including the ones that libraries no longer offer.
 
 use aws_lc_rs::digest::{self, Algorithm, Digest, SHA256};
-use aws_lc_rs::signature::{self as aws, EcdsaKeyPair, Ed25519KeyPair};
+use aws_lc_rs::signature::{self as aws, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, PqdsaKeyPair};
 use configtx::identity::Signer;
 use protos::der::{Reader, encode_unsigned};
 use x509_parser::num_bigint::BigUint;
@@ -25,12 +25,15 @@ pub(crate) enum Kind {
     Rsa(usize),
     /// A plain RSA key that signs with PSS.
     Pss(usize),
+    /// With the number of the parameter set: 44, 65 or 87.
+    MlDsa(u8),
 }
 
 #[derive(Clone)]
 pub(crate) struct Key {
     kind: Kind,
-    /// An RSA key has an unrelated P-256 key here, with which it pretends to sign messages.
+    /// An RSA key has an unrelated P-256 key here, with which it pretends to sign messages. An ML-DSA key derives its
+    /// seed from such a key.
     pub(crate) pkcs8: Der,
 }
 
@@ -67,7 +70,24 @@ impl Key {
         }
     }
 
-    pub(crate) fn signer(&self) -> Signer {
+    /// Signs as the creator of a request.
+    pub(crate) fn sign_message(&self, message: &[u8]) -> Vec<u8> {
+        match self.kind {
+            Kind::MlDsa(_) => self.sign(Hash::Sha256, &Hash::Sha256.of(&[message])),
+            _ => self.signer().sign(message),
+        }
+    }
+
+    fn ml_dsa(&self, set: u8) -> PqdsaKeyPair {
+        let algorithm = match set {
+            44 => &aws::ML_DSA_44_SIGNING,
+            65 => &aws::ML_DSA_65_SIGNING,
+            _ => &aws::ML_DSA_87_SIGNING,
+        };
+        PqdsaKeyPair::from_seed(algorithm, &Hash::Sha256.of(&[&self.pkcs8])).unwrap()
+    }
+
+    fn signer(&self) -> Signer {
         Signer::from_der(&self.pkcs8).unwrap()
     }
 
@@ -78,6 +98,7 @@ impl Key {
             Kind::P384 => seq(&[&oid("1.2.840.10045.2.1"), &oid("1.3.132.0.34")]),
             Kind::Ed25519 => seq(&[&oid("1.3.101.112")]),
             Kind::Rsa(size) | Kind::Pss(size) => return rsa_info(1, NULL, size, 65_537),
+            Kind::MlDsa(set) => return ml_dsa_info(set, self.ml_dsa(set).public_key().as_ref()),
         };
         seq(&[&algorithm, &bits(self.signer().public_key().as_bytes())])
     }
@@ -89,6 +110,7 @@ impl Key {
                 ["1", "3.2", "3.3", "3.4"][hash as usize]
             ))]),
             Kind::Ed25519 => seq(&[&oid("1.3.101.112")]),
+            Kind::MlDsa(set) => seq(&[&ml_dsa_id(set)]),
             Kind::Rsa(_) => seq(&[&pkcs1([5, 11, 12, 13][hash as usize]), NULL]),
             Kind::Pss(_) => {
                 let mask = tagged(0xa1, seq(&[&pkcs1(8), &hash.identifier()]));
@@ -106,6 +128,12 @@ impl Key {
         let hashed = hash.of(&[message]);
         match self.kind {
             Kind::Ed25519 => self.signer().sign(message),
+            Kind::MlDsa(set) => {
+                let key = self.ml_dsa(set);
+                let mut signature = vec![0; key.algorithm().signature_len()];
+                key.sign(message, &mut signature).unwrap();
+                signature
+            }
             Kind::P256 | Kind::P384 => {
                 let (algorithm, own) = curve(self.kind);
                 let padded = [vec![0; own.output_len().saturating_sub(hashed.len())], hashed].concat();
@@ -150,6 +178,23 @@ fn curve(kind: Kind) -> (&'static aws::EcdsaSigningAlgorithm, &'static Algorithm
         Kind::P384 => (&aws::ECDSA_P384_SHA384_FIXED_SIGNING, &digest::SHA384),
         _ => (&aws::ECDSA_P256_SHA256_FIXED_SIGNING, &SHA256),
     }
+}
+
+pub(crate) fn ml_dsa_id(set: u8) -> Der {
+    let index = [44, 65, 87].iter().position(|one| *one == set).unwrap();
+    oid(&format!("2.16.840.1.101.3.4.3.{}", 17 + index))
+}
+
+pub(crate) fn ml_dsa_info(set: u8, key: &[u8]) -> Der {
+    seq(&[&seq(&[&ml_dsa_id(set)]), &bits(key)])
+}
+
+/// The public key of the compromised CA "EM DV TLS CA - G3B".
+pub(crate) fn distrusted_info() -> Der {
+    let point = "04e79ed9c04a9773c4735e51111da85ac2bd5e64ab374b80e12cbc2038ec1e4f0e3b812fc9859e1e67afb04e2f8bc97f74\
+                 85ba65aa911ee8a4e45b62d5cc03d56be678b3c38cb4dc937ca2460e238453c892935d29d44f91e15606b63ccedab468";
+    let algorithm = seq(&[&oid("1.2.840.10045.2.1"), &oid("1.3.132.0.34")]);
+    seq(&[&algorithm, &bits(&hex::decode(point).unwrap())])
 }
 
 fn pkcs1(last_arc: u8) -> Der {

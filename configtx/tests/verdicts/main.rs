@@ -7,6 +7,7 @@ mod channel;
 mod der;
 mod forms;
 mod keys;
+mod policies;
 mod profiles;
 mod x509;
 
@@ -22,7 +23,7 @@ use configtx::intake::verdict;
 use configtx::keys::CHANNEL_WRITERS_PATH;
 use configtx::policy::SignedData;
 use configtx::update::{Signatures, Update};
-use configtx::{Bundle, decode, validator};
+use configtx::{Bundle, decode, known_good, validator};
 use prost::Message as _;
 use protos::envelope::Opened;
 
@@ -32,32 +33,51 @@ type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
 static CASES: LazyLock<Vec<(String, Case)>> = LazyLock::new(cases::all);
 
-/// Whether each orderer ordered the request. `None` if it refused the genesis block.
+/// Whether each orderer ordered the request. Omits the orderers that refused the genesis block.
+#[derive(Default)]
 struct Recorded {
-    v3: Option<bool>,
-    v2: Option<bool>,
+    fabric: Vec<bool>,
+    /// Also omitted for the cases that were not sent to Ordain 0.2.0.
     released: Option<bool>,
     current: Option<bool>,
 }
 
+impl Recorded {
+    fn read(columns: &[&str], marks: &str) -> Self {
+        assert_eq!(columns.len(), marks.len(), "{marks}");
+        let mut read = Self::default();
+        for (column, mark) in columns.iter().zip(marks.chars()) {
+            match (*column, mark) {
+                (_, '.') | ("ordain-0.2.0", '?') => {}
+                (_, '?') => panic!("record the missing verdicts of {column}"),
+                ("ordain-0.2.0", _) => read.released = Some(mark == '+'),
+                ("ordain", _) => read.current = Some(mark == '+'),
+                _ => read.fabric.push(mark == '+'),
+            }
+        }
+        read
+    }
+
+    /// Whether any release of Fabric or Ordain gave this verdict.
+    fn any(&self, is_ordered: bool) -> bool {
+        self.fabric.contains(&is_ordered) || self.released == Some(is_ordered)
+    }
+
+    /// Whether all Fabric releases that run the channel ordered the request. `None` if no release runs it.
+    fn by_all_fabric(&self) -> Option<bool> {
+        (!self.fabric.is_empty()).then(|| !self.fabric.contains(&false))
+    }
+}
+
 fn records() -> BTreeMap<String, Recorded> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/verdicts/verdicts.txt");
+    let text = std::fs::read_to_string(file).unwrap();
+    let mut lines = text.lines();
+    let columns: Vec<_> = lines.next().unwrap().split(' ').skip(1).collect();
     let mut records = BTreeMap::new();
-    for line in std::fs::read_to_string(file).unwrap().lines() {
-        let (form, positions) = line.split_once(' ').unwrap();
+    for (form, positions) in lines.map(|line| line.split_once(' ').unwrap()) {
         for (position, marks) in positions.split(' ').map(|entry| entry.split_once('=').unwrap()) {
-            assert!(!marks.contains('?'), "{form} lacks a verdict");
-            let marks: [u8; 4] = marks.as_bytes().try_into().unwrap();
-            let [v3, v2, released, current] = marks.map(|mark| (mark != b'.').then_some(mark == b'+'));
-            records.insert(
-                format!("{form}.{position}"),
-                Recorded {
-                    v3,
-                    v2,
-                    released,
-                    current,
-                },
-            );
+            records.insert(format!("{form}.{position}"), Recorded::read(&columns, marks));
         }
     }
     records
@@ -96,8 +116,12 @@ fn intake(name: &str, case: &Case) -> Outcome {
         data: &request.payload,
         signature: &request.signature,
     };
-    current.policies().evaluate(CHANNEL_WRITERS_PATH, &[signed])?;
-    current.identify(&creator)?.check_as_fabric()?;
+    let signer = current.signer(&signed)?;
+    current
+        .policy(CHANNEL_WRITERS_PATH)
+        .unwrap()
+        .evaluate_request(Some(&signer))?;
+    signer.check_as_fabric()?;
     if case.after.is_some() {
         validator::check_envelope(request.envelope.entry())?;
         let in_2030 = SystemTime::UNIX_EPOCH + Duration::from_hours(526_000);
@@ -117,15 +141,13 @@ fn commit(name: &str, case: &Case) -> Outcome<Bundle> {
 }
 
 fn if_ordered_by_any(_: &str, case: &Case, by: &Recorded) -> Option<bool> {
-    (case.after.is_some() && [by.v3, by.v2, by.released].contains(&Some(true))).then_some(true)
+    (case.after.is_some() && by.any(true)).then_some(true)
 }
 
 #[test]
 fn update_that_another_orderer_rejects_is_refused() {
     compare(
-        |_, case, by| {
-            (case.after.is_some() && [by.v3, by.v2, by.released].contains(&Some(false))).then_some(false)
-        },
+        |_, case, by| (case.after.is_some() && by.any(false)).then_some(false),
         intake,
     );
 }
@@ -139,22 +161,81 @@ fn update_that_any_orderer_orders_commits() {
 fn committed_entry_does_not_block_unrelated_update() {
     compare(if_ordered_by_any, |name, case| {
         let before = commit(name, case)?.config().channel_group.clone().unwrap();
-        intake(
-            name,
-            &Case::update(before, |root| channel::set_value(root, "Consortium", "")),
-        )
+        let change = |root: &mut _| channel::set_value(root, "HashingAlgorithm", der::field(1, "SHA3_256"));
+        intake(name, &Case::update(before, change))
     });
+}
+
+/// Selects the updates that `O` signs, that only some Fabric releases order, and whose previous config has no fault.
+fn is_disputed_change(name: &str, case: &Case, by: &Recorded) -> bool {
+    let is_disputed = by.fabric.contains(&true) && by.fabric.contains(&false);
+    let is_clean = || known_good::faults(&Bundle::from_block(&case.genesis(name)).unwrap()).is_empty();
+    case.after.is_some() && case.signer.0 == "O" && is_disputed && is_clean()
+}
+
+#[test]
+fn entry_that_a_release_rejects_is_reported_and_removable() {
+    compare(
+        |name, case, by| is_disputed_change(name, case, by).then_some(true),
+        |name, case| {
+            let committed = commit(name, case)?;
+            known_good::faults(&committed)
+                .first()
+                .ok_or("no fault is reported")?;
+            let after = committed.config().channel_group.clone().unwrap();
+            intake(name, &Case::update(after, |root| root.clone_from(&case.before)))
+        },
+    );
+}
+
+#[test]
+fn repairs_and_forms_within_the_limits_pass_intake() {
+    let is_within = |name: &str| {
+        let forms = [
+            "threshold-zero",
+            "8-levels",
+            "1024-members",
+            "32-by-32-members",
+            "entries-100000",
+            "alias-ipv6",
+        ];
+        forms.iter().any(|form| name.contains(&format!("{form}.")))
+    };
+    compare(
+        |name, _, _| (name.ends_with(".removed") || is_within(name)).then_some(true),
+        intake,
+    );
+}
+
+#[test]
+fn forms_that_harm_peers_later_are_refused() {
+    let harmful = [
+        "combined-9-levels.added",
+        "combined-1025-members.added",
+        "combined-33-by-32-members.added",
+        "reference-no-slash.mod-policy",
+        "reference-root.mod-policy",
+        "reference-root.acl",
+        "sub-policy-no-slash.added",
+    ];
+    compare(
+        |name, _, _| harmful.iter().any(|form| name.ends_with(form)).then_some(false),
+        intake,
+    );
 }
 
 #[test]
 fn clients_get_fabrics_verdict() {
-    compare(|_, case, by| by.v3.filter(|_| case.after.is_none()), intake);
+    compare(
+        |_, case, by| by.by_all_fabric().filter(|_| case.after.is_none()),
+        intake,
+    );
 }
 
 #[test]
 fn profiles_of_common_cas_get_fabrics_verdict() {
     compare(
-        |name, _, by| name.contains(".ca-").then(|| by.v3.unwrap()),
+        |name, _, by| name.contains(".ca-").then(|| by.by_all_fabric().unwrap()),
         intake,
     );
 }

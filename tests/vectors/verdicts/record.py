@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Sends the generated cases to running orderers and peers. See README.md.
 
-record.py CASES verdicts COLUMN ORDERER    records one column (0 to 3) of verdicts.txt
-record.py CASES peer FABRIC ORDERER        has the peer in FABRIC commit a sample of ORDERER's blocks
+record.py --record COLUMN BIN_DIR      records the verdicts of BIN_DIR/orderer in one column of verdicts.txt
+record.py --compare VERSION BIN_DIR    exits with 1 if a verdict of Fabric's VERSION differs from the recorded one
+record.py --peer FABRIC BIN_DIR        has the peer in FABRIC commit a sample of the blocks of BIN_DIR/orderer
 """
 
 import http.client
@@ -43,7 +44,7 @@ Consensus: {WALDir: data/wal, SnapDir: data/snap}
 Admin: {ListenAddress: "127.0.0.1:7053"}
 Operations: {ListenAddress: "127.0.0.1:8443"}
 Metrics: {Provider: disabled}
-ChannelParticipation: {Enabled: true, MaxRequestBodySize: 1 MB}
+ChannelParticipation: {Enabled: true, MaxRequestBodySize: 32 MB}
 """.replace("KEY", "msp/keystore/priv_sk").replace("CERT", "msp/signcerts/node.pem")
 
 
@@ -118,7 +119,8 @@ def order(connection: grpc.Channel, case: Case) -> str:
         broadcast: grpc.StreamStreamMultiCallable[bytes, bytes]
         broadcast = connection.stream_stream("/orderer.AtomicBroadcast/Broadcast")
         try:
-            response = next(broadcast(iter([case.request]), timeout=120, wait_for_ready=True))
+            # If the request causes a panic, Fabric ends the stream without a response.
+            response = next(broadcast(iter([case.request]), timeout=120, wait_for_ready=True), b"")
         except grpc.RpcError as error:
             # The envelope does not decode, or the refusal quotes bytes that are not UTF-8.
             if error.code() != grpc.StatusCode.INTERNAL:
@@ -141,9 +143,11 @@ def order(connection: grpc.Channel, case: Case) -> str:
     return "+"
 
 
-def read_verdicts() -> dict[str, str]:
-    lines = [line.split() for line in VERDICTS.read_text().splitlines()]
-    return {f"{form}.{entry[:-5]}": entry[-4:] for form, *entries in lines for entry in entries}
+def read_verdicts() -> tuple[list[str], dict[str, dict[str, str]]]:
+    """Returns the columns, and the marks of each case by column."""
+    (_, *columns), *lines = [line.split() for line in VERDICTS.read_text().splitlines()]
+    entries = [(form, *entry.split("=")) for form, *positions in lines for entry in positions]
+    return columns, {f"{form}.{at}": dict(zip(columns, marks, strict=True)) for form, at, marks in entries}
 
 
 def order_and_remove(connection: grpc.Channel, case: Case) -> str:
@@ -152,23 +156,52 @@ def order_and_remove(connection: grpc.Channel, case: Case) -> str:
     return mark
 
 
-def record(orderer: str, cases: list[Case], column: int) -> None:
+def order_all(orderer: str, cases: list[Case]) -> dict[str, str]:
     marks: list[str] = []
     for start in range(0, len(cases), CASES_PER_START):
         with connected(orderer) as connection, ThreadPoolExecutor(8) as pool:
             marks += pool.map(partial(order_and_remove, connection), cases[start : start + CASES_PER_START])
-    known = read_verdicts()
+    return {case.name: mark for case, mark in zip(cases, marks, strict=True)}
+
+
+def record(column: str, cases: list[Case], marks: dict[str, str]) -> None:
+    columns, known = read_verdicts()
+    if column not in columns:
+        columns.insert(columns.index("ordain-0.2.0"), column)
     lines: dict[str, str] = {}
-    for case, mark in zip(cases, marks, strict=True):
+    for case in cases:
         form, position = case.name.rsplit(".", 1)
-        old = known.get(case.name, "????")
-        lines[form] = f"{lines.get(form, form)} {position}={old[:column]}{mark}{old[column + 1 :]}"
-    VERDICTS.write_text("\n".join(lines.values()) + "\n")
+        by_column = known.get(case.name, {}) | {column: marks[case.name]}
+        lines[form] = f"{lines.get(form, form)} {position}={''.join(by_column.get(one, '?') for one in columns)}"
+    VERDICTS.write_text("\n".join([" ".join(["#", *columns]), *lines.values()]) + "\n")
+
+
+def closest_column(version: str) -> str:
+    """Returns the version's own column, or else the newest release of its line. For `main`, the newest of all."""
+    releases = [column for column in read_verdicts()[0] if column.startswith("v")]
+    if version in releases:
+        return version
+    line = [release for release in releases if version == "main" or release.split(".")[0] == version.split(".")[0]]
+    if not line:
+        sys.exit(f"no release of the line of {version} is recorded; pass main, or a tag such as {releases[-1]}")
+    return max(line, key=lambda release: [int(number) for number in release[1:].split(".")])
+
+
+def compare(version: str, orderer: str, cases: list[Case]) -> None:
+    column, (_, known) = closest_column(version), read_verdicts()
+    differences = [
+        f"{name}: {version} gives {mark}, but the record of {column} is {recorded}"
+        for name, mark in order_all(orderer, cases).items()
+        if mark != (recorded := known.get(name, {}).get(column, "?"))
+    ]
+    print(*differences, f"{len(differences)} of {len(cases)} verdicts differ from {column}", sep="\n")
+    sys.exit(1 if differences else 0)
 
 
 def commit_sample(connection: grpc.Channel, cases: list[Case], fabric: Path) -> None:
-    known = read_verdicts()
-    accepted = [case for case in cases if known[case.name] == "++++" and not case.name.endswith(".client")]
+    _, known = read_verdicts()
+    updates = [case for case in cases if not case.name.endswith(".client")]
+    accepted = [case for case in updates if set(known[case.name].values()) <= {"+", "?"}]
     sample = [case for index, case in enumerate(accepted) if index % SAMPLE_STEP == 0 or ".ca-" in case.name]
     peer = str(fabric / "bin/peer")
     env = {
@@ -203,15 +236,26 @@ def commit_sample(connection: grpc.Channel, cases: list[Case], fabric: Path) -> 
     print(f"the peer committed {len(sample)} config blocks")
 
 
-def main(cases_file: str, command: str, argument: str, orderer: str) -> None:
-    if subprocess.check_output(["ip", "-oneline", "address"]):
-        sys.exit("the cases use fixed ports; run this script under `unshare -rn`")
+def restart_in_isolation() -> int:
+    """Exports the cases unless ORDAIN_CASES names them, and runs this script in a new network namespace."""
+    with tempfile.TemporaryDirectory() as folder:
+        env = {"ORDAIN_CASES": f"{folder}/cases.json"} | dict(os.environ)
+        if "ORDAIN_CASES" not in os.environ:
+            export = ["cargo", "suite", "verdicts", "--", "--ignored", "export"]
+            subprocess.run(export, env=env, cwd=VERDICTS.parent, check=True)
+        return subprocess.run(["unshare", "-rn", sys.executable, *sys.argv], env=env, check=False).returncode
+
+
+def main(command: str, argument: str, binaries: str) -> None:
+    # The cases use fixed ports.
+    if "ORDAIN_CASES" not in os.environ or subprocess.check_output(["ip", "-oneline", "address"]):
+        sys.exit(restart_in_isolation())
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     # A peer starts only if its host has an address outside 127.0.0.0/8.
     subprocess.run(["ip", "address", "add", "192.0.2.1/32", "dev", "lo"], check=True)
-    export = json.loads(Path(cases_file).read_text())
+    export = json.loads(Path(os.environ["ORDAIN_CASES"]).read_text())
     cases = [Case(name, bytes.fromhex(block), bytes.fromhex(request)) for name, block, request in export["cases"]]
-    orderer, fabric = str(Path(orderer).resolve()), Path(argument).resolve()
+    orderer, fabric = str(Path(binaries, "orderer").resolve()), Path(argument).resolve()
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         for name, text in {
@@ -223,16 +267,18 @@ def main(cases_file: str, command: str, argument: str, orderer: str) -> None:
         }.items():
             Path(name).parent.mkdir(parents=True, exist_ok=True)
             Path(name).write_text(text)
-        if command == "peer":
+        if command == "--peer":
             with connected(orderer) as connection:
                 commit_sample(connection, cases, fabric)
+        elif command == "--compare":
+            compare(argument, orderer, cases)
         else:
-            record(orderer, cases, int(argument))
+            record(argument, cases, order_all(orderer, cases))
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case [_, "verdicts" | "peer", _, _]:
+        case ["--record" | "--compare" | "--peer", _, _]:
             main(*sys.argv[1:])
         case _:
             sys.exit(__doc__)
