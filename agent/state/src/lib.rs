@@ -6,6 +6,7 @@
 //! | [`fold`] | the pure function from blocks to state, and the [`Module`] trait for rules |
 //! | [`modules`] | the built-in rules |
 //! | `interface` | the types that the fold passes to modules; `modules` depends on it, and not on `fold` |
+//! | `identify` | the identities that count in messages |
 //! | `operations` | the outcome of an operation that moves money, and the keys that make repeating it safe |
 //! | [`receipt`] | the transaction ID and block of a message that took effect |
 //! | [`replica`] | a channel's state, kept up to date with its blocks |
@@ -24,6 +25,7 @@ pub mod account;
 #[cfg(any(test, feature = "testing"))]
 pub mod crash;
 pub mod fold;
+mod identify;
 mod interface;
 pub mod modules;
 pub mod operations;

@@ -168,12 +168,11 @@ impl Identity {
     /// Rejects a valid identity that a supported Fabric release rejects. This is an intake rule for the creators of
     /// requests (`docs/spec/rules.md` §8.6), and must not decide whether a block is valid.
     pub fn check_as_fabric(&self) -> Result<(), IdentityError> {
-        let error = self
-            .fabric_error
-            .as_deref()
-            .or(self.status().fabric_error.as_ref());
-        error.cloned().map_or(Ok(()), Err)?;
         // A release that rejects a listed administrator cannot load the config, which the administrator must repair.
+        if self.is_listed_admin() && self.certificate.has_only_name_type_fault() {
+            return Ok(());
+        }
+        self.check_fabric_dialect()?;
         if self.is_listed_admin() {
             return Ok(());
         }
@@ -183,6 +182,15 @@ impl Identity {
                 msp_id: self.msp_id().to_owned(),
                 source,
             })
+    }
+
+    /// Rejects an identity that only the legacy rules accept (`docs/spec/rules.md` §8.7).
+    pub(crate) fn check_fabric_dialect(&self) -> Result<(), IdentityError> {
+        let error = self
+            .fabric_error
+            .as_deref()
+            .or(self.status().fabric_error.as_ref());
+        error.cloned().map_or(Ok(()), Err)
     }
 
     /// Returns the error if only one dialect accepts the identity.

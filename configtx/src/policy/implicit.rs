@@ -5,14 +5,16 @@ use std::sync::Arc;
 use protos::wire::common::ImplicitMetaPolicy;
 use protos::wire::common::implicit_meta_policy::Rule;
 
-use super::Policy;
+use super::{Policy, Reading};
 
 #[derive(Debug)]
 pub(super) struct ImplicitMeta {
     /// One per sub-group that has the policy. The other sub-groups count as unsatisfied.
     policies: Vec<Arc<Policy>>,
+    sub_policy: String,
     sub_groups: usize,
     threshold: Threshold,
+    is_disputed: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -27,7 +29,12 @@ impl ImplicitMeta {
     /// `sub_groups` has one entry per direct sub-group, holding the sub-policy that `wire` names.
     pub(super) fn new(wire: &ImplicitMetaPolicy, sub_groups: Vec<Option<Arc<Policy>>>) -> Self {
         let threshold = threshold(wire.rule, sub_groups.len());
+        let is_disputed = |policy: &Arc<Policy>| {
+            policy.is_disputed() || !Reading::Legacy.resolves(&wire.sub_policy, policy)
+        };
         Self {
+            is_disputed: sub_groups.iter().flatten().any(is_disputed),
+            sub_policy: wire.sub_policy.clone(),
             sub_groups: sub_groups.len(),
             policies: sub_groups.into_iter().flatten().collect(),
             threshold,
@@ -37,6 +44,10 @@ impl ImplicitMeta {
     /// Returns true if the rule number is unknown (`docs/spec/rules.md` §9).
     pub(super) fn is_unknown(&self) -> bool {
         self.threshold == Threshold::None
+    }
+
+    pub(super) fn is_disputed(&self) -> bool {
+        self.is_disputed
     }
 
     /// Returns the sub-policies found in the sub-groups.
@@ -58,11 +69,19 @@ impl ImplicitMeta {
     }
 
     /// Combines the verdicts of the sub-policies. Returns `None` if the result depends on one that has no verdict.
-    pub(super) fn combine(&self, mut verdict: impl FnMut(&Policy) -> Option<bool>) -> Option<bool> {
+    pub(super) fn combine(
+        &self,
+        reading: Reading,
+        mut verdict: impl FnMut(&Policy) -> Option<bool>,
+    ) -> Option<bool> {
         let needed = self.needed().unwrap_or(1);
         let mut satisfied = 0;
         let mut undecided = 0;
-        for policy in &self.policies {
+        for policy in self
+            .policies
+            .iter()
+            .filter(|policy| reading.resolves(&self.sub_policy, policy))
+        {
             if satisfied == needed {
                 break;
             }

@@ -8,11 +8,13 @@
 //! |---|---|
 //! | `signature` | n-of trees over principals, each identity used once |
 //! | `implicit` | any, all or the majority of the sub-groups' policies |
+//! | `reading` | [`Reading`]: the rules on which releases disagree |
 //! | `unsatisfied` | explains why a set of signers does not satisfy a policy |
 //! | `state` | [`PolicyState`]: which signatures a policy has, and which it lacks |
 //! | `tree` | [`PolicyTree`]: the policies of a configuration by path |
 
 mod implicit;
+mod reading;
 mod signature;
 mod state;
 mod tree;
@@ -25,10 +27,10 @@ use std::sync::Arc;
 use protos::wire::common::Policy as WirePolicy;
 use protos::wire::common::policy::PolicyType;
 
-use crate::Severity;
 use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
+pub use reading::Reading;
 use signature::SignaturePolicy;
 pub use state::{PolicyState, Requirement, SignerName};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
@@ -91,6 +93,11 @@ impl Policy {
         self.evaluate_verified(&accepted, signed.len(), uncounted.as_ref())
     }
 
+    /// Like [`evaluate`](Self::evaluate), which accepts what any reading accepts, but with one reading.
+    pub fn is_satisfied_in(&self, reading: Reading, signed: &[SignedData<'_>]) -> bool {
+        self.holds_in(reading, &accepted_identities(&self.msps, signed))
+    }
+
     /// Evaluates the policy over the distinct valid signers. `given` is the total number of signatures, and `rejected`
     /// is the error from one invalid signature.
     pub(crate) fn evaluate_verified(
@@ -116,11 +123,14 @@ impl Policy {
     }
 
     /// Evaluates over the signer of a request, at a bounded cost. Refuses the signer if only an oversized policy or
-    /// principal could authorise it, so this function must never decide whether a block or a proposal is valid.
+    /// only some readings authorise it, so this function must never decide whether a block or a proposal is valid.
     pub fn evaluate_request(&self, signer: Option<&AnyIdentity>) -> Result<(), PolicyError> {
         let signers = signer.map_or(&[][..], std::slice::from_ref);
-        let mut work = REQUEST_WORK_MAX;
-        match self.holds_within(signers, Severity::Intake, &mut work) {
+        let mut verdicts = Reading::all(self.is_disputed()).map(|reading| {
+            let mut work = REQUEST_WORK_MAX;
+            self.holds_within(signers, reading, &mut work)
+        });
+        match verdicts.find(|verdict| *verdict != Some(true)).unwrap_or(Some(true)) {
             Some(true) => Ok(()),
             Some(false) => Err(self.not_satisfied(self.explain_failure(signers, 1))),
             None => Err(self.not_satisfied(format!(
@@ -151,6 +161,14 @@ impl Policy {
         matches!(&self.rule, Rule::Signature(rule) if rule.has_oversized_principal())
     }
 
+    /// Whether the readings can disagree on this policy.
+    pub(crate) fn is_disputed(&self) -> bool {
+        match &self.rule {
+            Rule::Signature(rule) => rule.has_oversized_principal(),
+            Rule::ImplicitMeta(rule) => rule.is_disputed(),
+        }
+    }
+
     /// Returns the MSP IDs in this policy's own rule that belong to no organisation.
     fn unknown_msp_ids(&self) -> Vec<&str> {
         let Rule::Signature(rule) = &self.rule else {
@@ -172,8 +190,12 @@ impl Policy {
     }
 
     fn holds(&self, identities: &[AnyIdentity]) -> bool {
+        Reading::all(self.is_disputed()).any(|reading| self.holds_in(reading, identities))
+    }
+
+    fn holds_in(&self, reading: Reading, identities: &[AnyIdentity]) -> bool {
         let mut unlimited = u64::MAX;
-        self.holds_within(identities, Severity::Commit, &mut unlimited) == Some(true)
+        self.holds_within(identities, reading, &mut unlimited) == Some(true)
     }
 
     /// Evaluates the policy, and subtracts the cost, rules times signers, from `work`. Returns `None` if `work` is not
@@ -181,18 +203,18 @@ impl Policy {
     pub(crate) fn holds_within(
         &self,
         identities: &[AnyIdentity],
-        severity: Severity,
+        reading: Reading,
         work: &mut u64,
     ) -> Option<bool> {
-        self.verdict(identities, severity, RULES_MAX, work)
-            .or_else(|| self.verdict(identities, severity, usize::MAX, work))
+        self.verdict(identities, reading, RULES_MAX, work)
+            .or_else(|| self.verdict(identities, reading, usize::MAX, work))
     }
 
     /// Skips the signature policies that have more than `rules_max` rules, or cost more than the remaining `work`.
     fn verdict(
         &self,
         identities: &[AnyIdentity],
-        severity: Severity,
+        reading: Reading,
         rules_max: usize,
         work: &mut u64,
     ) -> Option<bool> {
@@ -201,11 +223,11 @@ impl Policy {
             Rule::Signature(rule) => {
                 let cost = rule.rules().saturating_mul(identities.len().max(1));
                 *work = work.checked_sub(cost as u64)?;
-                Some(rule.holds(identities, severity))
+                Some(rule.holds(identities, reading))
             }
-            Rule::ImplicitMeta(rule) => {
-                rule.combine(|policy| policy.verdict(identities, severity, rules_max, work))
-            }
+            Rule::ImplicitMeta(rule) => rule.combine(reading, |policy| {
+                policy.verdict(identities, reading, rules_max, work)
+            }),
         }
     }
 }

@@ -7,17 +7,15 @@
 //! Fabric accepts rules that are nested thousands of levels deep, so a rule is stored as a flat list and nothing here
 //! is recursive.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint};
 use protos::limits::{Field, contents, fields};
 
-use super::{PolicyFault, RULES_MAX};
-use crate::Severity;
+use super::{PolicyFault, RULES_MAX, Reading};
 use crate::decode::decode;
-use crate::identity::principal::ReadIdentity;
+use crate::identity::principal::{ReadIdentity, Size};
 use crate::identity::{AnyIdentity, Principal};
 
 // Field numbers. `SignaturePolicyEnvelope`, `SignaturePolicy` and `NOutOf` each have a number and a nested rule.
@@ -35,8 +33,8 @@ pub(super) struct SignaturePolicy {
     weights: Vec<usize>,
     /// The distinct principals that the steps refer to, in the order of their first use.
     referenced: Vec<usize>,
-    /// The principals that only some Fabric releases evaluate.
-    oversized: BTreeSet<usize>,
+    sizes: Vec<Size>,
+    has_oversized_principal: bool,
     steps: Vec<Step>,
     rules: usize,
 }
@@ -76,13 +74,13 @@ impl SignaturePolicy {
         let weights: Vec<_> = contents(envelope, IDENTITIES)
             .map(|one| 1 + one.len() / PRINCIPAL_BYTES_PER_RULE)
             .collect();
+        let sizes: Vec<_> = principals.iter().map(Principal::size).collect();
         let rules = steps.iter().map(|step| step.weight(&weights));
         Ok(Self {
             rules: rules.fold(0, usize::saturating_add),
             referenced: first_uses(&steps, principals.len()),
-            oversized: (0..principals.len())
-                .filter(|index| principals[*index].is_oversized())
-                .collect(),
+            has_oversized_principal: sizes.iter().any(|size| *size != Size::Portable),
+            sizes,
             principals,
             weights,
             steps,
@@ -112,20 +110,11 @@ impl SignaturePolicy {
     }
 
     pub(super) fn has_oversized_principal(&self) -> bool {
-        !self.oversized.is_empty()
+        self.has_oversized_principal
     }
 
-    /// Evaluation is greedy, so a release that ignores the oversized principals can accept more signers as well as fewer.
-    pub(super) fn holds(&self, identities: &[AnyIdentity], severity: Severity) -> bool {
-        let with_all = self.holds_without(&BTreeSet::new(), identities);
-        match severity {
-            _ if self.oversized.is_empty() => with_all,
-            Severity::Intake => with_all && self.holds_without(&self.oversized, identities),
-            Severity::Commit => with_all || self.holds_without(&self.oversized, identities),
-        }
-    }
-
-    fn holds_without(&self, ignored: &BTreeSet<usize>, identities: &[AnyIdentity]) -> bool {
+    /// Evaluation is greedy, so a release that ignores an oversized principal can accept more signers as well as fewer.
+    pub(super) fn holds(&self, identities: &[AnyIdentity], reading: Reading) -> bool {
         let mut used_up = UsedIdentities {
             used: vec![false; identities.len()],
             order: Vec::new(),
@@ -135,11 +124,13 @@ impl SignaturePolicy {
         let mut enclosing = Vec::new();
         for step in &self.steps {
             let holds = match *step {
-                Step::SignedBy(index) if ignored.contains(&index) => false,
                 Step::SignedBy(index) => {
-                    let principal = &self.principals[index];
-                    let fits =
-                        |index: &usize| !used_up.used[*index] && identities[*index].satisfies(principal);
+                    let (principal, size) = (&self.principals[index], self.sizes[index]);
+                    let satisfies = |identity: &AnyIdentity| {
+                        (reading != Reading::NewerFabric || size.allows(identity))
+                            && identity.satisfies(principal)
+                    };
+                    let fits = |index: &usize| !used_up.used[*index] && satisfies(&identities[*index]);
                     let found = (0..identities.len()).find(fits);
                     found.inspect(|index| used_up.take(*index)).is_some()
                 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use protos::wire::common::Consenter;
 
 use crate::address::Address;
-use crate::identity::Identity;
+use crate::identity::{Identity, IdentityError};
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::validator::consenters;
 use crate::{Bundle, bft};
@@ -42,6 +42,9 @@ pub struct Entry {
     /// The identity whose block signatures count. `None` on Raft, and if the identity is invalid or does not count
     /// towards the `BlockValidation` policy. Fabric's rules decide its validity while they accept a quorum.
     pub signer: Option<Arc<Identity>>,
+    /// Like `signer`, but also if only some Fabric releases accept the identity. Its signatures count in proofs, whose
+    /// verdict must not change with a new release.
+    pub witness: Option<Arc<Identity>>,
     /// Its address for clients. A Raft consenter has one only if its own address is listed as an endpoint.
     pub endpoint: Option<Address>,
 }
@@ -79,14 +82,22 @@ impl Roster {
         } else {
             consenters::entries(config)
         };
-        let entry = |consenter: Consenter| Entry {
+        let valid: Vec<_> = consenters.iter().map(|one| block_signer(config, one)).collect();
+        let witnesses = accepted_by(valid, Identity::check_fabric_dialect);
+        let signers = accepted_by(witnesses.clone(), Identity::check_as_fabric);
+        let entry = |((consenter, signer), witness): ((Consenter, _), _)| Entry {
             address: consenters::address(&consenter).parse().ok(),
-            signer: block_signer(config, &consenter),
+            signer,
+            witness,
             endpoint: None,
             consenter,
         };
-        let mut entries: Vec<_> = consenters.into_iter().map(entry).collect();
-        disable_legacy_signers(&mut entries);
+        let mut entries: Vec<_> = consenters
+            .into_iter()
+            .zip(signers)
+            .zip(witnesses)
+            .map(entry)
+            .collect();
         let offers = Offers::read(config);
         offers.assign(&mut entries);
         let signers = entries
@@ -136,17 +147,26 @@ impl Roster {
     }
 }
 
-/// Disables the signers that only the legacy certificate rules accept, because Fabric's peers and orderers would reject
-/// a block that needs their signature. Keeps them if the channel has no quorum without them.
-fn disable_legacy_signers(entries: &mut [Entry]) {
-    let is_valid_in_fabric = |signer: &Arc<Identity>| signer.check_as_fabric().is_ok();
-    let signers = entries.iter().filter_map(|entry| entry.signer.as_ref());
-    if signers.filter(|signer| is_valid_in_fabric(signer)).count() < bft::quorum(entries.len()) {
-        return;
+/// Disables the signers that `check` rejects, because Fabric's peers and orderers would reject a block that needs their
+/// signature. Keeps them if the channel has no quorum without them.
+fn accepted_by(
+    signers: Vec<Option<Arc<Identity>>>,
+    check: fn(&Identity) -> Result<(), IdentityError>,
+) -> Vec<Option<Arc<Identity>>> {
+    let is_accepted = |signer: &Arc<Identity>| check(signer).is_ok();
+    if signers
+        .iter()
+        .flatten()
+        .filter(|signer| is_accepted(signer))
+        .count()
+        < bft::quorum(signers.len())
+    {
+        return signers;
     }
-    for entry in entries {
-        entry.signer = entry.signer.take().filter(is_valid_in_fabric);
-    }
+    signers
+        .into_iter()
+        .map(|signer| signer.filter(is_accepted))
+        .collect()
 }
 
 fn block_signer(config: &Bundle, consenter: &Consenter) -> Option<Arc<Identity>> {

@@ -32,6 +32,7 @@ fn roster(is_bft: bool, consenters: &str, offered: &str) -> Roster {
         },
         address: Some(address),
         signer: None,
+        witness: None,
         endpoint: None,
     };
     let mut entries: Vec<_> = at(consenters).into_iter().enumerate().map(entry).collect();
@@ -126,32 +127,55 @@ fn only_bft_entries_have_a_signer_and_an_organisation() {
     assert_eq!(raft.roster().entries()[0].organization(), None);
 }
 
+/// Returns a BFT channel whose first `count` consenters have certificates like `odd`.
+fn with_odd_signers(count: usize, odd: &Spec) -> Bundle {
+    let (ca, plain) = (Issuer::root(&Spec::ca("root"), p256()), Spec::leaf("node"));
+    let config = channel("bft-four");
+    let mut consenter_mapping = config.orderer().consenters.clone();
+    for (index, consenter) in consenter_mapping.iter_mut().enumerate() {
+        consenter.msp_id = "Org".to_owned();
+        consenter.identity = ca.issue_pem(if index < count { odd } else { &plain }, &p256());
+    }
+    edited(&config, |root| {
+        let msp = testing::config(&testing::settings(&[&ca], &[]));
+        let values = &mut group(root, "Orderer/OrdererOrg").values;
+        values.get_mut("MSP").unwrap().value = msp.encode_to_vec().into();
+        let orderer = group(root, "Orderer");
+        let policy = bft::block_validation_policy(&consenter_mapping);
+        orderer.policies.get_mut("BlockValidation").unwrap().policy = Some(policy);
+        orderer.values.get_mut("Orderers").unwrap().value =
+            Orderers { consenter_mapping }.encode_to_vec().into();
+    })
+}
+
 #[test]
 fn signer_that_fabric_rejects_counts_only_if_the_quorum_needs_it() {
-    let ca = Issuer::root(&Spec::ca("root"), p256());
-    let config = channel("bft-four");
+    let spec = Spec {
+        raw_serial: Some(&[0x80]),
+        ..Spec::leaf("node")
+    };
     for (legacy, expected) in [(0, &[1, 2, 3, 4][..]), (1, &[2, 3, 4]), (2, &[1, 2, 3, 4])] {
-        let mut consenter_mapping = config.orderer().consenters.clone();
-        for (index, consenter) in consenter_mapping.iter_mut().enumerate() {
-            let spec = Spec {
-                raw_serial: (index < legacy).then_some(&[0x80]),
-                ..Spec::leaf("node")
-            };
-            consenter.msp_id = "Org".to_owned();
-            consenter.identity = ca.issue_pem(&spec, &p256());
-        }
-        let changed = edited(&config, |root| {
-            let msp = testing::config(&testing::settings(&[&ca], &[]));
-            let values = &mut group(root, "Orderer/OrdererOrg").values;
-            values.get_mut("MSP").unwrap().value = msp.encode_to_vec().into();
-            let orderer = group(root, "Orderer");
-            let policy = bft::block_validation_policy(&consenter_mapping);
-            orderer.policies.get_mut("BlockValidation").unwrap().policy = Some(policy);
-            orderer.values.get_mut("Orderers").unwrap().value =
-                Orderers { consenter_mapping }.encode_to_vec().into();
-        });
-        assert_eq!(signers(&changed), expected, "{legacy}");
+        assert_eq!(signers(&with_odd_signers(legacy, &spec)), expected, "{legacy}");
     }
+}
+
+#[test]
+fn signer_that_only_new_releases_reject_still_counts_in_proofs() {
+    const ALTERNATIVE_NAMES: u8 = 17;
+    let address = [&[0x87, 16][..], &0xffff_0a00_0001_u128.to_be_bytes()].concat();
+    let spec = Spec {
+        more: vec![(ALTERNATIVE_NAMES, false, testing::sequence(&address))],
+        ..Spec::leaf("node")
+    };
+    let config = with_odd_signers(1, &spec);
+    assert_eq!(signers(&config), [2, 3, 4]);
+    assert!(
+        config
+            .roster()
+            .entries()
+            .iter()
+            .all(|entry| entry.witness.is_some())
+    );
 }
 
 #[test]

@@ -27,10 +27,10 @@ use protos::wire::common::{
 use crate::decode::{decode, decode_part, first_mistyped};
 use crate::identity::{AnyIdentity, IdentityError, MspManager};
 use crate::limits::SIGNATURES;
-use crate::policy::{Policy, PolicyTree, SignerName};
+use crate::policy::{Policy, PolicyTree, Reading, SignerName};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
-use crate::{Bundle, Severity, outline};
+use crate::{Bundle, outline};
 
 use error::SHOWN_MAX;
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};
@@ -160,11 +160,11 @@ impl Update {
             (delta, _) => delta?,
         };
         let signers = existing.signers(current.msps())?;
-        authorize(&delta, &signers, current, Severity::Commit, WORK_MAX)?;
+        authorize(&delta, &signers, current, WORK_MAX)?;
 
         let update = Self::read(data)?;
         let delta = update.delta(current)?;
-        authorize(&delta, &signers, current, Severity::Commit, WORK_MAX)?;
+        authorize(&delta, &signers, current, WORK_MAX)?;
         let outcome = outcome(&delta, current.tree(), current.sequence())?;
         Ok((update, outcome))
     }
@@ -242,7 +242,7 @@ impl Update {
                     self.delta(current)?,
                     self.signers_where(current.msps(), &mut counts)?,
                 );
-                authorize(&delta, &signers, current, Severity::Commit, u64::MAX).or(Err(denied))?;
+                authorize(&delta, &signers, current, u64::MAX).or(Err(denied))?;
                 Ok(outcome(&delta, current.tree(), current.sequence())?)
             }
             result => result,
@@ -251,27 +251,18 @@ impl Update {
 
     fn apply_within(&self, current: &Bundle, work: u64) -> Result<Outcome, UpdateError> {
         let delta = self.delta(current)?;
-        authorize(
-            &delta,
-            &self.signers(current.msps())?,
-            current,
-            Severity::Commit,
-            work,
-        )?;
+        authorize(&delta, &self.signers(current.msps())?, current, work)?;
         Ok(outcome(&delta, current.tree(), current.sequence())?)
     }
 
-    /// Checks that the signatures authorise the update in every supported release. For [`apply`](Self::apply), one
-    /// release is enough.
-    pub(crate) fn authorize_at_intake(&self, current: &Bundle) -> Result<(), UpdateError> {
+    /// Checks that all readings authorise an update that [`apply`](Self::apply) has accepted, for which one is enough.
+    pub(crate) fn check_readings_agree(&self, current: &Bundle) -> Result<(), UpdateError> {
+        let delta = self.delta(current)?;
+        if !is_disputed(&delta, current) {
+            return Ok(());
+        }
         let signers = self.signers(current.msps())?;
-        authorize(
-            &self.delta(current)?,
-            &signers,
-            current,
-            Severity::Intake,
-            WORK_MAX,
-        )
+        Reading::all(true).try_for_each(|reading| authorize_in(reading, &delta, &signers, current, WORK_MAX))
     }
 
     /// Returns the changed elements: those in the write set that the read set does not have at the same version. Checks
@@ -439,19 +430,44 @@ fn undecodable(what: &'static str) -> impl Fn(prost::DecodeError) -> UpdateError
     move |source| UpdateError::Decode { what, source }
 }
 
+/// Whether the readings can disagree on the signatures that `delta` needs.
+fn is_disputed(delta: &[Change<'_>], current: &Bundle) -> bool {
+    let mut policies = delta
+        .iter()
+        .filter_map(|change| change.governed_by(current.policies()));
+    policies.any(|(name, found)| {
+        found.is_some_and(|found| found.is_disputed() || !Reading::Legacy.resolves(&name, found))
+    })
+}
+
+/// Succeeds if one reading authorises all changes.
 fn authorize(
     delta: &[Change<'_>],
     signers: &Signers,
     current: &Bundle,
-    severity: Severity,
     work: u64,
 ) -> Result<(), UpdateError> {
-    let mut verdicts = Verdicts::new(signers, severity, work);
+    let attempt = |reading| authorize_in(reading, delta, signers, current, work);
+    attempt(Reading::OlderFabric).or_else(|error| {
+        let mut others = Reading::all(is_disputed(delta, current)).skip(1);
+        others.any(|reading| attempt(reading).is_ok()).ok_or(error)
+    })
+}
+
+fn authorize_in(
+    reading: Reading,
+    delta: &[Change<'_>],
+    signers: &Signers,
+    current: &Bundle,
+    work: u64,
+) -> Result<(), UpdateError> {
+    let mut verdicts = Verdicts::new(signers, reading, work);
     let mut unmet = Vec::new();
     for change in delta {
         let Some((policy, found)) = change.governed_by(current.policies()) else {
             continue;
         };
+        let found = found.filter(|found| reading.resolves(&policy, found));
         if !found.map_or(Ok(false), |found| verdicts.holds(found))? {
             unmet.push(UnmetPolicy {
                 element: change.key.clone(),
@@ -554,18 +570,18 @@ impl Signers {
 /// Caches policy results for a set of signers, since many changes require the same few policies.
 struct Verdicts<'a> {
     signers: &'a Signers,
-    severity: Severity,
+    reading: Reading,
     known: BTreeMap<String, bool>,
     /// The remaining budget for all policies.
     work: u64,
 }
 
 impl<'a> Verdicts<'a> {
-    fn new(signers: &'a Signers, severity: Severity, work: u64) -> Self {
+    fn new(signers: &'a Signers, reading: Reading, work: u64) -> Self {
         let known = BTreeMap::new();
         Self {
             signers,
-            severity,
+            reading,
             known,
             work,
         }
@@ -576,7 +592,7 @@ impl<'a> Verdicts<'a> {
             return Ok(*known);
         }
         let path = policy.path().to_owned();
-        let Some(holds) = policy.holds_within(&self.signers.accepted, self.severity, &mut self.work) else {
+        let Some(holds) = policy.holds_within(&self.signers.accepted, self.reading, &mut self.work) else {
             return Err(UpdateError::TooManyRules { policy: path });
         };
         self.known.insert(path, holds);

@@ -62,9 +62,9 @@ pub enum ProposeError {
     Transition(#[from] TransitionError),
     /// Only some supported releases find the update authorised.
     #[error(
-        "Fabric v3.1.6 ignores an oversized combined principal that this update relies on (run ordain doctor, and collect other signatures): {0}"
+        "not all supported releases find the update authorised, because it relies on a policy that they read differently (run ordain doctor, and collect other signatures, or replace the parent group): {0}"
     )]
-    OversizedPrincipal(#[source] UpdateError),
+    Disputed(#[source] UpdateError),
     /// Fabric would accept the update, but it would harm the channel.
     #[error(transparent)]
     Refused(#[from] IntakeRefusal),
@@ -166,11 +166,10 @@ pub(crate) fn propose(
         let refused = next.update.refused_idemix_signer(current.msps())?;
         refused.map_or(Ok(()), |error| Err(IntakeRefusal::Signer(error)))?;
     }
-    let mut policies = current.policies().iter();
-    if signatures == Signatures::Required && policies.any(|policy| policy.has_oversized_principal()) {
+    if signatures == Signatures::Required {
         next.update
-            .authorize_at_intake(current)
-            .map_err(ProposeError::OversizedPrincipal)?;
+            .check_readings_agree(current)
+            .map_err(ProposeError::Disputed)?;
     }
     refuse_harmful_update(current, &next.bundle)?;
     require_known_good(&next.update, current, &next.bundle)?;

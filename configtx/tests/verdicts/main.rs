@@ -214,6 +214,8 @@ fn forms_that_harm_peers_later_are_refused() {
         "combined-1025-members.added",
         "combined-33-by-32-members.added",
         "reference-no-slash.mod-policy",
+        "reference-no-slash.evaluated",
+        "sub-policy-no-slash.evaluated",
         "reference-root.mod-policy",
         "reference-root.acl",
         "sub-policy-no-slash.added",

@@ -13,6 +13,7 @@ use sdk::envelope::{EnvelopeSigner, SignedEnvelope};
 
 use super::RulesVersion;
 use crate::account::{Account, ChannelTag};
+use crate::identify::identify;
 
 /// The data of a message that specifies its channel. Fabric peers parse the data as a transaction. A transaction has no
 /// field with this number, so the peers' event streams keep working.
@@ -120,7 +121,7 @@ impl Message {
     /// Returns the sender's MSP ID, if the sender is a valid identity under `config` and has signed the envelope.
     pub fn organisation(&self, config: &Bundle) -> Option<&str> {
         let found = self.organisation.get_or_init(|| {
-            let identity = config.identify(&self.header.creator).ok()?;
+            let identity = identify(config, &self.header.creator)?;
             identity.validate().ok()?;
             let is_signed = identity.verify(&self.payload, &self.signature);
             is_signed.then(|| identity.msp_id().to_owned())
@@ -130,14 +131,14 @@ impl Message {
 
     /// Whether the creator has signed the envelope, even if the creator is not a valid identity.
     pub(crate) fn is_signed(&self, config: &Bundle) -> bool {
-        let creator = config.identify(&self.header.creator);
-        creator.is_ok_and(|creator| creator.verify(&self.payload, &self.signature))
+        let creator = identify(config, &self.header.creator);
+        creator.is_some_and(|creator| creator.verify(&self.payload, &self.signature))
     }
 
     /// Whether the sender satisfies `principal`.
     pub(crate) fn satisfies(&self, principal: &MspPrincipal, config: &Bundle) -> bool {
-        let sender = config.identify(&self.header.creator);
-        sender.is_ok_and(|sender| sender.satisfies(&config.msps().principal(principal)))
+        let sender = identify(config, &self.header.creator);
+        sender.is_some_and(|sender| sender.satisfies(&config.msps().principal(principal)))
     }
 
     /// Treats the message as sent by no organisation, because it may be meant for another channel. Account signatures

@@ -11,6 +11,7 @@ use protos::wire::common::msp_role::MspRoleType;
 use protos::wire::common::{MspPrincipal, MspRole};
 
 use super::RulesVersion;
+use crate::identify::identify;
 use crate::interface::{BlockCtx, Message};
 
 const ROLES: [(&str, MspRoleType); 4] = [
@@ -48,8 +49,8 @@ impl<'a> OrgPrincipal<'a> {
     /// Whether the identity `creator` has the role.
     pub(crate) fn has_role(self, creator: &[u8], config: &Bundle) -> bool {
         self.principal().is_none_or(|principal| {
-            let identity = config.identify(creator);
-            identity.is_ok_and(|identity| identity.satisfies(&config.msps().principal(&principal)))
+            let identity = identify(config, creator);
+            identity.is_some_and(|identity| identity.satisfies(&config.msps().principal(&principal)))
         })
     }
 

@@ -15,12 +15,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use configtx::Bundle;
 use configtx::identity::SigningIdentity;
-use configtx::policy::SignedData;
+use configtx::policy::{Reading, SignedData};
 use prost::Message as _;
 use protos::wire::common::SignatureHeader;
 
 use super::{OrgPrincipal, RulesVersion, clock, custody, escrow, voter_delay};
 use crate::account::{ChannelTag, Purpose};
+use crate::identify::identify;
 use crate::interface::{BlockCtx, Code, Message, Module, StateTx, key};
 use crate::wire::setup::Module as ModuleEntry;
 use crate::wire::setup::asset::Source;
@@ -343,9 +344,11 @@ fn satisfies_with_x509<'a>(
     config: &Bundle,
 ) -> bool {
     let x509: Vec<_> = signatures
-        .filter(|signed| config.identify(signed.identity).is_ok())
+        .filter(|signed| identify(config, signed.identity).is_some())
         .collect();
-    config.policies().evaluate(policy, &x509).is_ok()
+    // All agents must reach one verdict, whatever their release.
+    let policy = config.policy(policy);
+    policy.is_some_and(|policy| policy.is_satisfied_in(Reading::Legacy, &x509))
 }
 
 fn is_well_formed(setup: &Setup) -> bool {

@@ -92,6 +92,8 @@ pub struct Certificate {
     /// Set if only the legacy parser accepts the certificate.
     go_fault: Option<GoFault>,
     release_fault: Option<ReleaseFault>,
+    /// Whether neither Go 1.26 nor the legacy parser can use the certificate.
+    needs_go_1_27: bool,
 }
 
 impl Certificate {
@@ -128,16 +130,28 @@ impl Certificate {
         if parts.inner_algorithm() != Some(parts.algorithm) {
             return Err(CertificateError::AlgorithmMismatch);
         }
-        let as_go = go_reader::read(parts.tbs).and_then(|fields| {
-            Self::new(&der, &parts, &fields).map_err(|_| GoFault::Form("key, name or extension"))
-        });
-        as_go.or_else(|fault| {
+        let as_legacy = |fault| {
             let legacy = Self::new(&der, &parts, &Fields::read_legacy(&der)?)?;
-            Ok(Self {
-                go_fault: Some(fault),
-                ..legacy
-            })
-        })
+            let go_fault = Some(fault);
+            Ok(Self { go_fault, ..legacy })
+        };
+        let as_go = go_reader::read(parts.tbs).and_then(|fields| {
+            let parsed =
+                Self::new(&der, &parts, &fields).map_err(|_| GoFault::Form("key, name or extension"))?;
+            Ok((
+                parsed,
+                has_only_text(&fields.subject) && has_only_text(&fields.issuer),
+            ))
+        });
+        match as_go {
+            Ok((parsed, true)) => Ok(parsed),
+            // The two parsers read such names differently, and committed blocks must keep their verdicts.
+            Ok((parsed, false)) => as_legacy(GoFault::NameType).or(Ok(Self {
+                needs_go_1_27: true,
+                ..parsed
+            })),
+            Err(fault) => as_legacy(fault),
+        }
     }
 
     fn new(der: &Bytes, parts: &Parts<'_>, parsed: &Fields<'_>) -> Result<Self, CertificateError> {
@@ -166,6 +180,7 @@ impl Certificate {
             der: der.clone(),
             go_fault: None,
             release_fault: ReleaseFault::find(parsed),
+            needs_go_1_27: MlDsa::read(&parsed.key.algorithm).is_some(),
         })
     }
 
@@ -175,6 +190,16 @@ impl Certificate {
             .clone()
             .map(CertificateError::Go)
             .map_or(Ok(()), Err)
+    }
+
+    /// Whether Go 1.27 parses the certificate, but it was read by the legacy parser because of the types in its names.
+    pub(super) fn has_only_name_type_fault(&self) -> bool {
+        self.go_fault == Some(GoFault::NameType)
+    }
+
+    /// Whether the certificate has an ML-DSA key, or a form that only Go 1.27 parses. Ordain 0.8.0 rejects its holder.
+    pub fn needs_go_1_27(&self) -> bool {
+        self.needs_go_1_27
     }
 
     /// Rejects the forms that only some supported Fabric releases accept. Must not decide whether a block is valid.

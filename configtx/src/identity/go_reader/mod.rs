@@ -41,6 +41,9 @@ pub enum GoFault {
     /// An extension that must not be marked critical.
     #[error("its extension {0} is marked critical, which is not allowed")]
     Critical(&'static str),
+    /// Accepted since Go 1.27.
+    #[error("its subject or issuer has an attribute that is not text")]
+    NameType,
     /// A field is malformed.
     #[error("its {0} is malformed")]
     Form(&'static str),

@@ -17,9 +17,32 @@ use crate::decode::decode;
 /// Maximum nesting of combined principals. Deeper ones are never satisfied. Each level is a separately encoded message,
 /// so the decoder's recursion limit does not apply, and each level uses stack space.
 pub(crate) const COMBINED_DEPTH_MAX: usize = 64;
-/// In Fabric v3.1.6, no signer satisfies a combined principal with more levels or members. Older releases have no limits.
+/// In Fabric v3.1.6, no X.509 signer satisfies a combined principal with more levels or members. Older releases have no limits.
 pub(crate) const PORTABLE_LEVELS_MAX: usize = 8;
 pub(crate) const PORTABLE_MEMBERS_MAX: usize = 1024;
+/// The only such limit for Idemix signers.
+const IDEMIX_LEVELS_MAX: usize = 32;
+
+/// The signers for which Fabric v3.1.6 evaluates a principal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Size {
+    /// All signers.
+    Portable,
+    /// Only Idemix signers.
+    TooLargeForX509,
+    /// No signer.
+    TooLarge,
+}
+
+impl Size {
+    pub(crate) fn allows(self, signer: &AnyIdentity) -> bool {
+        match self {
+            Self::Portable => true,
+            Self::TooLargeForX509 => matches!(signer, AnyIdentity::Idemix(_)),
+            Self::TooLarge => false,
+        }
+    }
+}
 
 /// A principal, decoded once.
 ///
@@ -78,10 +101,12 @@ impl Principal {
         Self(kind.unwrap_or(Kind::Nobody))
     }
 
-    /// Whether this is a combined principal that only some Fabric releases evaluate.
-    pub(crate) fn is_oversized(&self) -> bool {
-        let (levels, members) = self.levels_and_members();
-        levels > PORTABLE_LEVELS_MAX || members > PORTABLE_MEMBERS_MAX
+    pub(crate) fn size(&self) -> Size {
+        match self.levels_and_members() {
+            (..=PORTABLE_LEVELS_MAX, ..=PORTABLE_MEMBERS_MAX) => Size::Portable,
+            (..=IDEMIX_LEVELS_MAX, _) => Size::TooLargeForX509,
+            _ => Size::TooLarge,
+        }
     }
 
     fn levels_and_members(&self) -> (usize, usize) {

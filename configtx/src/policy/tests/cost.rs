@@ -35,7 +35,7 @@ fn oversized_policy_is_skipped_if_the_others_decide() {
         let policy = combined(&world, rule as i32, &[(MEMBER, OVERSIZED), (role, 1), (role, 1)]);
         let mut work = u64::MAX;
         assert_eq!(
-            policy.holds_within(&member, Severity::Commit, &mut work),
+            policy.holds_within(&member, Reading::OlderFabric, &mut work),
             Some(expected)
         );
         assert!(u64::MAX - work <= 4, "{rule:?}");

@@ -1,4 +1,5 @@
 mod cost;
+mod readings;
 mod unsatisfied;
 
 use proptest::prelude::*;

@@ -211,8 +211,11 @@ impl VerifiedConfig {
     ) -> Option<Arc<Identity>> {
         let orderer = if self.has_signature_quorum() {
             let named = IdentifierHeader::decode(signature.signer.clone()).ok()?;
-            let consenter = bft::serialized_identity(self.bundle.orderer().consenter(named.identifier)?);
-            Arc::clone(self.bundle.roster().signer(&consenter)?)
+            let mut entries = self.bundle.roster().entries().iter();
+            entries
+                .find(|entry| entry.consenter.id == named.identifier)?
+                .witness
+                .clone()?
         } else {
             self.node(&SignatureHeader::decode(signature.signer.clone()).ok()?.creator)?
         };
@@ -226,7 +229,7 @@ impl VerifiedConfig {
             Certificate::from_pem(&SerializedIdentity::decode(serialized).ok()?.id_bytes).ok()?;
         let entries = self.bundle.roster().entries().iter();
         entries
-            .filter_map(|entry| entry.signer.clone())
+            .filter_map(|entry| entry.witness.clone())
             .find(|orderer| orderer.public_key().as_bytes() == certificate.public_key().as_bytes())
     }
 
