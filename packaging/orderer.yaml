@@ -57,6 +57,8 @@ General:
   MaxRecvMsgSize: 104857600
   # No effect: a block is sent regardless of its size.
   MaxSendMsgSize: 104857600
+  # No effect: see Limits.StreamsPerConnection.
+  MaxConcurrentStreams:
 
   # Limits the rate of envelopes. Active clients, identified by their TLS certificates, get equal shares,
   # and a client that exceeds its share is delayed.
@@ -77,6 +79,16 @@ General:
     StreamsPerConnection: 1024
     # Timeout for receiving the headers of a request.
     HeaderTime: 10s
+    # No effect. Accepted for compatibility with Fabric's files.
+    DeliverSeekTimeout:
+    # No effect. Accepted for compatibility with Fabric's files.
+    Concurrency:
+      DeliverPreAuth:
+      DeliverService:
+      DeliverHeaderService:
+      ClusterReplication:
+      BroadcastService:
+      BroadcastPreAuth:
 
   # Stops accepting envelopes before one of the node's disks is full.
   DiskGuard:

@@ -83,35 +83,52 @@ impl FromStr for Conversion {
     }
 }
 
+/// A line of Fabric, such as `3`, or one of its releases, such as `3.1.5`. The omitted numbers are unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FabricVersion {
-    V2_5,
-    V3,
+pub(crate) struct FabricVersion([Option<u32>; 3]);
+
+impl FabricVersion {
+    pub(crate) const V2_5: Self = Self([Some(2), Some(5), None]);
+    pub(crate) const V3: Self = Self([Some(3), None, None]);
+    pub(crate) const V3_1_6: Self = Self([Some(3), Some(1), Some(6)]);
+
+    /// Whether each release of this version has the features that `first` introduced in its line.
+    pub(crate) fn has(self, first: Self) -> bool {
+        self.0[0] == first.0[0] && self.completed(0) >= first.completed(0)
+    }
+
+    /// Whether no release of this version has the features that `first` introduced in its line.
+    pub(crate) fn lacks(self, first: Self) -> bool {
+        self.0[0] != first.0[0] || self.completed(u32::MAX) < first.completed(0)
+    }
+
+    fn completed(self, unknown: u32) -> [u32; 3] {
+        self.0.map(|number| number.unwrap_or(unknown))
+    }
 }
 
 impl FromStr for FabricVersion {
     type Err = &'static str;
 
-    /// Also accepts a complete version, such as `v3.1.5`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.trim_start_matches('v').split('.').collect::<Vec<_>>()[..] {
-            ["2", "5", ..] => Ok(Self::V2_5),
-            ["3", ..] => Ok(Self::V3),
-            _ => Err("expected 2.5 or 3"),
+        let parts = text.trim_start_matches('v').split('.');
+        let mut numbers = parts.map_while(|part| part.parse().ok()).fuse();
+        let version = Self(std::array::from_fn(|_| numbers.next()));
+        match version.0 {
+            [Some(2), Some(5), _] | [Some(3), ..] => Ok(version),
+            _ => Err("expected 2.5, 3, or a release such as 3.1.6"),
         }
     }
 }
 
 impl fmt::Display for FabricVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::V2_5 => "2.5",
-            Self::V3 => "3",
-        })
+        let numbers: Vec<_> = self.0.iter().flatten().map(u32::to_string).collect();
+        f.write_str(&numbers.join("."))
     }
 }
 
-/// Returns the keys and sections in `file` that Fabric refuses, each with the one version that has it, if any.
+/// Returns the entries of [`NOT_IN_FABRIC`] that `file` sets.
 pub(crate) fn keys_unknown_to_fabric(
     file: &Path,
 ) -> Result<Vec<(&'static str, Option<FabricVersion>)>, SettingsError> {
@@ -189,4 +206,38 @@ fn variable<T: FromStr<Err = &'static str>>(
             value: value.clone(),
             expected,
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_is_certain_only_if_precise_enough() {
+        for (text, has, lacks) in [
+            ("2.5", false, true),
+            ("v2.5.17", false, true),
+            ("3", false, false),
+            ("3.0", false, true),
+            ("3.1", false, false),
+            ("3.x.9", false, false),
+            ("v3.1.5", false, true),
+            ("3.1.6", true, false),
+            ("3.1.10", true, false),
+            ("3.2", true, false),
+        ] {
+            let version: FabricVersion = text.parse().unwrap();
+            let first = FabricVersion::V3_1_6;
+            assert_eq!((version.has(first), version.lacks(first)), (has, lacks), "{text}");
+            assert_ne!(version.has(FabricVersion::V3), version.has(FabricVersion::V2_5));
+            assert_eq!(version.to_string().parse(), Ok(version));
+        }
+    }
+
+    #[test]
+    fn version_of_another_line_is_refused() {
+        for text in ["", "2", "2.4.9", "4", "latest"] {
+            assert!(text.parse::<FabricVersion>().is_err(), "{text}");
+        }
+    }
 }

@@ -37,6 +37,12 @@ const FILES: Kind = Kind::Paths(Base::ConfigFile);
 const CWD_FILE: Kind = Kind::Path(Base::WorkingDirectory);
 const CWD_FILES: Kind = Kind::Paths(Base::WorkingDirectory);
 
+/// Declares one of Fabric's admission limits. It is text, because Fabric disables a limit with a negative value.
+const fn fabric_limit(path: &'static str, default: &'static str) -> Key {
+    let why = "the node has its own limits";
+    unsupported(path, Kind::Text, default, why)
+}
+
 /// All keys, in the order of Fabric's sample file.
 pub const KEYS: &[Key] = &[
     key("General.ListenAddress", Kind::Text, "127.0.0.1"),
@@ -62,12 +68,20 @@ pub const KEYS: &[Key] = &[
         "104857600",
         "blocks are sent regardless of size, because readers cannot skip a block",
     )),
+    fabric_limit("General.MaxConcurrentStreams", "2500"),
     key("General.Throttling.Rate", Kind::Count, "0"),
     or_zero(key("General.Throttling.InactivityTimeout", Kind::Duration, "5s")),
     or_zero(key("General.Limits.Connections", Kind::Count, "10000")),
     or_zero(key("General.Limits.Handshakes", Kind::Count, "1024")),
     or_zero(key("General.Limits.StreamsPerConnection", Kind::Count, "1024")),
     or_zero(key("General.Limits.HeaderTime", Kind::Duration, "10s")),
+    fabric_limit("General.Limits.DeliverSeekTimeout", "30s"),
+    fabric_limit("General.Limits.Concurrency.DeliverPreAuth", "500"),
+    fabric_limit("General.Limits.Concurrency.DeliverService", "100"),
+    fabric_limit("General.Limits.Concurrency.DeliverHeaderService", "1000"),
+    fabric_limit("General.Limits.Concurrency.ClusterReplication", "-1"),
+    fabric_limit("General.Limits.Concurrency.BroadcastService", "2500"),
+    fabric_limit("General.Limits.Concurrency.BroadcastPreAuth", "64"),
     key("General.DiskGuard.MinFree", Kind::DiskSize, "100 MB"),
     or_zero(key("General.DiskGuard.ResumeFree", Kind::DiskSize, "")),
     or_zero(key("General.DiskGuard.Interval", Kind::Duration, "1s")),
@@ -205,11 +219,17 @@ pub const KEYS: &[Key] = &[
     key("Consensus.TickIntervalOverride", Kind::Duration, ""),
 ];
 
-/// The keys and sections that Fabric refuses, each with the one version that has it, if any.
+/// The keys and sections that some releases of Fabric refuse, each with the first version of the one line that has it,
+/// if any.
 pub(super) const NOT_IN_FABRIC: &[(&str, Option<FabricVersion>)] = &[
     ("General.Backoff", Some(FabricVersion::V3)),
     ("General.Throttling", Some(FabricVersion::V3)),
-    ("General.Limits", None),
+    ("General.MaxConcurrentStreams", Some(FabricVersion::V3_1_6)),
+    ("General.Limits", Some(FabricVersion::V3_1_6)),
+    ("General.Limits.Connections", None),
+    ("General.Limits.Handshakes", None),
+    ("General.Limits.StreamsPerConnection", None),
+    ("General.Limits.HeaderTime", None),
     ("General.DiskGuard", None),
     ("General.CertReloadInterval", None),
     ("General.Broadcast", None),
@@ -252,6 +272,13 @@ mod tests {
         assert_eq!(
             common, 86,
             "add the new key to NOT_IN_FABRIC, unless Fabric has it"
+        );
+        let is_own = |key: &&Key| NOT_IN_FABRIC.contains(&(key.path, None));
+        let limits = KEYS.iter().filter(|key| key.path.starts_with("General.Limits."));
+        assert_eq!(
+            limits.filter(|key| !is_own(key)).count(),
+            7,
+            "add the new limit to NOT_IN_FABRIC, unless Fabric has it"
         );
     }
 }

@@ -57,6 +57,30 @@ pub(crate) async fn keys_and_unchecked_states_are_named_beside_the_node() {
     assert_ledger_tool(&cluster, &["hand-back"], 0, refused);
 }
 
+pub(crate) async fn limits_are_named_only_for_a_release_that_lacks_them() {
+    let mut cluster = sole_node();
+    let keys = "General:\n  MaxConcurrentStreams: 2500\n  Limits: {DeliverSeekTimeout: -1s, Concurrency: {DeliverService: -1}}\n";
+    edit_settings(&cluster, 0, "General:\n", keys);
+    cluster.set_ledger(0, "FabricVersion", "3.1.5");
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    order_in_both_channels(&cluster).await;
+    cluster.set_ledger(0, "FabricVersion", "");
+    let to = |version| [DRY_RUN, &["--fabric-version", version]].concat();
+    let refused = "orderer.yaml: General.MaxConcurrentStreams, General.Limits;";
+    assert_ledger_tool(&cluster, DRY_RUN, 3, refused);
+    assert_ledger_tool(&cluster, &to("3"), 0, "only Fabric 3.1.6 accepts General.Limits");
+    let output = ended_with(0, &cluster.ledger_tool(0, &to("v3.1.6")));
+    assert!(!output.contains("orderer.yaml"), "{output}");
+
+    edit_settings(&cluster, 0, "Limits: {", "Limits: {Handshakes: 9, ");
+    assert_ledger_tool(
+        &cluster,
+        &to("3.1.6"),
+        3,
+        "orderer.yaml: General.Limits.Handshakes;",
+    );
+}
+
 /// Returns Ordain's block files of a channel, oldest first.
 fn segments(cluster: &Cluster, channel: &str) -> Vec<PathBuf> {
     let mut files = files_below(

@@ -58,6 +58,7 @@ fn main() -> ExitCode {
         way_back::snapshot_of_a_removed_channel_has_the_ledgers_block,
         way_back::missing_snapshot_folder_and_unstarted_channel_are_handed_back,
         dry_run::keys_and_unchecked_states_are_named_beside_the_node,
+        dry_run::limits_are_named_only_for_a_release_that_lacks_them,
         dry_run::corrupt_block_is_found_in_any_exported_file,
         dry_run::lost_blocks_are_found_beside_the_node,
         dry_run::missing_write_access_is_found,

@@ -269,3 +269,57 @@ fn empty_or_null_key_is_treated_as_absent() {
         }
     }
 }
+
+/// Returns Fabric's admission limits, with these values for the counts and for the duration.
+fn fabric_limits(counts: [&str; 7], duration: &str) -> Vec<(&'static str, String)> {
+    let keys = [
+        "General.MaxConcurrentStreams",
+        "General.Limits.Concurrency.DeliverPreAuth",
+        "General.Limits.Concurrency.DeliverService",
+        "General.Limits.Concurrency.DeliverHeaderService",
+        "General.Limits.Concurrency.ClusterReplication",
+        "General.Limits.Concurrency.BroadcastService",
+        "General.Limits.Concurrency.BroadcastPreAuth",
+    ];
+    let timeout = ("General.Limits.DeliverSeekTimeout", duration.to_owned());
+    keys.into_iter()
+        .zip(counts.map(str::to_owned))
+        .chain([timeout])
+        .collect()
+}
+
+/// Reads the settings from the file and from variables.
+fn from_both_sources(settings: &[(&str, String)]) -> [Config; 2] {
+    let names = settings
+        .iter()
+        .map(|(path, _)| format!("ORDERER_{}", path.replace('.', "_").to_uppercase()));
+    let names: Vec<_> = names.collect();
+    let values = settings.iter().map(|(_, value)| value.as_str());
+    let variables: Vec<_> = names.iter().map(String::as_str).zip(values).collect();
+    [
+        good(&file_with(settings)),
+        parse_with("", &variables).expect("valid settings"),
+    ]
+}
+
+#[test]
+fn stock_limits_of_fabric_change_nothing() {
+    let stock = fabric_limits(["2500", "500", "100", "1000", "-1", "2500", "64"], "30s");
+    for config in from_both_sources(&stock) {
+        assert_eq!(config, good(""));
+    }
+}
+
+#[test]
+fn changed_or_disabled_limits_of_fabric_only_warn() {
+    let disabled = fabric_limits(["9", "-1", "-1", "-1", "7", "-1", "-1"], "-1s");
+    for config in from_both_sources(&disabled) {
+        for (key, _) in &disabled {
+            let warnings = &config.warnings;
+            assert!(
+                warnings.iter().any(|line| line.contains(key)),
+                "{key}: {warnings:?}"
+            );
+        }
+    }
+}

@@ -146,7 +146,8 @@ pub(super) fn check_for_fabric(
         SOLO | ETCDRAFT | BFT => {}
         kind => return Err(unsupported(format!("Fabric lacks the consensus type {kind}"))),
     }
-    if let Some((feature, version)) = version_features(config).find(|(_, version)| Some(*version) != target) {
+    let is_missing = |(_, version): &(_, _)| !target.is_some_and(|target| target.has(*version));
+    if let Some((feature, version)) = version_features(config).find(is_missing) {
         let target = target.map_or("unknown".to_owned(), |target| target.to_string());
         let what = format!("{feature} needs Fabric {version}, but the target version is {target}");
         return Err(Failure::new(what).hint(format!(

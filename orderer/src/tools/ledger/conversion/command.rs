@@ -60,7 +60,7 @@ pub(in crate::tools::ledger) struct HandBackArguments {
     /// Check all channels, the disk space and orderer.yaml, without converting anything. The node may be running
     #[arg(long)]
     dry_run: bool,
-    /// The version of Fabric that will start, 2.5 or 3 [default: the version before the takeover]
+    /// The version of Fabric that will start: 2.5, 3, or a release such as 3.1.6 [default: the version before the takeover]
     #[arg(long, value_name = "VERSION")]
     fabric_version: Option<FabricVersion>,
     /// Discard the envelopes that the node had accepted, but not ordered, when it stopped

@@ -61,8 +61,12 @@ impl Converter<'_> {
         let (file, mut refused) = (self.config.file.display(), Vec::new());
         for (key, version) in keys_unknown_to_fabric(&self.config.file)? {
             match (version, target) {
-                (Some(version), None) => self.warn(format!("only Fabric {version} accepts {key} in {file}")),
-                (Some(version), Some(target)) if version == target => {}
+                (Some(version), Some(target)) if target.has(version) => {}
+                (Some(version), _) if !target.is_some_and(|target| target.lacks(version)) => {
+                    self.warn(format!(
+                        "only Fabric {version} accepts {key} in {file}, not an older release or another major version"
+                    ));
+                }
                 _ => refused.push(key),
             }
         }

@@ -76,7 +76,9 @@ impl Converter<'_> {
                 );
             }
             positions.record(self)?;
-            let previous = summary.version.or(self.fabric.version);
+            // The stated version may name the release, whereas the channels show only the line.
+            let fits = |stated: &FabricVersion| summary.version.is_none_or(|needed| stated.has(needed));
+            let previous = self.fabric.version.filter(fits).or(summary.version);
             self.fabric
                 .set_owner(Owner::Ordain { previous })
                 .map_err(at(location))?;
