@@ -7,11 +7,16 @@ use input::lookalike;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
 
 use crate::{
-    BYTES_MAX, DEPTH_MAX, Document, Entry, Map, NODE_BYTES, Node, Scalar, Value, YamlError, YamlFault,
+    BYTES_MAX, DEPTH_MAX, Document, Entry, Map, NODE_BYTES, Node, RootKeys, Scalar, Value, YamlError,
+    YamlFault,
 };
 
 /// Parses the first document of `text`. `file` is the file name shown in errors.
 pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
+    parse_with(file, text, RootKeys::Unique)
+}
+
+pub(crate) fn parse_with(file: &Path, text: &str, root_keys: RootKeys) -> Result<Document, YamlError> {
     let document = |root, second| Document {
         file: file.to_owned(),
         root,
@@ -20,6 +25,7 @@ pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
     let mut builder = Builder {
         file,
         text,
+        root_keys,
         parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         path: Vec::new(),
@@ -47,6 +53,7 @@ pub fn parse(file: &Path, text: &str) -> Result<Document, YamlError> {
 struct Builder<'a> {
     file: &'a Path,
     text: &'a str,
+    root_keys: RootKeys,
     parser: Parser<'a, StrInput<'a>>,
     /// Anchored nodes, keyed by the parser's anchor ID.
     anchors: BTreeMap<usize, Node>,
@@ -162,6 +169,7 @@ impl<'a> Builder<'a> {
 
     fn map(&mut self) -> Result<Map, YamlError> {
         let (mut map, mut merged) = (MapBuilder::default(), None);
+        let allows_repeats = self.path.is_empty() && self.root_keys == RootKeys::LastWins;
         loop {
             let (event, line) = self.next()?;
             if event == Event::MappingEnd {
@@ -172,7 +180,10 @@ impl<'a> Builder<'a> {
             let dot = if self.path.is_empty() { "" } else { "." };
             self.enter(format!("{dot}{key}"), line)?;
             if let Some(first_line) = map.lines.insert(key.clone(), line) {
-                return Err(self.wrong(line, YamlFault::Duplicate { first_line }));
+                if is_merge || !allows_repeats {
+                    return Err(self.wrong(line, YamlFault::Duplicate { first_line }));
+                }
+                map.entries.retain(|entry| entry.key != key);
             }
             let value = self.entry_value(line)?;
             if is_merge {

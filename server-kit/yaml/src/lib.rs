@@ -12,7 +12,7 @@
 //! the same text differently (`docs/spec/tools.md` §1.1, §2.2). This crate applies the rules common to all formats:
 //!
 //! * only the first document of a file is read;
-//! * duplicate keys are errors;
+//! * duplicate keys are errors, except as [`RootKeys`] allows;
 //! * a [lookalike](input::lookalike) in an unquoted key or value is an error;
 //! * aliases are expanded, within [`BYTES_MAX`] and [`DEPTH_MAX`] for the whole tree;
 //! * merge keys (`<<`): an explicit key wins regardless of its position, even if null; among several merged maps the
@@ -120,14 +120,26 @@ impl Document {
     }
 }
 
+/// Whether the top-level map may repeat a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RootKeys {
+    Unique,
+    /// The last value replaces the earlier ones, whose anchors stay defined.
+    LastWins,
+}
+
 pub fn read(file: &Path) -> Result<Document, YamlError> {
+    read_with(file, RootKeys::Unique)
+}
+
+pub fn read_with(file: &Path, root_keys: RootKeys) -> Result<Document, YamlError> {
     let text = input::file::read_to_string(file).map_err(|error| YamlError {
         file: file.to_owned(),
         line: None,
         path: String::new(),
         fault: YamlFault::Unreadable(error),
     })?;
-    parse(file, &text)
+    build::parse_with(file, &text, root_keys)
 }
 
 #[cfg(test)]

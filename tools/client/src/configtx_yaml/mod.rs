@@ -72,7 +72,8 @@ impl ConfigtxFile {
     /// # Errors
     /// Returns an error if the file is missing, empty or not YAML, or has an invalid key or value.
     pub fn read(file: &Path, variables: Variables<'_>) -> Result<Self, ConfigtxError> {
-        Self::from_document(&yaml::read(file)?, variables)
+        // Generators for Fabric 2.5 repeat a section to define several anchors.
+        Self::from_document(&yaml::read_with(file, yaml::RootKeys::LastWins)?, variables)
     }
 
     fn from_document(document: &yaml::Document, variables: Variables<'_>) -> Result<Self, ConfigtxError> {

@@ -543,3 +543,24 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn repeated_top_level_key_keeps_anchors_and_last_value() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |text: &str| {
+        std::fs::write(file.path(), text).unwrap();
+        ConfigtxFile::read(file.path(), &|_| None)
+    };
+    let groups =
+        "Orderer: &North {MaxChannels: 1}\nOrderer: &South {MaxChannels: 2}\nProfiles: {Replaced: {}}\n";
+    for (anchor, channels_max) in [("North", 1), ("South", 2)] {
+        let read = read(&format!("{groups}{}", solo(&format!("<<: *{anchor}")))).unwrap();
+        assert_eq!(
+            read.profile("P").unwrap().profile.orderer.channels_max,
+            channels_max
+        );
+        read.section("Replaced").unwrap_err();
+    }
+    let nested = read("Orderer: {MaxChannels: 1, MaxChannels: 2}").unwrap_err();
+    assert!(nested.to_string().contains("duplicate key"), "{nested}");
+}
