@@ -1,18 +1,40 @@
 //! Genesis blocks and organisations from configtx.yaml.
 
+use std::error::Error;
 use std::path::Path;
+use std::time::SystemTime;
 
+use client::configtx_yaml::ConfigtxFile;
+use configtx::genesis::genesis_block;
 use prost::Message as _;
 use protos::block::block_data_hash;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::context::{Context, Ended, not_written};
 use super::difference;
 
 const NONCE_BYTES: usize = 24;
+
+/// The cases for which configtxgen wrote a block that no orderer can join (`docs/spec/differences.md`, "Tools"). The
+/// command must refuse them, and the library must still encode them as recorded.
+const UNUSABLE: &[&str] = &[
+    "no-orgs",
+    "capabilities-false",
+    "rich-msp",
+    "bft-five",
+    "bft-one",
+    "merge-override-before",
+    "merge-list-of-merges",
+    "merge-deep-replace",
+    "merge-deep-merge",
+    "merge-null-means-default",
+    "merge-key-case",
+    "merge-numbers",
+    "odd-channel-id",
+];
 
 pub(crate) fn run(case: &Value, context: &Context) -> Result<(), String> {
     match super::kind(case) {
@@ -36,7 +58,14 @@ fn genesis(case: &Value, context: &Context) -> Result<(), String> {
         "--channel",
         text(case, "channel")?,
     ];
-    ordain(case, context, &with_output(&args, &file)?)?.succeeded()?;
+    let ended = ordain(case, context, &with_output(&args, &file)?)?;
+    if UNUSABLE.contains(&text(case, "id")?) {
+        ended.refused(&json!({"must_contain": ["no block was written"]}))?;
+        not_written(&file)?;
+        write_without_review(case, context, &file).map_err(|error| error.to_string())?;
+    } else {
+        ended.succeeded()?;
+    }
     let bytes = std::fs::read(&file).map_err(|error| format!("no block file: {error}"))?;
     check_volatile(&Block::decode(&bytes[..]).map_err(|error| error.to_string())?)?;
 
@@ -60,6 +89,19 @@ fn genesis(case: &Value, context: &Context) -> Result<(), String> {
         }
     }
     difference::values(&expected, &got)
+}
+
+fn write_without_review(case: &Value, context: &Context, file: &Path) -> Result<(), Box<dyn Error>> {
+    let path = context.path(text(case, "dir")?).join("configtx.yaml");
+    let variable = |name: &str| case["env"][name].as_str().map(str::to_owned);
+    let read = ConfigtxFile::read(&path, &variable)?.profile(text(case, "profile")?)?;
+    let block = genesis_block(
+        &read.profile,
+        text(case, "channel")?,
+        [7; NONCE_BYTES],
+        SystemTime::now(),
+    )?;
+    Ok(std::fs::write(file, block.encode_to_vec())?)
 }
 
 /// Checks the fields that differ between runs but must still be consistent.

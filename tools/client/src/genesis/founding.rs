@@ -109,7 +109,8 @@ fn reviewed_block(
             .fold(time, Ord::max);
     }
     let block = genesis_block(&profile, channel, [0; NONCE_BYTES], time).map_err(MemberError::new)?;
-    match review(&profile, channel, &block).first() {
+    let review = review(&profile, channel, &block);
+    match review.warnings.first().or(review.errors.first()) {
         Some(mistake) => Err(MemberError::new(mistake)),
         None => Ok(block),
     }

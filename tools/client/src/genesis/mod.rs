@@ -2,7 +2,7 @@
 //!
 //! [`GenesisSpec`] has organisations, consensus and batch limits. For other policies use a
 //! [`configtx::genesis::Profile`], or read one from a [`configtx.yaml`](crate::configtx_yaml). [`review()`] returns
-//! warnings about a block. Separate organisations [`assemble`] a block from their [`Member`] files.
+//! the mistakes in a block. Separate organisations [`assemble`] a block from their [`Member`] files.
 
 mod consensus;
 mod first_joins;
@@ -46,7 +46,7 @@ pub use founding::assemble;
 pub use founding::assemble_with_wide_writers;
 pub use long_links::tune_for_long_links;
 pub use member::{Member, MemberError, MemberNode};
-pub use review::review;
+pub use review::{Review, review};
 
 use crate::config_edit::organisation::Part;
 use crate::crypto::{Manifest, OrgKind};

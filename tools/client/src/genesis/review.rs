@@ -1,7 +1,4 @@
-//! Warnings about a genesis block that can be created but is probably wrong.
-//!
-//! A genesis block is created from any input that its format can express, because scripts rely on that
-//! (`docs/spec/tools.md` §6). This module reports mistakes that would otherwise appear only when a node joins.
+//! Finds the mistakes in a genesis block that would otherwise appear only when a node joins, or later.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -27,8 +24,19 @@ const CANNOT_JOIN: &str = "no orderer can join the channel with this block";
 /// Capabilities that peers support.
 const APPLICATION_CAPABILITIES: [&str; 6] = ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"];
 
-/// Returns one warning line for each likely mistake in `profile` and in the `block` created from it for `channel`.
-pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
+/// The mistakes in a genesis block, one line each.
+#[derive(Debug, Default)]
+pub struct Review {
+    /// The mistakes that make the block unusable.
+    pub errors: Vec<String>,
+    /// The other likely mistakes. They may explain an error.
+    pub warnings: Vec<String>,
+    /// Whether such a Raft consenter is already reported, with more advice than a node gives.
+    has_untrusted_consenter: bool,
+}
+
+/// Reviews `profile`, and the `block` created from it for `channel`.
+pub fn review(profile: &Profile, channel: &str, block: &Block) -> Review {
     let mut review = Review::default();
     if let Err(error) = ChannelId::parse(channel) {
         review.add_warning("channel id", error);
@@ -66,9 +74,9 @@ pub fn review(profile: &Profile, channel: &str, block: &Block) -> Vec<String> {
                 review.add_warning("peers and other orderers cannot read this block", unreadable);
             }
         }
-        Err(error) => review.add_warning(CANNOT_JOIN, error),
+        Err(error) => review.add_error(CANNOT_JOIN, error),
     }
-    review.warnings
+    review
 }
 
 /// Returns the groups that hold organisations, with their paths.
@@ -85,16 +93,13 @@ fn groups(profile: &Profile) -> Vec<(String, &[Organization])> {
         .collect()
 }
 
-#[derive(Default)]
-struct Review {
-    warnings: Vec<String>,
-    /// Whether such a Raft consenter is already reported, with more advice than a node gives.
-    has_untrusted_consenter: bool,
-}
-
 impl Review {
     fn add_warning(&mut self, about: &str, what: impl std::fmt::Display) {
         self.warnings.push(format!("{about}: {what}"));
+    }
+
+    fn add_error(&mut self, about: &str, what: impl std::fmt::Display) {
+        self.errors.push(format!("{about}: {what}"));
     }
 
     fn capabilities(&mut self, profile: &Profile, channel: &ChannelCapabilities) {
@@ -168,7 +173,7 @@ impl Review {
         self.port(&about, i64::from(port));
         for (what, content) in certificates {
             if let Err(error) = Certificate::from_pem(content) {
-                self.add_warning(&about, format!("its {what} is not valid: {error}"));
+                self.add_error(&about, format!("its {what} is not valid: {error}"));
             }
         }
     }
@@ -177,7 +182,7 @@ impl Review {
         if let Err(error) = intake::metadata::check(None, config, SystemTime::now())
             && !self.has_untrusted_consenter
         {
-            self.add_warning(CANNOT_JOIN, error);
+            self.add_error(CANNOT_JOIN, error);
         }
     }
 
@@ -190,10 +195,16 @@ impl Review {
                 | Problem::ClientTls(TlsCertificateError::Certificate(_))
                 | Problem::Identity(IdentityError::Certificate { .. }) => {}
                 Problem::ServerTls(error) | Problem::ClientTls(error) if !error.is_validity() => {
-                    self.has_untrusted_consenter = !config.orderer().is_bft();
-                    let next =
-                        "Add the TLS CA certificate to the tlscacerts directory of the organisation's MSP";
-                    self.add_warning(&format!("{CANNOT_JOIN}: {about}"), format!("{error}. {next}"));
+                    let what = format!(
+                        "{error}. Add the TLS CA certificate to the tlscacerts directory of the organisation's MSP"
+                    );
+                    // A node does not check the TLS certificates of a BFT channel when it joins.
+                    if config.orderer().is_bft() {
+                        self.add_warning(&about, what);
+                    } else {
+                        self.has_untrusted_consenter = true;
+                        self.add_error(&format!("{CANNOT_JOIN}: {about}"), what);
+                    }
                 }
                 problem => self.add_warning(&about, problem),
             }

@@ -253,7 +253,7 @@ fn all_generated_nodes_can_be_bft_consenters() {
     let spec = bft(root.path(), KeyType::P256, KeyType::P256);
     let read = spec.profile().unwrap();
     let block = spec.block(SystemTime::now()).unwrap();
-    assert_eq!(review(&read.profile, "test", &block), Vec::<String>::new());
+    assert_eq!(lines(review(&read.profile, "test", &block)), Vec::<String>::new());
     let bundle = Bundle::from_block(&block).unwrap();
     let Ok(Consenters::Bft(members)) = consenters_of(bundle.orderer()) else {
         panic!("not a BFT channel");
@@ -295,7 +295,7 @@ fn bft_mapping_that_cannot_order_gets_a_warning() {
         };
         change(consenters);
         let block = genesis_block(&profile, "test", [7; 24], SystemTime::now()).unwrap();
-        let warnings = review(&profile, "test", &block).join("\n");
+        let warnings = lines(review(&profile, "test", &block)).join("\n");
         assert!(warnings.contains(expected), "{expected}: {warnings}");
     }
 }
@@ -371,13 +371,21 @@ fn skipped_msp_files_produce_warnings() {
     );
 }
 
-/// Applies `change` to a valid profile and returns the warnings.
+fn lines(review: Review) -> Vec<String> {
+    [review.errors, review.warnings].concat()
+}
+
+/// Applies `change` to a valid profile and returns the errors and warnings.
 fn reviewed(channel: &str, change: impl FnOnce(&mut Profile)) -> Vec<String> {
     let root = tempfile::tempdir().unwrap();
     let mut profile = solo(root.path(), KeyType::Ed25519).profile().unwrap().profile;
     change(&mut profile);
     let block = genesis_block(&profile, channel, [7; 24], SystemTime::now()).unwrap();
-    review(&profile, channel, &block)
+    let review = review(&profile, channel, &block);
+    let is_fatal = |line: &String| line.contains("no orderer can join") || line.contains("is not valid: ");
+    assert!(review.errors.iter().all(is_fatal), "{review:?}");
+    assert!(!review.warnings.iter().any(is_fatal), "{review:?}");
+    lines(review)
 }
 
 #[test]
@@ -386,7 +394,7 @@ fn valid_block_produces_no_warnings() {
 }
 
 #[test]
-fn mistakes_that_prevent_joining_produce_warnings() {
+fn mistakes_that_prevent_joining_are_errors() {
     type Change = fn(&mut Profile);
     let cases: [(Change, &[&str]); 6] = [
         (
@@ -522,7 +530,7 @@ fn host_with_scheme_or_port_warns() {
 }
 
 #[test]
-fn consenter_with_unlisted_tls_ca_warns() {
+fn consenter_with_unlisted_tls_ca_is_an_error() {
     let root = tempfile::tempdir().unwrap();
     let mut spec = solo(root.path(), KeyType::P256);
     let org = spec.orderer_orgs[0].msp_folder.parent().unwrap().to_owned();
@@ -532,14 +540,16 @@ fn consenter_with_unlisted_tls_ca_warns() {
         client_tls_certificate: certificate.clone(),
         server_tls_certificate: certificate,
     }]);
-    let warnings = || {
+    let errors = || {
         let profile = spec.profile().unwrap().profile;
         let block = genesis_block(&profile, "test", [7; 24], SystemTime::now()).unwrap();
-        review(&profile, "test", &block)
+        let review = review(&profile, "test", &block);
+        assert_eq!(review.warnings, Vec::<String>::new());
+        review.errors
     };
-    assert_eq!(warnings(), Vec::<String>::new());
+    assert_eq!(errors(), Vec::<String>::new());
     fs::remove_dir_all(org.join("msp/tlscacerts")).unwrap();
-    let reported = warnings();
+    let reported = errors();
     assert!(
         reported.len() == 1
             && reported[0]

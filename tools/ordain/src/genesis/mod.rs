@@ -26,9 +26,8 @@ use from_file::FileArgs;
 /// Everything else uses defaults: clients of every organisation may write, a majority of the administrators can change
 /// the config, and a block needs the signature of any orderer, or of a quorum with BFT.
 ///
-/// The command refuses certificates that could halt peers, and two different MSPs with one MSP id. Other problems that
-/// would prevent nodes from joining with the block are reported as warnings on standard error. Continue with ordain
-/// channel join.
+/// The command refuses a block that no orderer can join, certificates that could halt peers, and two different MSPs with
+/// one MSP id. Other likely mistakes are reported as warnings on standard error. Continue with ordain channel join.
 #[derive(Debug, clap::Args)]
 #[command(
     after_long_help = "Without --config and --config-path, configtx.yaml is looked up in the directory \
@@ -132,15 +131,19 @@ fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(
             refuse_faults(&format!("{about}the config"), &known_good::faults(&config))?;
             output::warn(&shares::key_warnings(None, &config));
         }
-        // configtxgen writes such a block, so a profile only gets the warning below.
         Err(BundleError::Structure(StructureError::Msp(error))) if is_from_flags => {
             return Err(
                 Failure::new(error).hint("correct the MSP directory; no node could join this channel")
             );
         }
-        Err(_) => {}
+        Err(_) => {} // the review reports it
     }
-    output::warn(&review(&read.profile, channel, &block));
+    let review = review(&read.profile, channel, &block);
+    output::warn(&review.warnings);
+    if !review.errors.is_empty() {
+        let failure = Failure::new(format!("{about}{}", review.errors.join("; ")));
+        return Err(failure.hint("correct the channel's description, and try again; no block was written"));
+    }
     write_block(path, &block)?;
     output::result(
         path.display(),
