@@ -25,8 +25,7 @@ use crate::fold::{Code, Event, Fold, Message, StateTx, Writes, digests, record_k
 use crate::modules::{Rules, RulesVersion, asset, clock, relay, setup, sums};
 use crate::wire::asset::{AssetMessage, Issue, asset_message};
 use crate::wire::clock::{ClockMessage, Digest, Tick, clock_message};
-use crate::wire::setup::{Asset, Issuer, Setup, SetupMessage, SignedSetup};
-use crate::wire::setup::{Windows, setup_message};
+use crate::wire::setup::{Asset, Issuer, Setup, SignedSetup, Windows};
 
 /// Environment variable that names the directory in which tests save their chains.
 const KEPT_IN: &str = "ORDAIN_CHAINS";
@@ -264,9 +263,7 @@ impl Chain {
             body,
             signatures: signatures.into(),
         };
-        let message = SetupMessage {
-            kind: Some(setup_message::Kind::Setup(signed)),
-        };
+        let message = setup::message(signed);
         signer("bank")
             .message(setup::NAME, message.encode_to_vec().into())
             .bytes

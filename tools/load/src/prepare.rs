@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use protos::peer_data;
 use tokio::task::JoinError;
 
 use crate::{LoadSpec, Progress};
@@ -49,9 +50,28 @@ fn sign(spec: &LoadSpec, progress: &Progress, fill: FillPayload) -> Vec<Bytes> {
 }
 
 fn envelope(spec: &LoadSpec, index: usize, fill: FillPayload) -> Bytes {
-    let mut data = vec![0; spec.payload_bytes];
-    fill(index, &mut data);
-    spec.signers[index % spec.signers.len()]
-        .transaction(data.into())
-        .bytes
+    let data = data(spec.payload_bytes, index, fill);
+    spec.signers[index % spec.signers.len()].transaction(data).bytes
+}
+
+/// Returns data that Fabric's peers survive. Its wrapper counts towards `bytes`.
+fn data(bytes: usize, index: usize, fill: FillPayload) -> Bytes {
+    let fits = |content_bytes: &usize| peer_data::wrapped_len(*content_bytes) <= bytes;
+    let mut content = vec![0; (0..bytes).rev().find(fits).unwrap_or(0)];
+    fill(index, &mut content);
+    peer_data::wrap(&content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_harmless_to_peers_and_has_the_requested_size() {
+        for (requested, bytes) in [(0, 9), (9, 9), (10, 10), (137, 136), (256, 256), (1024, 1024)] {
+            let data = data(requested, 0, |_, payload| rand::fill(payload));
+            assert!(!peer_data::is_fatal(&data), "{requested}");
+            assert_eq!(data.len(), bytes);
+        }
+    }
 }

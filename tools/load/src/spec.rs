@@ -25,7 +25,7 @@ pub struct LoadSpec {
     pub signers: Vec<EnvelopeSigner>,
     /// Number of envelopes.
     pub envelopes: usize,
-    /// Size of each envelope's random data.
+    /// Size of each envelope's data, including the wrapper for Fabric's peers, which has at least 9 bytes.
     pub payload_bytes: usize,
     /// Number of broadcast streams, each with its own connection.
     pub streams: usize,

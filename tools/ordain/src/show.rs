@@ -78,7 +78,7 @@ pub(super) fn table(opened: &OpenedBlock, verified: bool) -> String {
         let preview = match &envelope {
             None => "(unreadable)".to_owned(),
             Some(_) if opened.is_config => String::new(),
-            Some(envelope) => preview(&envelope.data),
+            Some(envelope) => preview(protos::peer_data::content(&envelope.data).unwrap_or(&envelope.data)),
         };
         EnvelopeView::without_data(entry, envelope).line(&preview)
     });

@@ -8,7 +8,10 @@ use prost::Message as _;
 use sdk::broadcast::{BroadcastOptions, submit_all};
 use sdk::connection::connect_first;
 use sdk::connection_file::ConnectionFile;
+use services::ChannelTag;
+use services::fold::sign;
 use services::member::Member;
+use services::modules::RulesVersion;
 use services::modules::settlement::states::CLOSE;
 use services::modules::settlement::{self, payment_channel};
 use services::wire::settlement::adjudicator_event::Kind;
@@ -45,7 +48,8 @@ pub(super) async fn cheat(
     let message = SettlementMessage {
         kind: Some(settlement_message::Kind::Register(register)),
     };
-    send(&network.files(MEMBERS[1]).connection, settlement::NAME, &message).await?;
+    let connection = &network.files(MEMBERS[1]).connection;
+    send(connection, bank.replica().channel(), settlement::NAME, &message).await?;
     network
         .print("the customer cheats: it bypasses its agent and closes the payment channel with an old state");
     let versions = timeout(TIMEOUT, until_paid(bank, id, next_event)).await;
@@ -70,11 +74,13 @@ pub(super) async fn cheat(
 /// Submits a message without an agent.
 pub(super) async fn send(
     connection: &Path,
+    channel: &ChannelTag,
     module: &str,
     message: &impl prost::Message,
 ) -> Result<(), Failure> {
     let file = ConnectionFile::read(connection)?;
-    let envelope = file.signer()?.message(module, message.encode_to_vec().into());
+    let data = message.encode_to_vec().into();
+    let envelope = sign(&file.signer()?, channel, RulesVersion::NEWEST, module, data);
     let targets = file.targets()?;
     let (_, connection) = connect_first(&targets)
         .await

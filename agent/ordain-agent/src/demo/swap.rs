@@ -143,7 +143,7 @@ impl SwapDemo {
         shop.stop().await;
         customer.stop().await;
         self.print("the shop closes for the night: its application and its agent are offline");
-        self.cheat(&params, newest.clone()).await?;
+        self.cheat(&bank, &params, newest.clone()).await?;
         let is_refuted = || {
             let channels = bank.on_ledgers(&id);
             channels
@@ -240,7 +240,7 @@ impl SwapDemo {
     }
 
     /// Claims the euros with the latest state, and keeps the dollars with the initial one.
-    async fn cheat(&self, params: &Bytes, newest: Option<Signed>) -> Result<(), Failure> {
+    async fn cheat(&self, bank: &Agent, params: &Bytes, newest: Option<Signed>) -> Result<(), Failure> {
         let agreement =
             Agreement::read(params).ok_or_else(|| Failure::new("cannot decode the swap channel's params"))?;
         let closer = Closer {
@@ -256,7 +256,14 @@ impl SwapDemo {
             };
             let kind = Some(Kind::Register(register));
             let connection = &self.networks[index].files(CUSTOMER).connection;
-            cheat::send(connection, swap_channel::NAME, &SwapChannelMessage { kind }).await?;
+            let channel = bank.members[index].replica().channel();
+            cheat::send(
+                connection,
+                channel,
+                swap_channel::NAME,
+                &SwapChannelMessage { kind },
+            )
+            .await?;
         }
         self.print("the customer cheats: it closes the euro channel with the state after the exchange, and the dollar \
              channel with the state before it");

@@ -49,7 +49,7 @@ use state::store::{Store, StoreError, View, format};
 use state::submit::{Submitter, lost};
 use state::tasks::TaskGroup;
 use state::ticker;
-use state::wire::setup::{Setup, SetupMessage, SignedSetup, setup_message};
+use state::wire::setup::{Setup, SignedSetup};
 use votes::Listeners;
 
 pub use messages::{MESSAGE_BYTES_MAX, MessageError, ModuleRecords};
@@ -323,9 +323,7 @@ impl Member {
     /// Submits a setup that enough administrators have signed.
     pub async fn setup(&self, signed: SignedSetup) -> Result<Code, MemberError> {
         let key = [b"setup/", &signed.body[..]].concat();
-        let message = SetupMessage {
-            kind: Some(setup_message::Kind::Setup(signed)),
-        };
+        let message = setup::message(signed);
         Ok(self.0.submitter.submit(&key, setup::NAME, &message).await?)
     }
 

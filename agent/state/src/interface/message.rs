@@ -6,6 +6,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use prost::Message as _;
 use protos::envelope::Opened;
+use protos::peer_data;
 use protos::wire::common::{HeaderType, MspPrincipal, SignatureHeader};
 use protos::wire::msp::SerializedIdentity;
 use sdk::SignError;
@@ -15,8 +16,8 @@ use super::RulesVersion;
 use crate::account::{Account, ChannelTag};
 use crate::identify::identify;
 
-/// The data of a message that specifies its channel. Fabric peers parse the data as a transaction. A transaction has no
-/// field with this number, so the peers' event streams keep working.
+/// The data of a message that specifies its channel. The fields that [`peer_data::wrap`] adds for Fabric's peers are
+/// optional, and are skipped.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WrappedMessage {
     #[prost(bytes = "bytes", tag = "1000")]
@@ -53,8 +54,10 @@ fn addressed(channel: &ChannelTag, rules: RulesVersion, module: &str, data: Byte
     if rules == RulesVersion::V1 {
         return (module.to_owned(), data);
     }
-    let wrapped = WrappedMessage { message: data }.encode_to_vec();
-    (format!("{module} {}", hex::encode(channel.0)), wrapped.into())
+    (
+        format!("{module} {}", hex::encode(channel.0)),
+        peer_data::wrap(&data),
+    )
 }
 
 /// A message for a module, as read from a block.
@@ -150,5 +153,32 @@ impl Message {
     /// Returns the nonce and creator, which determine the transaction ID.
     pub fn signature_header(&self) -> &SignatureHeader {
         &self.header
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::signer;
+
+    #[test]
+    fn tagged_message_is_harmless_and_readable_in_both_forms() {
+        let (tag, data) = (ChannelTag([7; 32]), Bytes::from_static(b"hi"));
+        let envelope = sign(&signer("bank"), &tag, RulesVersion::V2, "game", data.clone()).bytes;
+        assert!(!peer_data::is_fatal(
+            &Opened::open(envelope.clone()).unwrap().data
+        ));
+        let without_action = WrappedMessage {
+            message: data.clone(),
+        }
+        .encode_to_vec();
+        let name = format!("game {}", hex::encode(tag.0));
+        for envelope in [
+            envelope,
+            signer("bank").message(&name, without_action.into()).bytes,
+        ] {
+            let message = Message::read(envelope).unwrap();
+            assert_eq!((message.channel, &message.data), (Some(tag), &data));
+        }
     }
 }

@@ -314,6 +314,21 @@ pub fn sign(identity: &SigningIdentity, channel: &ChannelTag, body: &[u8]) -> Id
     }
 }
 
+/// Returns the message that submits a setup.
+///
+/// A channel's first setup falls under rules version 1, which has no wrapper. Fabric's peers then read the last signature
+/// as the payload of an action ([`protos::peer_data`]). The message therefore ends with a signature that has no signer,
+/// and whose bytes are an empty endorsed action.
+pub fn message(mut signed: SignedSetup) -> SetupMessage {
+    signed.signatures.push(IdentitySignature {
+        signature_header: Bytes::new(),
+        signature: Bytes::from_static(b"\x0a\x00"),
+    });
+    SetupMessage {
+        kind: Some(Kind::Setup(signed)),
+    }
+}
+
 /// Returns the bytes that an administrator signs, including its signature header.
 fn signed_bytes(channel: &ChannelTag, signature_header: &[u8], body: &[u8]) -> Vec<u8> {
     [signature_header, &SETUP.signed_bytes(channel, body)].concat()
@@ -485,7 +500,18 @@ mod tests {
     use prost::Message as _;
     use protos::wire::common::{Block, ConfigUpdateEnvelope};
 
-    use super::{Bundle, Bytes, SignatureHeader, SignedData, satisfies_with_x509};
+    use super::{Bundle, Bytes, Code, SignatureHeader, SignedData, satisfies_with_x509};
+    use crate::modules::Rules;
+    use crate::testing::Chain;
+
+    #[test]
+    fn first_setup_is_accepted_and_harmless_to_peers() {
+        let mut chain = Chain::bare(Rules::default());
+        let envelope = chain.signed_setup(&chain.setup());
+        let data = protos::envelope::Opened::open(envelope.clone()).unwrap().data;
+        assert!(!protos::peer_data::is_fatal(&data));
+        assert_eq!(chain.send(vec![envelope]), [Code::Ok]);
+    }
 
     fn idemix_vector(file: &str) -> Bytes {
         let path = format!("{}/../../tests/vectors/idemix/{file}", env!("CARGO_MANIFEST_DIR"));

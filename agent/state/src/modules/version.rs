@@ -16,7 +16,11 @@ pub use crate::interface::RulesVersion;
 pub const ALL_MODULES: &str = "all modules";
 
 /// Weaknesses of older rules, each with the version that fixes it.
-const CLOSED: [(RulesVersion, &str); 13] = [
+const CLOSED: [(RulesVersion, &str); 14] = [
+    (
+        RulesVersion::V2,
+        "messages permanently stop Fabric's peers before v3.1.6 if the channel also has chaincode transactions",
+    ),
     (
         RulesVersion::V2,
         "agents with different payment channel apps compute different balances, and setup fields that an \

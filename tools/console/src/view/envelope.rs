@@ -132,7 +132,7 @@ impl EnvelopeLine {
                 if is_config {
                     String::new()
                 } else {
-                    preview(data, PREVIEW_CHARS_MAX)
+                    preview(super::payload::unwrapped(data), PREVIEW_CHARS_MAX)
                 }
             }),
             verdict: verdicts.get(index),

@@ -34,7 +34,7 @@ pub(crate) enum Payload {
 
 impl Payload {
     pub(crate) fn from_opened(opened: &Opened) -> Self {
-        Self::decoded(opened).unwrap_or_else(|| Self::from_bytes(&opened.data))
+        Self::decoded(opened).unwrap_or_else(|| Self::from_bytes(unwrapped(&opened.data)))
     }
 
     fn decoded(opened: &Opened) -> Option<Self> {
@@ -76,6 +76,12 @@ impl Payload {
     }
 }
 
+/// Removes the wrapper for Fabric's peers from text. Binary data keeps it, so that its hex form is complete.
+pub(crate) fn unwrapped(data: &[u8]) -> &[u8] {
+    let is_text = |content: &&[u8]| !content.is_empty() && readable(content, content.len()).is_some();
+    protos::peer_data::content(data).filter(is_text).unwrap_or(data)
+}
+
 /// Formats the start of `data` on one line, as text if possible.
 pub(crate) fn preview(data: &[u8], chars_max: usize) -> String {
     // A character has at most four bytes, so truncated input always gets its ellipsis.
@@ -111,6 +117,13 @@ mod tests {
             shown(&vec![b'x'; 12 << 20]),
             json!({ "kind": "large", "bytes": 12 << 20 })
         );
+    }
+
+    #[test]
+    fn only_text_is_shown_without_its_wrapper() {
+        let [text, binary] = [&b"{}"[..], b"\xff"].map(protos::peer_data::wrap);
+        assert_eq!(unwrapped(&text), b"{}");
+        assert_eq!(unwrapped(&binary), &binary[..]);
     }
 
     #[test]
