@@ -11,7 +11,7 @@ use crate::network::{Channel, Network, Program};
 use crate::shell::Job;
 
 /// A newly started client. With these flags it retries after a failover, as an application's client does.
-const BROADCAST: &str = "ordain broadcast --in-flight 1 --acknowledge committed --position --json";
+const BROADCAST: &str = "ordain broadcast /dev/stdin --in-flight 1 --acknowledge committed --position --json";
 
 impl Network {
     /// Stopping every node in turn takes most of the time, so the caller chooses between that and one random node.

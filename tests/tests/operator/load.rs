@@ -36,7 +36,8 @@ pub(crate) struct Submission {
 
 impl Submission {
     pub(crate) fn begin(recorder: &Arc<Recorder>) -> Self {
-        let data = format!("{:032x}", rand::random::<u128>());
+        // One empty action, which Fabric's peers need, and the digits in field 2.
+        let data = format!("\n\x04\x12\x02\x12\0\x12\x20{:032x}", rand::random::<u128>());
         let write = Write {
             envelope: data_hash([data.as_bytes()]),
             node: ANY_NODE,

@@ -2,7 +2,7 @@
 spare() { echo "$NODES" | cut -d , -f "$1"; }
 start_node() { (cd "$1" && exec orderer 2>> orderer.log) & echo $! > "$1.pid"; }
 stop_node() { kill "$(cat "$1.pid")" && wait "$(cat "$1.pid")"; }
-order() { until echo hello | ordain broadcast --acknowledge committed > order.log 2>&1; do sleep 0.2; done; }
+order() { until printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --acknowledge committed > order.log 2>&1; do sleep 0.2; done; }
 
 # refused TEXT COMMAND...
 refused() {

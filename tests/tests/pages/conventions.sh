@@ -52,4 +52,4 @@ start_network() {
 # Waits until the selected node reports the given text for the channel.
 await_info() { until ordain channel info $CHANNEL --admin "$ADMIN" 2> info.log | grep -q "$1"; do sleep 0.2; done; }
 
-order() { until echo hello | ordain broadcast --acknowledge committed "$@" > order.log 2>&1; do sleep 0.2; done; }
+order() { until printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --acknowledge committed "$@" > order.log 2>&1; do sleep 0.2; done; }

@@ -197,7 +197,7 @@ fn follow_revocation(book: &mut Runbook, heading: &str, msp: &str) {
 
 fn admit_and_go_back(book: &mut Runbook) {
     book.follow("Admit an organisation", 0);
-    book.run("echo hello | ordain broadcast --msp-id Org2MSP --msp $ORG_MSP/../users/Admin*/msp");
+    book.run(r"printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --msp-id Org2MSP --msp $ORG_MSP/../users/Admin*/msp");
     check_applications(book);
     for node in [2, 3] {
         book.run(&format!("on_node {node}"));

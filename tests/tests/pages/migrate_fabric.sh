@@ -194,7 +194,7 @@ start_fabric_network() {
 check_commits() {
     for channel in mychannel another; do
         before=$(height $channel)
-        until echo hello | ordain broadcast --channel $channel > order.log 2>&1; do sleep 0.2; done
+        until printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --channel $channel > order.log 2>&1; do sleep 0.2; done
         until [ "$(height $channel)" -gt "$before" ]; do sleep 0.2; done
         await_peer_log "[$channel] Committed block [$before]"
     done
@@ -286,7 +286,7 @@ create_channel_with_other() {
     ordain channel create third --plan third.plan
     other_osnadmin join --channelID third --config-block third.plan.steps/third.block | grep 'Status: 201'
     ordain config submit third.plan --yes
-    until echo hello | ordain broadcast --channel third > order.log 2>&1; do sleep 0.2; done
+    until printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --channel third > order.log 2>&1; do sleep 0.2; done
     until other_osnadmin list --channelID third | grep -q '"height": [2-9]'; do sleep 0.2; done
 }
 

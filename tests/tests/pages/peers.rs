@@ -179,3 +179,33 @@ fn revocation_that_disables_a_bft_consenter_is_a_lockout() {
     network.run(&format!("{revoke} --allow-lockout"));
     network.run("ordain network add-user alice; ordain config revoke Org1MSP --user alice --yes");
 }
+
+#[test]
+fn broadcast_refuses_fatal_data_only_with_anchor_peers() {
+    let mut network = Network::ordering(1, "");
+    network.run(
+        r"ordain channel create plain; grep -v genesis connection.json > unverified.json
+         echo hi | ordain broadcast --acknowledge committed
+         ordain config set-anchor-peers Org1MSP peer.test:7051 --yes
+         printf '\n\4\22\2\22\0' > harmless",
+    );
+    let signer = sdk::ConnectionFile::read(&network.folder.path().join("connection.json"))
+        .and_then(|file| file.signer())
+        .expect("a signer");
+    let envelope = signer.transaction("hi".into()).bytes;
+    fs::write(network.folder.path().join("signed"), envelope).expect("a file");
+    for command in [
+        "echo hi | ordain broadcast",
+        "echo hello | ordain broadcast -c unverified.json",
+        "echo | ordain broadcast --in-flight 1 --acknowledge committed",
+        "ordain broadcast harmless connection.json",
+        "ordain broadcast --raw signed --channel plain",
+    ] {
+        network.assert_fails(command, "lists anchor peers of Org1MSP");
+    }
+    network.run(
+        "ordain broadcast harmless --acknowledge committed; ordain bench -n 5
+         echo hi | ordain broadcast --channel plain --acknowledge committed
+         [ $(ordain deliver --format table | grep -c ' hi$') = 1 ]",
+    );
+}

@@ -26,7 +26,7 @@ refused() {
     fi
 }
 
-write_as() { echo hello | ordain broadcast --acknowledge committed -c "$@"; }
+write_as() { printf '\n\4\22\2\22\0' | ordain broadcast /dev/stdin --acknowledge committed -c "$@"; }
 await_ready() { until ordain status --once > "$ROOT/status.log" 2>&1; do sleep 0.2; done; }
 all_nodes() { for NODE_DIR in "$ROOT"/*/orderer?; do systemctl "$1" orderer; done; }
 checksums() { find . -type f ! -path './requests/*' -exec cksum {} + | sort; }
