@@ -10,9 +10,12 @@ on:
       needs-debian-packages:
         type: boolean
         default: false
-      needs-fabric:
-        type: boolean
-        default: false
+      fabric:
+        description: >
+          Empty for no Fabric; `newest` for the newest supported release of each line; a tag that replaces the newest
+          release of its line; or `main`.
+        type: string
+        default: ""
 
 permissions:
   contents: read
@@ -57,13 +60,18 @@ jobs:
           in_debian cat "$keyring" | sudo tee "$keyring" >/dev/null
           in_debian sed -n 's|^URIs: \(.*/debian\)$|DEBIAN_MIRROR=\1|p' /etc/apt/sources.list.d/debian.sources >>"$GITHUB_ENV"
       - name: Download Fabric's release binaries
-        if: inputs.needs-fabric
+        if: inputs.fabric != '' && inputs.fabric != 'main'
+        shell: bash
+        env:
+          FABRIC: ${{ inputs.fabric }}
         run: |
-          for version in 3.1.5 2.5.16; do
-            mkdir "$RUNNER_TEMP/$version"
+          for line in 2 3; do
+            tag=$(.ci/fabric-releases newest "$line")
+            [[ $FABRIC != "v$line".* ]] || tag=$FABRIC
+            mkdir "$RUNNER_TEMP/fabric-$line"
             curl --fail --silent --show-error --location \
-              "https://github.com/hyperledger/fabric/releases/download/v$version/hyperledger-fabric-linux-amd64-$version.tar.gz" |
-              tar --extract --gzip --directory "$RUNNER_TEMP/$version"
+              "https://github.com/hyperledger/fabric/releases/download/$tag/hyperledger-fabric-linux-amd64-${tag#v}.tar.gz" |
+              tar --extract --gzip --directory "$RUNNER_TEMP/fabric-$line"
           done
           mkdir "$RUNNER_TEMP/ca"
           curl --fail --silent --show-error --location \
@@ -71,12 +79,24 @@ jobs:
             tar --extract --gzip --directory "$RUNNER_TEMP/ca"
           {
             echo "ORDAIN_FABRIC_CA_BIN=$RUNNER_TEMP/ca/bin"
-            echo "ORDAIN_FABRIC_ORDERER=$RUNNER_TEMP/3.1.5/bin/orderer"
-            echo "ORDAIN_PEER=$RUNNER_TEMP/3.1.5/bin/peer"
-            echo "ORDAIN_FABRIC_2_ORDERER=$RUNNER_TEMP/2.5.16/bin/orderer"
-            echo "ORDAIN_FABRIC_BIN=$RUNNER_TEMP/3.1.5/bin"
-            echo "ORDAIN_FABRIC_2_BIN=$RUNNER_TEMP/2.5.16/bin"
+            echo "ORDAIN_FABRIC_ORDERER=$RUNNER_TEMP/fabric-3/bin/orderer"
+            echo "ORDAIN_PEER=$RUNNER_TEMP/fabric-3/bin/peer"
+            echo "ORDAIN_FABRIC_2_ORDERER=$RUNNER_TEMP/fabric-2/bin/orderer"
+            echo "ORDAIN_FABRIC_BIN=$RUNNER_TEMP/fabric-3/bin"
+            echo "ORDAIN_FABRIC_2_BIN=$RUNNER_TEMP/fabric-2/bin"
           } >>"$GITHUB_ENV"
+      # Fabric publishes neither binaries nor images for its main branch. The repository variable is the address of an
+      # archive that has the layout of a release: bin/orderer and config/orderer.yaml.
+      - name: Download Fabric's main branch
+        if: inputs.fabric == 'main'
+        shell: bash
+        env:
+          ARCHIVE: ${{ vars.FABRIC_MAIN_ARCHIVE }}
+        run: |
+          mkdir "$RUNNER_TEMP/fabric-main"
+          curl --fail --silent --show-error --location "${ARCHIVE:?set the repository variable FABRIC_MAIN_ARCHIVE}" |
+            tar --extract --gzip --directory "$RUNNER_TEMP/fabric-main"
+          echo "ORDAIN_FABRIC_MAIN_ORDERER=$RUNNER_TEMP/fabric-main/bin/orderer" >>"$GITHUB_ENV"
       # The suites need root to install packages and to create namespaces.
       - name: ${{ inputs.command }}
         env:

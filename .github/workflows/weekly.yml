@@ -13,6 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     outputs:
       suites: ${{ steps.list.outputs.suites }}
+      older: ${{ steps.list.outputs.older }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -22,7 +23,8 @@ jobs:
         shell: bash
         run: |
           suites=$(.ci/long --list | awk '$1 !~ /^(deployments|fabric-platforms)$/ && $1 !~ /-build$/ { print $1 }' | jq -cnR '[inputs]')
-          echo "suites=$suites" >>"$GITHUB_OUTPUT"
+          older=$(.ci/fabric-releases older | jq -cnR '[inputs]')
+          printf 'suites=%s\nolder=%s\n' "$suites" "$older" >>"$GITHUB_OUTPUT"
 
   long:
     needs: list
@@ -33,4 +35,19 @@ jobs:
     uses: ./.github/workflows/script.yml
     with:
       command: .ci/long --full ${{ matrix.suite }}
-      needs-fabric: ${{ startsWith(matrix.suite, 'fabric-') }}
+      fabric: ${{ matrix.suite == 'upstream-main' && 'main' || startsWith(matrix.suite, 'fabric-') && 'newest' || '' }}
+
+  older-fabric:
+    needs: list
+    if: needs.list.outputs.older != '[]'
+    strategy:
+      fail-fast: false
+      matrix:
+        release: ${{ fromJSON(needs.list.outputs.older) }}
+        suite: [mixed, fabric-takeover, fabric-settings]
+    uses: ./.github/workflows/script.yml
+    with:
+      command: >-
+        .ci/long --full
+        ${{ matrix.suite != 'mixed' && matrix.suite || startsWith(matrix.release, 'v2.') && 'fabric-2-orderer fabric-system-channel' || 'fabric-orderer' }}
+      fabric: ${{ matrix.release }}

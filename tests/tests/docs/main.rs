@@ -8,6 +8,7 @@
 //! | `help` | the layout of the help of every command |
 //! | `links` | links between pages and to files, and the length of the manual |
 //! | `reference` | the generated pages, and the examples of the admin API |
+//! | `releases` | the supported releases of Fabric |
 //! | `troubleshoot` | the messages quoted in `docs/operating/troubleshoot.md` |
 
 mod doctests;
@@ -16,4 +17,5 @@ mod features;
 mod help;
 mod links;
 mod reference;
+mod releases;
 mod troubleshoot;

@@ -13,8 +13,9 @@
 //! | `refusals` | volumes that must not be converted |
 //! | `interruptions` | a crash or a full disk at each write of both conversions |
 //! | `random` | random round trips with Fabric |
+//! | `sample` | a round trip with the sample settings of Fabric's release |
 //!
-//! The group `fabric` runs only with `-- --ignored fabric::`. It needs the orderer of Fabric 3 in
+//! The groups `fabric` and `stock` run only with `-- --ignored fabric::` or `stock::`. They need the orderer of Fabric 3 in
 //! `ORDAIN_FABRIC_ORDERER`, and Fabric 2.5's orderer in `ORDAIN_FABRIC_2_ORDERER`.
 
 mod changes;
@@ -26,6 +27,7 @@ mod nodes;
 mod random;
 mod recovery;
 mod refusals;
+mod sample;
 mod stored;
 mod way_back;
 
@@ -102,5 +104,10 @@ fn main() -> ExitCode {
         random::raft_with_fabric_3,
         random::bft_with_fabric_3,
     ];
-    SUITE.run(&[&cases[..], &fabric.map(|case| case.in_group("fabric"))].concat())
+    let fabric = fabric.map(|case| case.in_group("fabric"));
+    let stock = cases![
+        sample::settings_of_fabric_2_survive_a_round_trip,
+        sample::settings_of_fabric_3_survive_a_round_trip,
+    ];
+    SUITE.run(&[&cases[..], &fabric, &stock.map(|case| case.in_group("stock"))].concat())
 }
