@@ -9,6 +9,7 @@
 //! | [`block_file`] | blocks as a sequence of records: Fabric's block files and Ordain's portable copies |
 //! | [`limits`] | counts the fields of a message before it is decoded |
 //! | [`idempotent`] | the messages of idempotent submission |
+//! | [`peer_data`] | envelope data that Fabric's peers survive |
 //! | [`status`] | the texts in responses that clients interpret |
 //! | [`wrong_file`] | ordinary explanations for a file that cannot be decoded |
 //! | [`hash`] | SHA-256 |
@@ -32,6 +33,7 @@ pub mod hash;
 pub mod id;
 pub mod idempotent;
 pub mod limits;
+pub mod peer_data;
 pub mod status;
 pub mod wire;
 pub mod wrong_file;

@@ -1,6 +1,7 @@
 //! `ordain broadcast`
 
 mod one_by_one;
+mod peers;
 mod report;
 mod route;
 mod stream;
@@ -24,6 +25,7 @@ use tokio::task::spawn_blocking;
 use crate::Failure;
 use crate::arguments::duration;
 use crate::connect::ConnectionArgs;
+use peers::PeerCheck;
 use report::Report;
 use route::Route;
 use stream::Stream;
@@ -114,10 +116,11 @@ impl Args {
         let report = Report::new(self.json, self.position);
         let (inputs, queue) = mpsc::channel(1);
         let file = self.connection.resolve()?;
+        let peers = PeerCheck::new(&file, self.timeout);
         let mut sending = Box::pin(send(file, options, self.timeout, report, queue));
         // A rejection stops the command even while standard input stays open.
         tokio::select! {
-            read = read_inputs(self.files, self.raw, inputs) => read.and(sending.await),
+            read = read_inputs(self.files, self.raw, peers, inputs) => read.and(sending.await),
             sent = &mut sending => sent,
         }
     }
@@ -165,12 +168,16 @@ fn refuse_config(file: &Path, envelope: Bytes) -> Result<(), Failure> {
     .hint("submit config updates with ordain config submit"))
 }
 
-async fn read_inputs(files: Vec<PathBuf>, raw: bool, inputs: mpsc::Sender<Input>) -> Result<(), Failure> {
-    let send = async |content: Bytes, raw_file| {
-        inputs
-            .send(Input { content, raw_file })
-            .await
-            .map_err(Failure::new)
+async fn read_inputs(
+    files: Vec<PathBuf>,
+    raw: bool,
+    mut peers: PeerCheck,
+    inputs: mpsc::Sender<Input>,
+) -> Result<(), Failure> {
+    let mut send = async |content: Bytes, raw_file| {
+        let input = Input { content, raw_file };
+        peers.check(&input).await?;
+        inputs.send(input).await.map_err(Failure::new)
     };
     if files.is_empty() {
         let mut stdin = BufReader::new(tokio::io::stdin());
