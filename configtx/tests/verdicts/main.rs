@@ -265,3 +265,14 @@ fn export() {
     });
     std::fs::write(std::env::var("ORDAIN_CASES").unwrap(), export.to_string()).unwrap();
 }
+
+#[test]
+fn every_supported_release_has_a_column() {
+    let read = |file| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+    let verdicts = read("../tests/vectors/verdicts/verdicts.txt");
+    let columns: Vec<_> = verdicts.lines().next().unwrap().split(' ').collect();
+    let releases = read("../tests/fabric-releases");
+    for release in releases.lines().filter(|line| line.starts_with('v')) {
+        assert!(columns.contains(&release), "record the verdicts of {release}");
+    }
+}
