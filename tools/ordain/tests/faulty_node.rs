@@ -416,3 +416,24 @@ async fn broadcast_waits_for_busy_nodes_and_orders_once() {
         .map(|orderer| orderer.blocks_of(SignedChain::CHANNEL).len() - 1);
     assert_eq!(received.sum::<usize>(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broadcast_sends_no_unchecked_data_while_deliver_is_busy() {
+    let busy = Faults {
+        deliver_status: Some(503),
+        ..Faults::default()
+    };
+    let network = Network::with_faults(&[busy; 4]).await;
+    network.serve(&network.raft.blocks, &network.raft.blocks);
+    let folder = network.folder.path();
+    fs::write(folder.join("data"), "hi").unwrap();
+    let failed = ordain(folder, "broadcast -c connection.json --timeout 1s data");
+    assert!(
+        stderr(&failed).contains("the data was not ordered"),
+        "{}",
+        stderr(&failed)
+    );
+    for orderer in &network.orderers {
+        assert_eq!(orderer.blocks_of(SignedChain::CHANNEL).len(), 1);
+    }
+}

@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use configtx::Bundle;
 use protos::envelope::Opened;
 use protos::peer_data;
+use protos::wire::common::Status;
 use sdk::ConnectionFile;
-use sdk::config_fetch::newest_config;
+use sdk::config_fetch::{FetchError, newest_config};
+use sdk::deliver::DeliverError;
 
 use super::Input;
 use crate::Failure;
@@ -54,35 +56,48 @@ impl PeerCheck {
         Ok(())
     }
 
-    /// Prefers a verified config. Returns `None` if the reachable nodes deliver no config to this identity.
+    /// Prefers a verified config. Returns `None` if the nodes permanently refuse it to this identity.
     async fn config(&self, channel: &str) -> Result<Option<Bundle>, Failure> {
         let Ok(client) = lenient_client(&self.file.for_channel(channel)) else {
             return Ok(None); // the submission fails with the cause
         };
         let start = Instant::now();
         loop {
-            match client.verified_config_block().await {
+            // The SDK also reports maintenance mode as unavailable, in which Deliver refuses every application.
+            let is_unavailable = match client.verified_config_block().await {
                 Ok(Some(block)) => return config_in_block(&block).map(Some),
                 Err(sdk::Error::Refused { .. }) => return Ok(None),
-                Ok(None) | Err(_) => {}
-            }
-            let (targets, is_reachable) = (client.targets().await, AtomicBool::new(false));
+                result => matches!(result, Err(sdk::Error::Unavailable { .. })),
+            };
+            let (targets, is_refused) = (client.targets().await, AtomicBool::new(false));
             let requests = targets.iter().map(async |target| {
-                let connection = target.connect().await.ok()?;
-                is_reachable.store(true, Ordering::Relaxed);
-                newest_config(&connection, client.signer()).await.ok()
+                let fetched = newest_config(&target.connect().await.ok()?, client.signer()).await;
+                is_refused.fetch_or(fetched.as_ref().is_err_and(is_permanent), Ordering::Relaxed);
+                fetched.ok()
             });
-            let config = first_response(RESPONSE_TIMEOUT, requests).await;
-            if is_reachable.load(Ordering::Relaxed) {
-                return Ok(config.map(|config| config.bundle));
+            if let Some(config) = first_response(RESPONSE_TIMEOUT, requests).await {
+                return Ok(Some(config.bundle));
+            }
+            if is_refused.load(Ordering::Relaxed) && !is_unavailable {
+                return Ok(None);
             }
             if start.elapsed() >= self.timeout {
-                let what = format!("the data was not ordered: no node of channel {channel} is reachable");
+                let what = format!(
+                    "the data was not ordered: no node of channel {channel} is reachable and delivers its config"
+                );
                 return Err(Failure::new(what)
                     .hint("send it again later; ordain status shows whether the nodes are healthy"));
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+}
+
+fn is_permanent(error: &FetchError) -> bool {
+    match error {
+        FetchError::Deliver(DeliverError::Refused { status }) => *status != Status::ServiceUnavailable as i32,
+        FetchError::Deliver(DeliverError::Broken { .. }) => false,
+        _ => true,
     }
 }
 
