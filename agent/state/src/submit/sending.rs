@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protos::TxId;
+use protos::envelope::Opened;
+use protos::{TxId, peer_data};
 use sdk::envelope::SignedEnvelope;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -45,7 +46,7 @@ impl Submitter {
             let tx_id = submission.tx_id.as_ref().try_into().map(TxId::from_bytes);
             let Some(tx_id) = tx_id
                 .ok()
-                .filter(|_| !is_outdated && self.is_own(&submission.envelope))
+                .filter(|_| !is_outdated && self.may_resend(&submission.envelope))
             else {
                 if self.signing_fault().is_some() {
                     sleep(HSM_POLL_INTERVAL).await;
@@ -117,8 +118,9 @@ impl Submitter {
         if is_signed && progress.may_be_ordered() {
             earlier.push(last.tx_id.clone());
         }
-        let can_count =
-            is_signed && self.is_own(&last.envelope) && !self.is_outdated(&last.envelope).unwrap_or(false);
+        let can_count = is_signed
+            && self.may_resend(&last.envelope)
+            && !self.is_outdated(&last.envelope).unwrap_or(false);
         if earlier.len() > EARLIER_MAX && can_count {
             earlier.pop();
             last.earlier_tx_ids = earlier;
@@ -134,6 +136,13 @@ impl Submitter {
             tracing::warn!("{error}; the message will be signed again after a restart");
         }
         submission
+    }
+
+    /// An envelope that an earlier release has stored may have data that stops Fabric's peers.
+    fn may_resend(&self, envelope: &Bytes) -> bool {
+        let is_wrapped = Message::read(envelope.clone()).is_some_and(|message| message.channel.is_some());
+        let is_fatal = Opened::open(envelope.clone()).is_ok_and(|opened| peer_data::is_fatal(&opened.data));
+        self.is_own(envelope) && !(is_wrapped && is_fatal)
     }
 
     /// Whether the envelope was signed with the current certificate. The replica stores no outcomes for other messages.

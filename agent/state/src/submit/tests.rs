@@ -206,6 +206,52 @@ async fn repeatedly_refused_message_is_signed_with_a_new_certificate() {
 }
 
 #[tokio::test]
+async fn stored_envelope_that_would_stop_peers_is_signed_again() {
+    let chain = Chain::new(Rules::default());
+    let (_orderer, address) =
+        FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain.sealed()).await;
+    let bank = Bank::start(address, open(&Disk::default()));
+    bank.follows(&chain).await;
+    let data = Bytes::from(issue().encode_to_vec());
+    let mut without_action = Vec::new();
+    prost::encoding::bytes::encode(1000, &data, &mut without_action);
+    let name = format!(
+        "{} {}",
+        asset::NAME,
+        hex::encode(bank.submitter.0.replica.channel().0)
+    );
+    let stored = bank
+        .submitter
+        .0
+        .client
+        .signer()
+        .message(&name, without_action.into());
+    let mut submission = Submission {
+        module: asset::NAME.to_owned(),
+        data: data.clone(),
+        envelope: stored.bytes,
+        tx_id: Bytes::copy_from_slice(stored.tx_id.as_bytes()),
+        earlier_tx_ids: Vec::new(),
+    };
+    let progress = Progress {
+        module: asset::NAME.to_owned(),
+        data,
+        is_recorded: false,
+        is_resumed: true,
+        extension: Extension::default(),
+        is_sent: Arc::default(),
+        was_sent: AtomicBool::new(true),
+        refusal: Mutex::default(),
+    };
+    let sending = bank.submitter.send_until_seen(KEY, &mut submission, &progress);
+    assert_eq!(timeout(TIMEOUT, sending).await.unwrap().0, Code::Ok);
+    let sent = protos::envelope::Opened::open(submission.envelope).unwrap();
+    assert!(!protos::peer_data::is_fatal(&sent.data));
+    assert_eq!(submission.earlier_tx_ids, [&stored.tx_id.as_bytes()[..]]);
+    bank.task_group.end().await;
+}
+
+#[tokio::test]
 async fn unsent_message_can_be_withdrawn() {
     let chain = Chain::new(Rules::default());
     let address = SocketAddr::from(([127, 0, 0, 1], devnet::ports::free().unwrap()));
