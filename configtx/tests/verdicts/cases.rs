@@ -182,7 +182,7 @@ fn admin_cases((_, form): Form) -> Vec<(&'static str, Case)> {
     let removed = Case {
         signer: ("X", admin),
         ..Case::update(before, |root| {
-            set_value(at(root, "Application/X"), "MSP", unlisted)
+            set_value(at(root, "Application/X"), "MSP", unlisted);
         })
     };
     vec![("added", added), ("removed", removed)]

@@ -11,7 +11,7 @@ use crate::x509::{
     ACCESS, BASIC, CLIENT, Change, EXTENDED, Form, ISSUER_ID, KEY_ID, NAMES, POINTS, POLICIES, SERVER, USAGE,
 };
 
-/// ::ffff:127.0.0.1
+/// `::ffff:127.0.0.1`
 pub(crate) const MAPPED: [u8; 16] = 0xffff_7f00_0001_u128.to_be_bytes();
 
 /// Forms of both certificates and lists.

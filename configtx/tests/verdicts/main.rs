@@ -111,12 +111,12 @@ fn intake(name: &str, case: &Case) -> Outcome {
     let current = Bundle::from_block(&case.genesis(name))?;
     let request = Opened::open(case.request(name))?;
     let creator = request.signature_header()?.creator;
-    let signed = SignedData {
+    let claim = SignedData {
         identity: &creator,
         data: &request.payload,
         signature: &request.signature,
     };
-    let signer = current.signer(&signed)?;
+    let signer = current.signer(&claim)?;
     current
         .policy(CHANNEL_WRITERS_PATH)
         .unwrap()

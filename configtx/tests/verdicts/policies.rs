@@ -122,7 +122,7 @@ fn signature_cases(policy: &[u8]) -> Cases {
 
 fn group_cases() -> Cases {
     let name = |root: &mut ConfigGroup, path: &str| {
-        set_policy(at(root, "Application"), "P", IMPLICIT, field(1, path))
+        set_policy(at(root, "Application"), "P", IMPLICIT, field(1, path));
     };
     let add_group = |root: &mut ConfigGroup| *at(root, "Application/X") = organization(&msp(&CA));
     vec![
@@ -149,7 +149,7 @@ fn reference_cases(path: &str) -> Cases {
         (
             "acl",
             Case::update(channel(V2), |root| {
-                set_value(at(root, "Application"), "ACLs", acls)
+                set_value(at(root, "Application"), "ACLs", acls);
             }),
         ),
     ]

@@ -176,13 +176,17 @@ impl Notices {
             Notice::Incompatible { from, version } => log!(self warn CHAIN:
                 "Ignoring consenter {from}, because it speaks version {version} of the BFT protocol; this node \
                  supports versions 0 and 1"),
-            Notice::Silent { until } => log!(self warn CHAIN:
-                "This member has no usable log and may have lost earlier votes: it will resume voting once \
-                 the other members have decided sequence {until} or changed the view. If the channel is \
-                 idle, send envelopes until then. If the other members have no quorum, see `orderer ledger \
-                 accept-copy --help`"),
+            Notice::Silent { until } => self.silent(*until),
             Notice::VotesAgain => log!(self info CHAIN: "This member has resumed voting"),
         }
+    }
+
+    fn silent(&self, until: u64) {
+        log!(self warn CHAIN:
+            "This member has no usable log and may have lost earlier votes: it will resume voting once \
+             the other members have decided sequence {until} or changed the view. If the channel is \
+             idle, send envelopes until then. If the other members have no quorum, see `orderer ledger \
+             accept-copy --help`");
     }
 
     pub(super) fn received(&self, from: ConsenterId, payload: &Bytes) {

@@ -19,5 +19,5 @@ fn manual_lists_exactly_the_tested_releases() {
 
 fn is_tag(word: &str) -> bool {
     let numbers = word.strip_prefix('v').unwrap_or_default().split('.');
-    numbers.map(str::parse::<u32>).filter(Result::is_ok).count() == 3
+    numbers.flat_map(str::parse::<u32>).count() == 3
 }

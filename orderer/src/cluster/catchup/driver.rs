@@ -286,7 +286,7 @@ impl Driver {
                     (slot.first, slot.last, slot.stream) = (first, last, None);
                 }
                 Action::Read(id) if watcher.is_follower() && self.slots[id.0].permit.is_none() => {
-                    self.reserve(id)
+                    self.reserve(id);
                 }
                 Action::Read(id) => self.read(id),
                 Action::Close(id) => self.slots[id.0].close(),
