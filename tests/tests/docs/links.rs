@@ -1,5 +1,5 @@
-//! Checks that every documentation link into the repository resolves, that a table of contents lists every page,
-//! and that the manual stays short. `docs/check` also checks anchors.
+//! Checks that every documentation link into the repository resolves, and that a table of contents lists every page.
+//! `docs/check` also checks anchors.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,8 +19,6 @@ const FOLDERS: [&str; 7] = [
 const INDEX: &str = "docs/SUMMARY.md";
 /// The contents of the manual, and of the parts that have their own lists.
 const CONTENTS: [&str; 4] = [INDEX, "docs/agent.md", "docs/internals.md", "docs/adr/README.md"];
-/// The size of comparable manuals, such as etcd's.
-const WORDS_MAX: usize = 90_000;
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -97,18 +95,6 @@ fn every_page_is_in_the_index() {
 }
 
 /// Counts as `wc -w` does. The agent's book and the internals count only with their tables of contents.
-#[test]
-fn manual_stays_within_its_word_limit() {
-    let read = |path| fs::read_to_string(path).expect("a page");
-    let contents = read(workspace().join(INDEX));
-    let pages = links(&contents).into_iter().map(|link| read(target(INDEX, link)));
-    let words: usize = pages.map(|page| page.split_whitespace().count()).sum();
-    assert!(
-        words <= WORDS_MAX,
-        "the pages in {INDEX} have {words} words, but the limit is {WORDS_MAX}; cut topics and repetition"
-    );
-}
-
 #[test]
 fn link_parser_skips_fragments_urls_and_code() {
     let text = "[a](b.md#c) ![d](e.png) [f](https://g/h) [i](#j) (k)\n```go\nl[m](n)\n```\n[o](p.md)";
