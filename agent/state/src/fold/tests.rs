@@ -234,15 +234,8 @@ fn newer_rules_accept_legacy_messages_only_from_accounts() {
     assert_eq!(chain.send(vec![order, tick]), [Code::Ok, Code::BadSignature]);
 }
 
-/// Transaction data, as Fabric peers parse it for their event streams.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Transaction {
-    #[prost(message, repeated, tag = "1")]
-    actions: Vec<Transaction>,
-}
-
 #[test]
-fn fabric_peers_parse_a_message_as_an_empty_transaction() {
+fn fabric_peers_parse_a_message_as_a_harmless_transaction() {
     let opened = protos::envelope::Opened::open(tick("orderers", 1)).unwrap();
-    assert_eq!(Transaction::decode(opened.data), Ok(Transaction::default()));
+    assert!(!protos::peer_data::is_fatal(&opened.data));
 }

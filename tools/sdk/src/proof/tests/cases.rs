@@ -113,6 +113,22 @@ fn from_later_config(mut file: ProofFile) -> ProofFile {
     file
 }
 
+/// Returns a proof of the entry of a chain's first config update.
+fn whole_config_block() -> ProofFile {
+    let blocks = recorded("ecdsa/chain/bft-four");
+    let number = unsigned(&blocks).0.configs[1].number;
+    let blocks = &blocks[..=usize::try_from(number).unwrap()];
+    ProofFile {
+        block: number,
+        entry: entries(blocks.last().unwrap()).unwrap().remove(0),
+        whole_block: Some(WholeBlock {
+            data_hashes: data_hashes(&blocks[1..]),
+            ..WholeBlock::default()
+        }),
+        ..unsigned(blocks).0
+    }
+}
+
 /// Returns a proof of block 3 that starts at config block 2.
 fn whole_after_later_config() -> ProofFile {
     let chain = with(with(raft(1), hello()).migrated(), hello());
@@ -164,6 +180,7 @@ pub(super) fn valid() -> Vec<(&'static str, ProofFile)> {
             from_later_config(whole(&migrated.blocks, 0)),
         ),
         ("later-config-later-block", whole_after_later_config()),
+        ("config-block", whole_config_block()),
     ]
 }
 

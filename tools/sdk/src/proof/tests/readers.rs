@@ -105,8 +105,6 @@ async fn proof_from_a_later_config_covers_earlier_and_later_blocks() {
         let refused = client.proof_from_config(config, 1, 0).await;
         assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
     }
-    let of_config = client.proof(2, 0).await.unwrap();
-    assert_eq!(verify(&of_config.bytes, chain.blocks[0].hash()).unwrap().block, 2);
 }
 
 #[tokio::test]
